@@ -6,7 +6,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use etcd_client::{AlarmAction, AlarmType, Channel, Client};
+use etcd_rpc::{
+    AlarmRequest, Call, Client, DeleteRangeRequest, HashKvRequest, MemberListRequest, PutRequest,
+    RangeRequest, StatusRequest,
+};
 use tokio::time::timeout;
 
 use crate::dial::Dialer;
@@ -42,13 +45,9 @@ impl Connector {
         let dialing = self.dialer.dial(endpoint, peer.faults());
         let channel = dialing.await.map_err(unreachable)?;
 
-        let limits = etcd_client::ConnectOptions::new().with_auto_token_refresh(true);
-        let client = Client::from_channel(Channel::Tonic(channel), Some(limits))
-            .await
-            .map_err(|error| peer.failed(Request::Authenticate, error))?;
-        let mut connection = Connection {
+        let connection = Connection {
             peer,
-            client,
+            client: Client::new(channel),
             command_timeout: options.command_timeout,
             stall_timeout: options.stall_timeout,
         };
@@ -96,16 +95,12 @@ impl Connection {
 
     /// The state of this member.
     pub async fn status(&self) -> Result<Status, LiveError> {
-        let mut maintenance = self.client.maintenance_client();
-        let reply = self.ask(Request::Status, maintenance.status()).await?;
-        Ok(Status::from(&reply))
+        Ok(self.ask(Request::Status, StatusRequest {}).await?.into())
     }
 
     /// The members of the cluster as this member knows them, which works without a quorum.
     pub async fn members(&self) -> Result<Members, LiveError> {
-        let mut cluster = self.client.cluster_client();
-        let reply = self.ask(Request::MemberList, cluster.member_list()).await?;
-        Ok(Members::from(&reply))
+        Ok(self.ask(Request::MemberList, MemberListRequest {}).await?.into())
     }
 
     /// The hash of this member's history up to `revision`; 0 stands for its newest.
@@ -125,27 +120,22 @@ impl Connection {
     }
 
     async fn ask_hash_kv(&self, revision: i64) -> Result<HashKv, LiveError> {
-        let mut maintenance = self.client.maintenance_client();
-        let reply = maintenance.hash_kv(revision).await;
-        let reply = reply.map_err(|error| self.peer.failed(Request::HashKv, error))?;
-        Ok(HashKv::from(&reply))
+        let reply = self.client.call(HashKvRequest { revision }).await;
+        Ok(reply.map_err(|status| self.peer.failed(Request::HashKv, status))?.into())
     }
 
     /// The alarms of the whole cluster.
     pub async fn alarms(&self) -> Result<Vec<Alarm>, LiveError> {
-        let mut maintenance = self.client.maintenance_client();
-        let asked = maintenance.alarm(AlarmAction::Get, AlarmType::None, None);
-        let reply = self.ask(Request::Alarm, asked).await?;
-        Ok(reply.alarms().iter().map(Alarm::from).collect())
+        let reply = self.ask(Request::Alarm, AlarmRequest {}).await?;
+        Ok(reply.alarms.iter().map(Alarm::from).collect())
     }
 
     /// Asks this member for something that the whole cluster must agree on: a linearizable read.
     ///
     /// A denied permission counts as healthy, because it took the agreement to find it out.
     pub async fn health(&self) -> Result<Health, LiveError> {
-        let mut keys = self.client.kv_client();
         let begun = Instant::now();
-        let read = self.ask(Request::Range, keys.get(HEALTH_KEY, None)).await;
+        let read = self.ask(Request::Range, read_of(HEALTH_KEY)).await;
         let took = begun.elapsed();
         match read {
             Err(error) if error.refusal() != Some(&Refusal::PermissionDenied) => return Err(error),
@@ -158,34 +148,32 @@ impl Connection {
     /// Proves that the cluster takes writes: writes `value` under `key`, and reads it back. Returns the revision of the write, if
     /// what was read is what was written. What the key held before is lost, so it must be one that nobody else uses.
     pub async fn probe(&self, key: &str, value: &str) -> Result<Option<i64>, LiveError> {
-        let mut keys = self.client.kv_client();
-        self.ask(Request::Put, keys.put(key, value, None)).await?;
-        let read = self.ask(Request::Range, keys.get(key, None)).await?;
-        let pair = read.kvs().iter().find(|pair| pair.value() == value.as_bytes());
-        Ok(pair.map(etcd_client::KeyValue::mod_revision))
+        self.ask(Request::Put, PutRequest { key: key.into(), value: value.into() }).await?;
+        let read = self.ask(Request::Range, read_of(key)).await?;
+        let pair = read.kvs.iter().find(|pair| pair.value == value.as_bytes());
+        Ok(pair.map(|pair| pair.mod_revision))
     }
 
     /// Removes the key of a [`probe`](Self::probe). Returns the revision since when it is gone.
     pub async fn remove_probe(&self, key: &str) -> Result<i64, LiveError> {
-        let mut keys = self.client.kv_client();
-        let reply = self.ask(Request::DeleteRange, keys.delete(key, None)).await?;
-        Ok(reply.header().map_or(0, etcd_client::ResponseHeader::revision))
+        let request = DeleteRangeRequest { key: key.into(), range_end: Vec::new() };
+        let reply = self.ask(Request::DeleteRange, request).await?;
+        Ok(reply.header.map_or(0, |header| header.revision))
     }
 
     /// Opens a snapshot stream; its first message has arrived when this returns.
     pub async fn snapshot(&self) -> Result<SnapshotStream, LiveError> {
-        let mut maintenance = self.client.maintenance_client();
-        let messages = timeout(self.stall_timeout, maintenance.snapshot())
+        let messages = timeout(self.stall_timeout, self.client.snapshot())
             .await
             .map_err(|_| self.peer.silent(Request::Snapshot, self.stall_timeout))?
             .map_err(|error| self.peer.failed(Request::Snapshot, error))?;
         SnapshotStream::open(self.peer.clone(), messages, self.stall_timeout).await
     }
 
-    async fn log_in(&mut self, options: &ConnectOptions) -> Result<(), LiveError> {
+    async fn log_in(&self, options: &ConnectOptions) -> Result<(), LiveError> {
         let Some(credentials) = &options.credentials else { return Ok(()) };
-        let user = (credentials.user.clone(), credentials.password.reveal().to_owned());
-        let login = timeout(self.command_timeout, self.client.update_user(Some(user)))
+        let login = self.client.log_in(&credentials.user, &credentials.password);
+        let login = timeout(self.command_timeout, login)
             .await
             .map_err(|_| self.peer.silent(Request::Authenticate, self.command_timeout))?
             .map_err(|error| self.peer.failed(Request::Authenticate, error));
@@ -195,14 +183,14 @@ impl Connection {
         }
     }
 
-    async fn ask<T>(
-        &self,
-        request: Request,
-        reply: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, LiveError> {
-        match timeout(self.command_timeout, reply).await {
-            Ok(reply) => reply.map_err(|error| self.peer.failed(request, error)),
+    async fn ask<C: Call>(&self, request: Request, message: C) -> Result<C::Response, LiveError> {
+        match timeout(self.command_timeout, self.client.call(message)).await {
+            Ok(reply) => reply.map_err(|status| self.peer.failed(request, status)),
             Err(_) => Err(self.peer.silent(request, self.command_timeout)),
         }
     }
+}
+
+fn read_of(key: &str) -> RangeRequest {
+    RangeRequest { key: key.into(), range_end: Vec::new() }
 }

@@ -259,15 +259,12 @@ impl Peer {
         LiveError::TimedOut { endpoint: self.endpoint.clone(), request, after }
     }
 
-    pub(crate) fn failed(&self, request: Request, error: etcd_client::Error) -> LiveError {
+    pub(crate) fn failed(&self, request: Request, status: Status) -> LiveError {
         let endpoint = self.endpoint.clone();
-        let lost = match error {
-            etcd_client::Error::GRpcStatus(status) => match Refusal::from_status(&status) {
-                Some(refusal) => return LiveError::Refused { endpoint, request, refusal },
-                None => Lost(Box::new(status)),
-            },
-            other => Lost(Box::new(other)),
-        };
+        if let Some(refusal) = Refusal::from_status(&status) {
+            return LiveError::Refused { endpoint, request, refusal };
+        }
+        let lost = Lost(Box::new(status));
         if let Some(source) = DialFailure::find(lost.0.as_ref()) {
             return LiveError::Unreachable { endpoint, source };
         }

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use etcd_client::ResponseHeader;
+use etcd_rpc::{AlarmType, ResponseHeader};
 use etcd_schema::{ClusterId, MemberId};
 
 /// Who answered, and where its history stood.
@@ -20,13 +20,13 @@ pub struct Header {
     pub raft_term: u64,
 }
 
-impl From<Option<&ResponseHeader>> for Header {
-    fn from(header: Option<&ResponseHeader>) -> Self {
+impl From<Option<ResponseHeader>> for Header {
+    fn from(header: Option<ResponseHeader>) -> Self {
         header.map_or_else(Self::default, |header| Self {
-            cluster_id: ClusterId(header.cluster_id()),
-            member_id: MemberId(header.member_id()),
-            revision: header.revision(),
-            raft_term: header.raft_term(),
+            cluster_id: ClusterId(header.cluster_id),
+            member_id: MemberId(header.member_id),
+            revision: header.revision,
+            raft_term: header.raft_term,
         })
     }
 }
@@ -78,24 +78,24 @@ impl Status {
     }
 }
 
-impl From<&etcd_client::StatusResponse> for Status {
-    fn from(reply: &etcd_client::StatusResponse) -> Self {
+impl From<etcd_rpc::StatusResponse> for Status {
+    fn from(reply: etcd_rpc::StatusResponse) -> Self {
         Self {
-            header: reply.header().into(),
-            version: reply.version().to_owned(),
-            db_size: reply.db_size(),
-            db_size_in_use: reply.raft_used_db_size(),
-            leader: Some(reply.leader()).filter(|id| *id != 0).map(MemberId),
-            raft_index: reply.raft_index(),
-            raft_term: reply.raft_term(),
-            raft_applied_index: reply.raft_applied_index(),
-            errors: reply.errors().to_vec(),
-            is_learner: reply.is_learner(),
-            storage_version: reply.storage_version().to_owned(),
-            db_size_quota: reply.db_size_quota(),
-            downgrade: reply.downgrade_info().map(|info| Downgrade {
-                enabled: info.enabled(),
-                target_version: info.target_version().to_owned(),
+            header: reply.header.into(),
+            version: reply.version,
+            db_size: reply.db_size,
+            db_size_in_use: reply.db_size_in_use,
+            leader: Some(reply.leader).filter(|id| *id != 0).map(MemberId),
+            raft_index: reply.raft_index,
+            raft_term: reply.raft_term,
+            raft_applied_index: reply.raft_applied_index,
+            errors: reply.errors,
+            is_learner: reply.is_learner,
+            storage_version: reply.storage_version,
+            db_size_quota: reply.db_size_quota,
+            downgrade: reply.downgrade_info.map(|info| Downgrade {
+                enabled: info.enabled,
+                target_version: info.target_version,
             }),
         }
     }
@@ -125,16 +125,16 @@ pub struct Member {
     pub is_learner: bool,
 }
 
-impl From<&etcd_client::MemberListResponse> for Members {
-    fn from(reply: &etcd_client::MemberListResponse) -> Self {
-        let members = reply.members().iter().map(|member| Member {
-            id: MemberId(member.id()),
-            name: member.name().to_owned(),
-            peer_urls: member.peer_urls().to_vec(),
-            client_urls: member.client_urls().to_vec(),
-            is_learner: member.is_learner(),
+impl From<etcd_rpc::MemberListResponse> for Members {
+    fn from(reply: etcd_rpc::MemberListResponse) -> Self {
+        let members = reply.members.into_iter().map(|member| Member {
+            id: MemberId(member.id),
+            name: member.name,
+            peer_urls: member.peer_urls,
+            client_urls: member.client_urls,
+            is_learner: member.is_learner,
         });
-        Self { header: reply.header().into(), members: members.collect() }
+        Self { header: reply.header.into(), members: members.collect() }
     }
 }
 
@@ -151,13 +151,13 @@ pub struct HashKv {
     pub hash_revision: i64,
 }
 
-impl From<&etcd_client::HashKvResponse> for HashKv {
-    fn from(reply: &etcd_client::HashKvResponse) -> Self {
+impl From<etcd_rpc::HashKvResponse> for HashKv {
+    fn from(reply: etcd_rpc::HashKvResponse) -> Self {
         Self {
-            header: reply.header().into(),
-            hash: reply.hash(),
-            compact_revision: reply.compact_version(),
-            hash_revision: reply.hash_revision(),
+            header: reply.header.into(),
+            hash: reply.hash,
+            compact_revision: reply.compact_revision,
+            hash_revision: reply.hash_revision,
         }
     }
 }
@@ -192,13 +192,13 @@ impl fmt::Display for AlarmKind {
     }
 }
 
-impl From<&etcd_client::AlarmMember> for Alarm {
-    fn from(alarm: &etcd_client::AlarmMember) -> Self {
+impl From<&etcd_rpc::AlarmMember> for Alarm {
+    fn from(alarm: &etcd_rpc::AlarmMember) -> Self {
         let kind = match alarm.alarm() {
-            etcd_client::AlarmType::None => AlarmKind::None,
-            etcd_client::AlarmType::Nospace => AlarmKind::NoSpace,
-            etcd_client::AlarmType::Corrupt => AlarmKind::Corrupt,
+            AlarmType::None => AlarmKind::None,
+            AlarmType::NoSpace => AlarmKind::NoSpace,
+            AlarmType::Corrupt => AlarmKind::Corrupt,
         };
-        Self { member_id: MemberId(alarm.member_id()), kind }
+        Self { member_id: MemberId(alarm.member_id), kind }
     }
 }

@@ -20,6 +20,7 @@
 use advice::{Advice, advise};
 use std::time::Duration;
 
+use etcd_rpc::{SnapshotResponse, Streaming};
 use tokio::time::timeout;
 
 use crate::dial::seconds;
@@ -152,7 +153,7 @@ fn len(blob: &[u8]) -> u64 {
 #[derive(Debug)]
 pub struct SnapshotStream {
     peer: Peer,
-    messages: etcd_client::SnapshotStreaming,
+    messages: Streaming<SnapshotResponse>,
     stall_timeout: Duration,
     version: String,
     progress: Progress,
@@ -172,7 +173,7 @@ impl SnapshotStream {
     /// Reads the first message, which may be a refusal.
     pub(crate) async fn open(
         peer: Peer,
-        mut messages: etcd_client::SnapshotStreaming,
+        mut messages: Streaming<SnapshotResponse>,
         stall_timeout: Duration,
     ) -> Result<Self, LiveError> {
         let first = match timeout(stall_timeout, messages.message()).await {
@@ -185,15 +186,14 @@ impl SnapshotStream {
             Ok(Ok(None)) => return Err(peer.streams(StreamFault::Empty)),
             Ok(Ok(Some(message))) => message,
         };
-        let blob = first.blob().to_vec();
-        let progress = Progress::of_first(first.remaining_bytes(), &blob);
+        let progress = Progress::of_first(first.remaining_bytes, &first.blob);
         Ok(Self {
             progress: progress.map_err(|fault| peer.streams(fault))?,
             peer,
             messages,
             stall_timeout,
-            version: first.version().to_owned(),
-            state: State::First(first.remaining_bytes(), blob),
+            version: first.version,
+            state: State::First(first.remaining_bytes, first.blob),
         })
     }
 
@@ -226,7 +226,7 @@ impl SnapshotStream {
             State::Done => return Ok(None),
             State::First(remaining, blob) => (remaining, blob),
             State::Streaming => match self.message().await? {
-                Some(message) => (message.remaining_bytes(), message.blob().to_vec()),
+                Some(message) => (message.remaining_bytes, message.blob),
                 None => return Err(self.peer.streams(self.cut())),
             },
         };
@@ -239,7 +239,7 @@ impl SnapshotStream {
         Ok(Some(part))
     }
 
-    async fn message(&mut self) -> Result<Option<etcd_client::SnapshotResponse>, LiveError> {
+    async fn message(&mut self) -> Result<Option<SnapshotResponse>, LiveError> {
         let (received, total, after) = (self.received(), self.total(), self.stall_timeout);
         match timeout(after, self.messages.message()).await {
             Ok(Ok(message)) => Ok(message),

@@ -10,7 +10,7 @@
 //! tombstones between them, as in a Kubernetes cluster between two compactions.
 
 use anyhow::{Context, Result};
-use etcd_client::{Client, Txn, TxnOp};
+use etcd_rpc::{Channel, Client, DeleteRangeRequest, Operation, PutRequest, RequestOp, TxnRequest};
 
 /// Well below the 1.5 MiB that a server takes in a request.
 const TXN_VALUES_BYTES: u64 = 512 * 1024;
@@ -51,8 +51,9 @@ pub struct Written {
 pub async fn write(endpoint: &str, load: &Load) -> Result<Written> {
     let mut workers = tokio::task::JoinSet::new();
     for number in 0..load.connections {
-        let client = Client::connect([endpoint], None).await.context("cannot connect")?;
-        workers.spawn(Worker::new(number, load).run(client));
+        let server = Channel::from_shared(endpoint.to_owned()).context("no URL")?;
+        let channel = server.connect().await.context("cannot connect")?;
+        workers.spawn(Worker::new(number, load).run(Client::new(channel)));
     }
     let mut all = Written::default();
     while let Some(worker) = workers.join_next().await {
@@ -84,12 +85,15 @@ impl Worker {
         }
     }
 
-    async fn run(mut self, mut client: Client) -> Result<Written> {
+    async fn run(mut self, client: Client) -> Result<Written> {
         let share = self.load.bytes / self.load.connections;
         let mut transactions = 0;
         while self.written.bytes < share {
             let operations = self.transaction(transactions % DELETE_EVERY == DELETE_EVERY - 1);
-            client.txn(Txn::new().and_then(operations)).await.context("the server refused")?;
+            let success =
+                operations.into_iter().map(|request| RequestOp { request: Some(request) });
+            let request = TxnRequest { success: success.collect() };
+            client.call(request).await.context("the server refused")?;
             transactions += 1;
         }
         Ok(self.written)
@@ -97,7 +101,7 @@ impl Worker {
 
     /// One transaction. etcd refuses two operations on one key, so overwritten keys are drawn from
     /// stripes: the n-th put draws a key whose number is n modulo the greatest number of puts.
-    fn transaction(&mut self, with_delete: bool) -> Vec<TxnOp> {
+    fn transaction(&mut self, with_delete: bool) -> Vec<Operation> {
         let mut operations = Vec::new();
         let mut bytes = 0;
         let old_keys = self.keys;
@@ -115,20 +119,21 @@ impl Worker {
             };
             let value = self.value();
             bytes += u64::try_from(value.len()).expect("a length fits 64 bits");
-            operations.push(TxnOp::put(self.key(key), value, None));
+            operations.push(Operation::Put(PutRequest { key: self.key(key), value }));
             self.written.puts += 1;
         }
         self.written.bytes += bytes;
         if with_delete && stripes > 0 {
             let key = self.random.below(stripes) * (TXN_PUTS_MAX + 1) + TXN_PUTS_MAX;
-            operations.push(TxnOp::delete(self.key(key), None));
+            let request = DeleteRangeRequest { key: self.key(key), range_end: Vec::new() };
+            operations.push(Operation::DeleteRange(request));
             self.written.deletes += 1;
         }
         operations
     }
 
-    fn key(&self, number: u64) -> String {
-        format!("/registry/pods/namespace-{:02}/workload-{number:010}", self.number)
+    fn key(&self, number: u64) -> Vec<u8> {
+        format!("/registry/pods/namespace-{:02}/workload-{number:010}", self.number).into_bytes()
     }
 
     /// Text that compresses about as well as the objects of a Kubernetes cluster do: a random word
@@ -177,14 +182,14 @@ mod tests {
         Worker::new(0, &load)
     }
 
-    fn described(worker: &mut Worker) -> Vec<String> {
-        (0..20).map(|n| format!("{:?}", worker.transaction(n % 4 == 3))).collect()
+    fn transactions(worker: &mut Worker) -> Vec<Vec<Operation>> {
+        (0..20).map(|n| worker.transaction(n % 4 == 3)).collect()
     }
 
     #[test]
     fn the_same_seed_writes_the_same_and_another_does_not() {
-        assert_eq!(described(&mut worker(1)), described(&mut worker(1)));
-        assert_ne!(described(&mut worker(1)), described(&mut worker(2)));
+        assert_eq!(transactions(&mut worker(1)), transactions(&mut worker(1)));
+        assert_ne!(transactions(&mut worker(1)), transactions(&mut worker(2)));
     }
 
     #[test]
@@ -192,12 +197,11 @@ mod tests {
         let mut worker = worker(1);
         for n in 0..50 {
             let operations = worker.transaction(n % 4 == 3);
-            let keys: HashSet<String> = operations
+            let keys: HashSet<&[u8]> = operations
                 .iter()
-                .map(|operation| {
-                    let text = format!("{operation:?}");
-                    let key = text.split("key: ").nth(1).expect("every operation has a key");
-                    key.split(']').next().expect("a key ends").to_owned()
+                .map(|operation| match operation {
+                    Operation::Put(request) => &request.key[..],
+                    Operation::DeleteRange(request) => &request.key[..],
                 })
                 .collect();
             assert_eq!(keys.len(), operations.len());

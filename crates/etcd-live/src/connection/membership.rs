@@ -3,7 +3,7 @@
 //! One at a time: etcd counts a majority of the new members for each. It refuses what would leave too few that run, and, for
 //! seconds after a member went away or came, everything (`unhealthy cluster`): what is refused so is to be tried again.
 
-use etcd_client::MemberAddOptions;
+use etcd_rpc::{MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest};
 use etcd_schema::MemberId;
 
 use super::Connection;
@@ -12,8 +12,7 @@ use crate::error::{LiveError, Request};
 impl Connection {
     /// Removes a member. Its id is never used again, and its data are of no use any more.
     pub async fn remove_member(&self, id: MemberId) -> Result<(), LiveError> {
-        let mut cluster = self.client.cluster_client();
-        self.ask(Request::MemberRemove, cluster.member_remove(id.0)).await?;
+        self.ask(Request::MemberRemove, MemberRemoveRequest { id: id.0 }).await?;
         Ok(())
     }
 
@@ -24,20 +23,14 @@ impl Connection {
         peer_urls: &[String],
         as_learner: bool,
     ) -> Result<MemberId, LiveError> {
-        let mut cluster = self.client.cluster_client();
-        let options = match as_learner {
-            true => MemberAddOptions::new().with_is_learner(),
-            false => MemberAddOptions::new(),
-        };
-        let adding = cluster.member_add(peer_urls, Some(options));
-        let reply = self.ask(Request::MemberAdd, adding).await?;
-        Ok(MemberId(reply.member().map_or(0, etcd_client::Member::id)))
+        let request = MemberAddRequest { peer_urls: peer_urls.to_vec(), is_learner: as_learner };
+        let reply = self.ask(Request::MemberAdd, request).await?;
+        Ok(MemberId(reply.member.map_or(0, |member| member.id)))
     }
 
     /// Gives a learner its vote. Refused until it has caught up with the leader.
     pub async fn promote_member(&self, id: MemberId) -> Result<(), LiveError> {
-        let mut cluster = self.client.cluster_client();
-        self.ask(Request::MemberPromote, cluster.member_promote(id.0)).await?;
+        self.ask(Request::MemberPromote, MemberPromoteRequest { id: id.0 }).await?;
         Ok(())
     }
 }
