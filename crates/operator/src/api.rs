@@ -21,6 +21,7 @@ mod phase;
 mod restore;
 mod retention;
 mod schedule;
+mod schemas;
 mod store;
 
 pub use backup::{

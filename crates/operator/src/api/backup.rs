@@ -1,5 +1,6 @@
 //! `EtcdBackup`: a request for one backup, and what came of it.
 
+use super::schemas::{ConditionSchema, TimeSchema};
 use super::{BackupPhase, ClusterAccess, JobOptions};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -135,6 +136,7 @@ pub struct EtcdBackupStatus {
     /// are of another cluster. `SpecChanged`: a change of the spec is ignored. `Deleted`: why an object that is being
     /// deleted is still there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// The generation of the object that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,6 +159,7 @@ pub struct EtcdBackupStatus {
     pub left_nothing: Option<u32>,
     /// When the next attempt is made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub retry_at: Option<Time>,
     /// The name of the backup in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -187,9 +190,11 @@ pub struct EtcdBackupStatus {
     pub verification: Option<BackupVerification>,
     /// When the backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub started_at: Option<Time>,
     /// When the backup succeeded or failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub finished_at: Option<Time>,
 }
 

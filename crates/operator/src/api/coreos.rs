@@ -4,6 +4,7 @@
 //! operator could not do without. Everything else is checked by [`compat`](crate::compat), which can report a mistake in
 //! the object's status.
 
+use super::schemas::{ConditionSchema, TimeSchema};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -148,9 +149,11 @@ pub struct CoreosBackupStatus {
     pub etcd_revision: Option<i64>,
     /// When the last successful backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub last_success_date: Option<Time>,
     /// When the last backup started, successful or not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub last_execution_date: Option<Time>,
     /// The path of the last snapshot, in the form of the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -169,12 +172,14 @@ pub struct CoreosBackupStatus {
     pub attempts: Option<u32>,
     /// When the next attempt is made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub retry_at: Option<Time>,
     /// The generation of the object that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// `Succeeded`: whether the last backup succeeded. `Pruned`: whether the files beyond `maxBackups` were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
 }
 

@@ -1,5 +1,6 @@
 //! Options for the pods that the operator starts.
 
+use super::schemas::{ResourcesSchema, TolerationSchema};
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,12 +23,14 @@ pub struct JobOptions {
     pub security_context: Option<JobUser>,
     /// Resource requests and limits of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<ResourcesSchema>")]
     pub resources: Option<ResourceRequirements>,
     /// Labels that a node must have to run the pods.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
     /// Taints of nodes that the pods tolerate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<TolerationSchema>")]
     pub tolerations: Vec<Toleration>,
 }
 

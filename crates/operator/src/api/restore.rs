@@ -1,5 +1,6 @@
 //! `EtcdRestore`: a request to restore a backup, and what came of it.
 
+use super::schemas::{ConditionSchema, TimeSchema};
 use super::{ClusterAccess, JobOptions, StoreCredentials};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -233,6 +234,7 @@ pub struct EtcdRestoreStatus {
     /// late and is ignored. `RevisionFallen`: the latest backup has a lower revision than an earlier one; the message
     /// names both.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// The generation of the object that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -276,15 +278,19 @@ pub struct EtcdRestoreStatus {
     pub failure: Option<RestoreFailure>,
     /// When etcd was started again on the old data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub started_again_at: Option<Time>,
     /// When the current phase started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub phase_since: Option<Time>,
     /// When the restore started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub started_at: Option<Time>,
     /// When the restore succeeded or failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub finished_at: Option<Time>,
 }
 

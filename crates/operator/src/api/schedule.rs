@@ -1,5 +1,6 @@
 //! `EtcdBackupSchedule`: recurring backups.
 
+use super::schemas::{ConditionSchema, TimeSchema};
 use super::{EtcdBackupSpec, RetentionSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -103,6 +104,7 @@ pub struct EtcdBackupScheduleStatus {
     /// were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier
     /// one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// The generation of the object that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,12 +114,15 @@ pub struct EtcdBackupScheduleStatus {
     pub active: Option<String>,
     /// The last scheduled time that was handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub last_schedule_time: Option<Time>,
     /// The next scheduled time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub next_schedule_time: Option<Time>,
     /// When the last successful backup finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub last_success_time: Option<Time>,
     /// The revision of the last successful backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,6 +132,7 @@ pub struct EtcdBackupScheduleStatus {
     pub last_success_backup: Option<String>,
     /// When a backup last failed for good, after all its attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub last_failure_time: Option<Time>,
     /// The last value of `lifeboat.dev/run-now` that was handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]

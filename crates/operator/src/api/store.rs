@@ -1,5 +1,6 @@
 //! `BackupStore`: where backups are stored.
 
+use super::schemas::{ConditionSchema, TimeSchema};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -114,6 +115,7 @@ pub struct BackupStoreStatus {
     /// against deletion for some time, which delays pruning. `Decryptable`: whether the private key here can decrypt
     /// new backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// The id of the repository in the store. Backups are written only to this repository. If it is gone, for example
     /// because a disk is not mounted, no new one is created in its place. To accept another repository, set the
@@ -128,6 +130,7 @@ pub struct BackupStoreStatus {
     pub backups: Option<u64>,
     /// When the store was last checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
     pub checked_at: Option<Time>,
 }
 

@@ -9,9 +9,6 @@
 
 use serde_json::{Map, Value, json};
 
-/// A quantity of Kubernetes, such as `250m` or `1Gi`.
-const QUANTITY: &str = r"^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$";
-
 /// Tidies the schema of a kind.
 pub(super) fn tidy_schema(schema: &mut Value) {
     let spec = &mut schema["properties"]["spec"];
@@ -31,7 +28,11 @@ fn tidy_fields(schema: &mut Value) {
     if let Some(properties) = fields.get_mut("properties").and_then(Value::as_object_mut) {
         for (name, property) in properties {
             tidy_fields(property);
-            adjust_known_type(name, property);
+            // With one list entry for each type, applying one condition leaves the others alone.
+            if name == "conditions" {
+                property["x-kubernetes-list-type"] = json!("map");
+                property["x-kubernetes-list-map-keys"] = json!(["type"]);
+            }
         }
     }
     for below in ["items", "additionalProperties"] {
@@ -63,29 +64,6 @@ fn plain_numbers(fields: &mut Map<String, Value>) {
 fn whole_number(value: &Value) -> Option<i64> {
     let number = value.as_f64().filter(|number| number.fract() == 0.0)?;
     format!("{number:.0}").parse().ok()
-}
-
-/// Adjusts types of Kubernetes itself, whose descriptions are too long or missing.
-fn adjust_known_type(name: &str, property: &mut Value) {
-    match name {
-        // With one list entry for each type, applying one condition leaves the others alone.
-        "conditions" => {
-            property["x-kubernetes-list-type"] = json!("map");
-            property["x-kubernetes-list-map-keys"] = json!(["type"]);
-        }
-        "resources" => {
-            // Claims of devices are of no use here, and older servers do not know them.
-            if let Some(properties) = property["properties"].as_object_mut() {
-                properties.remove("claims");
-            }
-            for amounts in ["limits", "requests"] {
-                let about = "An amount, in quotes: `\"1\"`, `250m`, `512Mi`.";
-                property["properties"][amounts]["additionalProperties"] =
-                    json!({"description": about, "pattern": QUANTITY, "type": "string"});
-            }
-        }
-        _ => {}
-    }
 }
 
 fn first_paragraph(text: &str) -> String {
