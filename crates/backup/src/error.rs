@@ -8,6 +8,7 @@ use repository::{ClusterName, RepositoryError, lease::LeaseError};
 use snapshot::{OfflineError, SaveError, SnapshotError};
 use std::path::PathBuf;
 use stores::StoreError;
+use units::Revision;
 
 /// Why there is no snapshot to keep. No repository has got a backup.
 #[derive(Debug, thiserror::Error)]
@@ -37,10 +38,10 @@ pub enum BackupError {
     Include(#[from] IncludeError),
     /// The members' data differ, and that shall be an error.
     #[error("at revision {revision} the data of members {} differ from the snapshot's", differed.join(", "))]
-    MembersDiffer { revision: i64, differed: Vec<String> },
+    MembersDiffer { revision: Revision, differed: Vec<String> },
     /// The snapshot is older than what its member had said before.
     #[error("the members were at revision {promised}, but the snapshot is of {found}")]
-    WentBack { promised: u64, found: i64 },
+    WentBack { promised: Revision, found: Revision },
     /// A file of a size that no database has.
     #[error("{} has {bytes} bytes, which is no whole number of pages", path.display())]
     Size { path: PathBuf, bytes: u64 },

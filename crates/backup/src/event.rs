@@ -5,6 +5,7 @@ use etcd_live::{Endpoint, one_line};
 use repository::{Manifest, listing::FallenRevision};
 use snapshot::{Finding, Replayed, SaveError};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
+use units::Revision;
 
 /// Something that happened. Repositories are counted in the order in which they were given.
 #[derive(Clone, Debug)]
@@ -42,7 +43,7 @@ pub enum Event {
     Found(Finding),
     /// The members were asked for the hash of what the snapshot holds.
     HashKv {
-        revision: i64,
+        revision: Revision,
         /// Members with the same data.
         agreed: Vec<String>,
         /// Members whose data differs.

@@ -7,6 +7,7 @@ use etcd_schema::ClusterId;
 use jiff::Timestamp;
 use repository::manifest::{Etcd, Member, Source, SourceDoubt, Verification};
 use snapshot::{DIGEST_BYTES, Snapshot, SnapshotError, Survey, Verified};
+use units::Revision;
 
 /// What is known of a proved snapshot.
 #[derive(Clone, Debug)]
@@ -51,7 +52,7 @@ pub(crate) fn etcd_of(
         version: version_of(survey),
         cluster_id: None,
         revision: survey.revision(),
-        compact_revision: survey.meta.compact_revision().unwrap_or(0),
+        compact_revision: Revision(survey.meta.compact_revision().unwrap_or(0)),
         hash: survey.status_hash,
         total_key: survey.pairs(),
         live_keys: snapshot.live_keys()?,

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use repository::manifest::HashKvComparison;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
+use units::Revision;
 
 /// How long a member that is behind is waited for. One that needs longer is cut off, or in trouble.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -36,7 +37,7 @@ pub enum HashKvPolicy {
 struct HashKvAnswer {
     hash: u32,
     /// Not 0 or -1: those stand for a store that was never compacted.
-    compact_revision: Option<i64>,
+    compact_revision: Option<Revision>,
 }
 
 /// What all members answered, by their ids.
@@ -48,7 +49,7 @@ pub(crate) async fn ask_members(
     connector: &Connector,
     endpoints: &[Endpoint],
     members: &[Member],
-    revision: i64,
+    revision: Revision,
 ) -> HashKvAnswers {
     let given = endpoints.iter().map(|endpoint| ask(connector, endpoint, revision));
     let mut answers: BTreeMap<MemberId, HashKvAnswer> =
@@ -63,7 +64,7 @@ pub(crate) async fn ask_members(
 async fn ask_by_its_urls(
     connector: &Connector,
     member: &Member,
-    revision: i64,
+    revision: Revision,
 ) -> Option<(MemberId, HashKvAnswer)> {
     for url in &member.client_urls {
         let Ok(endpoint) = url.parse() else { continue };
@@ -79,11 +80,12 @@ async fn ask_by_its_urls(
 async fn ask(
     connector: &Connector,
     endpoint: &Endpoint,
-    revision: i64,
+    revision: Revision,
 ) -> Option<(MemberId, HashKvAnswer)> {
     let connection = connector.connect(endpoint).await.ok()?;
     let answer = retry_until_caught_up(|| connection.hash_kv(revision)).await.ok()?;
-    let compact_revision = (answer.compact_revision > 0).then_some(answer.compact_revision);
+    let compact_revision =
+        (answer.compact_revision > Revision::UNSET).then_some(answer.compact_revision);
     Some((answer.header.member_id, HashKvAnswer { hash: answer.hash, compact_revision }))
 }
 
@@ -110,7 +112,7 @@ pub(crate) fn compare_hashes(
     own: &etcd_schema::HashKv,
 ) -> HashKvComparison {
     let mut result = of_snapshot(own);
-    let compacted = own.compact_revision.filter(|revision| *revision > 0);
+    let compacted = own.compact_revision.filter(|revision| *revision > 0).map(Revision);
     let unlisted = answers.keys().filter(|id| !members.iter().any(|member| member.id == **id));
     for id in members.iter().map(|member| &member.id).chain(unlisted) {
         let group = match answers.get(id) {
@@ -128,7 +130,7 @@ pub(crate) fn compare_hashes(
 pub(crate) fn of_snapshot(own: &etcd_schema::HashKv) -> HashKvComparison {
     HashKvComparison {
         hash: own.hash,
-        compact_revision: own.compact_revision.unwrap_or(0),
+        compact_revision: Revision(own.compact_revision.unwrap_or(0)),
         agreed: Vec::new(),
         differed: Vec::new(),
         unasked: Vec::new(),
@@ -174,7 +176,10 @@ mod tests {
     fn members_are_sorted_by_what_their_hashes_can_tell() {
         let member = |id| Member { id: MemberId(id), ..Member::default() };
         let members = [member(0xa), member(0xb), member(0xc), member(0xd)];
-        let answer = |hash, compact_revision| HashKvAnswer { hash, compact_revision };
+        let answer = |hash, compacted: Option<i64>| HashKvAnswer {
+            hash,
+            compact_revision: compacted.map(Revision),
+        };
         let answers = HashKvAnswers(BTreeMap::from([
             (MemberId(0xa), answer(7, Some(5))),
             (MemberId(0xb), answer(8, Some(5))),

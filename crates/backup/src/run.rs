@@ -248,7 +248,7 @@ impl RunningBackup<'_> {
         }
         let (packed, prepared) = unless_interrupted(&mut interrupted, self.prepare()).await??;
         let started = prepared.dated().unwrap_or(started);
-        let id = BackupId::new(prepared.at_least(), started);
+        let id = BackupId::new(prepared.at_least().to_unsigned(), started);
         let (spool, filling) = prepared.into_spool(options)?;
         let (facts, ready) = (OnceLock::new(), Notify::new());
         let made: Vec<_> = self.job.targets.iter().map(|_| OnceLock::new()).collect();

@@ -104,7 +104,7 @@ fn a_live_cluster_goes_into_two_repositories_and_every_member_agrees() {
 
         for (target, manifest) in job.targets.iter().zip(&manifests) {
             let etcd = &manifest.etcd;
-            assert_eq!((etcd.revision, etcd.hash_kv.hash), (revision, known.hash), "{version:?}");
+            assert_eq!((etcd.revision.0, etcd.hash_kv.hash), (revision, known.hash), "{version:?}");
             assert_eq!(etcd.hash_kv.agreed.len(), 3, "{:?}", etcd.hash_kv);
             assert_eq!(
                 (etcd.members.len(), manifest.id.at_least()),

@@ -11,6 +11,7 @@ use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
 };
+use units::Revision;
 
 /// The board. One for the life of the process: counters survive a reload.
 #[derive(Debug, Default)]
@@ -28,7 +29,7 @@ pub struct PlaceStatus {
     /// The name of the newest backup.
     pub backup: Option<String>,
     /// The revision of the newest backup.
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// The kind of the newest failure, if nothing succeeded since.
     pub failing: Option<&'static str>,
     /// Whether there was no success for too long.
@@ -95,7 +96,7 @@ impl StatusBoard {
     fn record_newest(&self, place: &PlaceLabels, newest: &NewestBackup) {
         let metrics = &self.metrics;
         metrics.last_success.get_or_create(place).set(seconds(newest.finished));
-        metrics.last_revision.get_or_create(place).set(newest.revision);
+        metrics.last_revision.get_or_create(place).set(newest.revision.0);
         metrics.size.get_or_create(place).set(gauge(newest.bytes));
         metrics.stored_size.get_or_create(place).set(gauge(newest.stored_bytes));
         let mut places = self.places();

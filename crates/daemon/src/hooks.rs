@@ -15,6 +15,7 @@ use serde::Serialize;
 use settings::{Hook, HookEvent};
 use std::{process::Stdio, sync::Arc};
 use tokio::{io::AsyncWriteExt, sync::mpsc};
+use units::Revision;
 use userfile::Secret;
 
 /// Events that may wait for a slow hook. A daemon has a few per cluster and hour.
@@ -43,7 +44,7 @@ pub struct HookMessage {
     pub backups: Vec<String>,
     /// The revision of the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// Bytes of the snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
@@ -321,7 +322,7 @@ mod tests {
         let event = HookMessage {
             repository: Some("bucket".to_owned()),
             backups: vec!["a".to_owned(), "b".to_owned()],
-            revision: Some(7),
+            revision: Some(Revision(7)),
             ..event()
         };
         let metrics = told(hook, &event).await;

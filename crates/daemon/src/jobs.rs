@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use repository::{BackupId, ClusterName, listing::FallenRevision};
 use std::{sync::Arc, time::Duration};
+use units::Revision;
 
 /// Why [`DaemonJobs`] cannot be made of the settings.
 pub type JobsError = Box<dyn std::error::Error + Send + Sync>;
@@ -81,7 +82,7 @@ pub struct MadeBackup {
     /// The name of the backup.
     pub id: BackupId,
     /// The newest revision in the snapshot.
-    pub revision: i64,
+    pub revision: Revision,
     /// When it was whole.
     pub finished: Timestamp,
     /// Size of the snapshot.
@@ -121,7 +122,7 @@ pub struct NewestBackup {
     /// The name of the backup.
     pub id: BackupId,
     /// The newest revision in the snapshot.
-    pub revision: i64,
+    pub revision: Revision,
     /// When it was whole.
     pub finished: Timestamp,
     /// Size of the snapshot.

@@ -326,7 +326,7 @@ impl ClusterRunner {
         let cluster = &self.plan.cluster;
         self.shared.board.record_backup(cluster, repository, made);
         tracing::info!(
-            %cluster, repository, backup = %made.id, revision = made.revision, bytes = made.bytes,
+            %cluster, repository, backup = %made.id, revision = made.revision.0, bytes = made.bytes,
             stored_bytes = made.stored_bytes, seconds = made.took.as_secs_f64(), "backup done"
         );
         if !made.differing_members.is_empty() {

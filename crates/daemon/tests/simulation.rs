@@ -41,6 +41,7 @@ use tokio::{
     sync::{Semaphore, watch},
     time::Instant,
 };
+use units::Revision;
 
 const SEEDS: u64 = 150;
 const HOUR: Duration = Duration::from_secs(3600);
@@ -146,7 +147,7 @@ impl Simulated {
         lease.commit(&manifest(id, order, lease.fence(), &content)).await?;
         Ok(BackupOutcome::Made(Box::new(MadeBackup {
             id,
-            revision: 7,
+            revision: Revision(7),
             finished: self.clock.now(),
             bytes: 1,
             stored_bytes: 1,

@@ -355,6 +355,7 @@ mod tests {
     use super::*;
     use crate::reply::Header;
     use etcd_schema::{ClusterId, MemberId};
+    use units::Revision;
 
     const LEADER: MemberId = MemberId(1);
 
@@ -368,7 +369,7 @@ mod tests {
                 header: Header {
                     cluster_id: ClusterId(7),
                     member_id: MemberId(id),
-                    revision: 1,
+                    revision: Revision(1),
                     raft_term: 2,
                 },
                 leader: Some(LEADER),

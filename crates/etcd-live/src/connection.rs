@@ -5,6 +5,7 @@ mod membership;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use units::Revision;
 
 use etcd_rpc::{
     AlarmRequest, Call, Client, DeleteRangeRequest, HashKvRequest, MemberListRequest, PutRequest,
@@ -103,15 +104,15 @@ impl Connection {
         Ok(self.ask(Request::MemberList, MemberListRequest {}).await?.into())
     }
 
-    /// The hash of this member's history up to `revision`; 0 stands for its newest.
+    /// The hash of this member's history up to `revision`; [`Revision::UNSET`] stands for its newest.
     ///
     /// Takes the time to read the whole database, so only the connection is watched, not the clock.
     ///
     /// Asked by number for the revision that history was compacted to, etcd refuses, or gives a hash that it stored
     /// before. While nothing was written since, it is asked for its newest instead, which it always reckons.
-    pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, LiveError> {
-        if revision != 0 && self.status().await?.header.revision == revision {
-            let newest = self.ask_hash_kv(0).await?;
+    pub async fn hash_kv(&self, revision: Revision) -> Result<HashKv, LiveError> {
+        if revision != Revision::UNSET && self.status().await?.header.revision == revision {
+            let newest = self.ask_hash_kv(Revision::UNSET).await?;
             if newest.header.revision == revision {
                 return Ok(newest);
             }
@@ -119,8 +120,8 @@ impl Connection {
         self.ask_hash_kv(revision).await
     }
 
-    async fn ask_hash_kv(&self, revision: i64) -> Result<HashKv, LiveError> {
-        let reply = self.client.call(HashKvRequest { revision }).await;
+    async fn ask_hash_kv(&self, revision: Revision) -> Result<HashKv, LiveError> {
+        let reply = self.client.call(HashKvRequest { revision: revision.0 }).await;
         Ok(reply.map_err(|status| self.peer.failed(Request::HashKv, status))?.into())
     }
 
@@ -147,18 +148,18 @@ impl Connection {
 
     /// Proves that the cluster takes writes: writes `value` under `key`, and reads it back. Returns the revision of the write, if
     /// what was read is what was written. What the key held before is lost, so it must be one that nobody else uses.
-    pub async fn probe(&self, key: &str, value: &str) -> Result<Option<i64>, LiveError> {
+    pub async fn probe(&self, key: &str, value: &str) -> Result<Option<Revision>, LiveError> {
         self.ask(Request::Put, PutRequest { key: key.into(), value: value.into() }).await?;
         let read = self.ask(Request::Range, read_of(key)).await?;
         let pair = read.kvs.iter().find(|pair| pair.value == value.as_bytes());
-        Ok(pair.map(|pair| pair.mod_revision))
+        Ok(pair.map(|pair| Revision(pair.mod_revision)))
     }
 
     /// Removes the key of a [`probe`](Self::probe). Returns the revision since when it is gone.
-    pub async fn remove_probe(&self, key: &str) -> Result<i64, LiveError> {
+    pub async fn remove_probe(&self, key: &str) -> Result<Revision, LiveError> {
         let request = DeleteRangeRequest { key: key.into(), range_end: Vec::new() };
         let reply = self.ask(Request::DeleteRange, request).await?;
-        Ok(reply.header.map_or(0, |header| header.revision))
+        Ok(Revision(reply.header.map_or(0, |header| header.revision)))
     }
 
     /// Opens a snapshot stream; its first message has arrived when this returns.

@@ -3,6 +3,7 @@
 //! Zero means "not said" in etcd's messages: a server that does not know a field leaves it out.
 
 use std::fmt;
+use units::Revision;
 
 use etcd_rpc::{AlarmType, ResponseHeader};
 use etcd_schema::{ClusterId, MemberId};
@@ -15,7 +16,7 @@ pub struct Header {
     /// The member that answered.
     pub member_id: MemberId,
     /// Its newest revision; 0 in answers that have nothing to do with keys.
-    pub revision: i64,
+    pub revision: Revision,
     /// Its raft term.
     pub raft_term: u64,
 }
@@ -25,7 +26,7 @@ impl From<Option<ResponseHeader>> for Header {
         header.map_or_else(Self::default, |header| Self {
             cluster_id: ClusterId(header.cluster_id),
             member_id: MemberId(header.member_id),
-            revision: header.revision,
+            revision: Revision(header.revision),
             raft_term: header.raft_term,
         })
     }
@@ -146,9 +147,9 @@ pub struct HashKv {
     /// The hash. Two members agree only if their compact revisions are equal too.
     pub hash: u32,
     /// The member's compact revision; -1 before the first compaction, or 0 where it is not said.
-    pub compact_revision: i64,
+    pub compact_revision: Revision,
     /// The revision up to which was hashed; said since etcd 3.6.
-    pub hash_revision: i64,
+    pub hash_revision: Revision,
 }
 
 impl From<etcd_rpc::HashKvResponse> for HashKv {
@@ -156,8 +157,8 @@ impl From<etcd_rpc::HashKvResponse> for HashKv {
         Self {
             header: reply.header.into(),
             hash: reply.hash,
-            compact_revision: reply.compact_revision,
-            hash_revision: reply.hash_revision,
+            compact_revision: Revision(reply.compact_revision),
+            hash_revision: Revision(reply.hash_revision),
         }
     }
 }

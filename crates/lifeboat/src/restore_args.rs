@@ -16,6 +16,7 @@ use restore::{
 };
 use snapshot::{DigestRule, Fetched, Snapshot, Survey};
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+use units::Revision;
 
 /// `--initial-cluster` of etcd and its tools.
 const INITIAL_CLUSTER: &str = "default=http://localhost:2380";
@@ -113,7 +114,7 @@ fn parse_target_release(text: &str) -> Result<TargetRelease, &'static str> {
 #[derive(serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 struct RestoreSummary {
-    revision: i64,
+    revision: Revision,
     target_version: String,
     cluster_id: String,
     token: String,
@@ -143,7 +144,7 @@ pub(crate) struct PlannedCluster {
     /// The version that the backed-up cluster ran, if it is known.
     version: Option<TargetVersion>,
     /// The backup's revision, by its manifest.
-    revision: Option<i64>,
+    revision: Option<Revision>,
     /// The hash over all pairs, by the backup's manifest.
     hash: Option<u32>,
     /// Notes for the user on what was assumed, and on what becomes of learners. For a backup they are printed with the plan,
@@ -225,7 +226,7 @@ impl NewClusterArgs {
         bump: u64,
     ) -> Result<(), Failure> {
         self.destination().check(&planned.cluster)?;
-        raised(planned.revision.unwrap_or(1), bump)?;
+        raised(planned.revision.unwrap_or(Revision::FIRST), bump)?;
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use std::{
     fmt,
     sync::{Mutex, PoisonError, atomic::AtomicU64},
 };
+use units::Revision;
 
 /// The labels of metrics about the backups of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -301,7 +302,7 @@ impl Metrics {
         &self,
         place: &BackupLabels,
         success: Option<f64>,
-        revision: Option<i64>,
+        revision: Option<Revision>,
     ) {
         drop(self.backups.get_or_create(place));
         let Some(success) = success else { return };
@@ -309,7 +310,7 @@ impl Metrics {
         if known < success {
             self.last_success.get_or_create(place).set(success);
             if let Some(revision) = revision {
-                self.last_revision.get_or_create(place).set(revision);
+                self.last_revision.get_or_create(place).set(revision.0);
             }
         }
     }

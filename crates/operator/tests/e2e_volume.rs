@@ -95,7 +95,7 @@ fn a_build_leaves_the_old_data_alone_and_says_the_same_when_it_is_repeated() {
     assert_eq!(names(&new), ["snap", "wal"]);
     assert_eq!(made(&order, &store).unwrap(), first);
     let expected = fixtures::expected("3.5.30").final_.revision + 1000;
-    assert_eq!(first.1.unwrap().revision, expected);
+    assert_eq!(first.1.unwrap().revision.0, expected);
 }
 
 /// Goal: a build that is killed anywhere is completed by the next. Method: the names that it leaves are made by hand.

@@ -11,6 +11,7 @@ use crate::{
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
+use units::Revision;
 
 mod ask;
 mod new_cluster;
@@ -34,7 +35,7 @@ pub struct AgentQuestion {
     /// For how long the member is asked again until it is healthy.
     pub wait_seconds: u64,
     /// The revision up to which the data are hashed. Without one, no hash is computed.
-    pub hash_at: Option<i64>,
+    pub hash_at: Option<Revision>,
     /// A test write, or its removal.
     pub probe: Option<WriteProbe>,
     /// Whether to check that the user has the role root, which changes of the membership and hashes need.
@@ -117,7 +118,7 @@ pub struct AgentAnswer {
     /// The version of etcd that it runs.
     pub version: String,
     /// The newest revision that it has.
-    pub revision: i64,
+    pub revision: Revision,
     /// Whether it is a learner, which has no vote.
     pub is_learner: bool,
     /// The members of the cluster: id, name, and whether each is a learner.
@@ -135,9 +136,9 @@ pub struct AgentAnswer {
     /// Whether the member can hash only later revisions than the one it was compacted to, as etcd 3.4 and 3.5 before 3.5.10.
     pub hash_above_compacted: bool,
     /// The revision of the test write, if it read back as it was written, or that of its removal.
-    pub probed: Option<i64>,
+    pub probed: Option<Revision>,
     /// The newest revision in the data directory of a member that is not healthy.
-    pub disk_revision: Option<i64>,
+    pub disk_revision: Option<Revision>,
     /// What the data directory of a member holds that is not healthy.
     pub held: Option<DataDirContents>,
 }
@@ -167,7 +168,7 @@ impl AgentQuestion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpectedHash {
     /// The revision up to which the data were hashed.
-    pub revision: i64,
+    pub revision: Revision,
     /// HashKV at that revision.
     pub hash_kv: u32,
 }
@@ -239,7 +240,7 @@ mod tests {
         let ids: Vec<_> =
             names.iter().map(|name| (*name).to_owned()).zip((1..).map(MemberId)).collect();
         let built = BuiltData {
-            revision: 1150,
+            revision: Revision(1150),
             cluster_id: ClusterId(99),
             member_ids: ids.iter().cloned().collect(),
             ..BuiltData::default()

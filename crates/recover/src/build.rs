@@ -11,7 +11,7 @@ use crate::{
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_raftfiles::restore::{RestoredCluster, Target};
-use etcd_schema::{ClusterId, KeyValue, MemberId, Record, Revision};
+use etcd_schema::{ClusterId, KeyValue, MemberId, Record};
 use restore::{
     Destination, Progress, RestoreError, RestorePlan, TargetVersion, hash_restored, parse_cluster,
 };
@@ -24,6 +24,7 @@ use std::{
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
+use units::Revision;
 
 /// The new data of all members, as they were built on this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +35,9 @@ pub struct BuiltData {
     /// The SHA-256 of each file, by its path in the build folder.
     pub sha256: BTreeMap<String, String>,
     /// The revision of the backup.
-    pub backup_revision: i64,
+    pub backup_revision: Revision,
     /// The revision at which the new cluster begins.
-    pub revision: i64,
+    pub revision: Revision,
     /// The release of etcd that the data are built for.
     pub target: String,
     /// The id of the new cluster.
@@ -98,7 +99,7 @@ pub enum BuildError {
     Restore(#[from] RestoreError),
     /// The backup has another revision than the planned one.
     #[error("the backup has revision {found}, but the plan says {planned}")]
-    OtherRevision { found: i64, planned: i64 },
+    OtherRevision { found: Revision, planned: Revision },
     /// The data cannot be built for this version of etcd.
     #[error("etcd {found} is not known here")]
     Version { found: String },
@@ -324,16 +325,17 @@ pub(crate) fn hash_built_data(
     let db = folder.join(DB);
     // The first write of the new cluster is the probe, which is known byte for byte.
     let (probe, value) = plan.probe_entry();
-    let at = built.revision + 1;
+    let at = built.revision.saturating_add(1);
     let record = KeyValue {
         key: probe.as_bytes(),
-        create_revision: at,
-        mod_revision: at,
+        create_revision: at.0,
+        mod_revision: at.0,
         version: 1,
         value: value.as_bytes(),
         lease: 0,
     };
-    let (raw_key, raw_value) = (Revision { main: at, sub: 0 }.encode(), record.encode());
+    let (raw_key, raw_value) =
+        (etcd_schema::Revision { main: at.0, sub: 0 }.encode(), record.encode());
     let record = Record::parse(&raw_key, &raw_value).expect("it was just encoded");
     let (hash, probed) = std::thread::scope(|scope| {
         let probed = scope.spawn(|| hash_restored(&db, Some(record), Some(at)));

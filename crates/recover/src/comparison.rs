@@ -11,6 +11,7 @@ use crate::{
 };
 use jiff::{SignedDuration, Timestamp};
 use std::fmt::Write as _;
+use units::Revision;
 
 /// Smaller differences between the times of two machines mean nothing, as clocks differ and files have times in whole seconds.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(5);
@@ -85,7 +86,7 @@ fn choice_mark(chosen: bool) -> char {
 
 fn table_row(
     name: String,
-    revision: Option<i64>,
+    revision: Option<Revision>,
     written: Option<Timestamp>,
     now: Timestamp,
     lost: String,
@@ -106,7 +107,7 @@ fn describe_lost_writes(
     newest: Option<&ComparedSource<'_>>,
 ) -> Option<String> {
     let newest = newest.filter(|newest| newest.name != side.name)?;
-    let more = newest.contents.revision?.checked_sub(side.contents.revision?)?;
+    let more = newest.contents.revision?.writes_since(side.contents.revision?);
     let (of, with_backup) = (newest.name, side.name == BACKUP || newest.name == BACKUP);
     match side.contents.relation_to(&newest.contents) {
         LineageRelation::Recovered => {
@@ -166,7 +167,7 @@ fn recommend_source(best: &SurvivingData, backup: &ChosenBackup) -> String {
     match best.held.lineage().relation_to(&backup.lineage()) {
         LineageRelation::SameCluster if held > of_backup => {
             let by = if best.held.counted_only { "up to " } else { "" };
-            let more = count_revisions(held - of_backup);
+            let more = count_revisions(held.writes_since(of_backup));
             format!("Recommended: {label}'s data, newer than the backup by {by}{more}; {flag}")
         }
         LineageRelation::SameCluster => {
@@ -309,7 +310,7 @@ What there is to bring it back from (*: what this plan takes)
   Recommended: m2's data, newer than the backup by 50 revisions; to take them instead of the backup: --from-member m2
 "
         );
-        plan.survivors[0].held.revision = Some(90);
+        plan.survivors[0].held.revision = Some(Revision(90));
         says(
             &plan,
             &[
@@ -423,7 +424,8 @@ What there is to bring it back from (*: what this plan takes)
         let mut plan = example_plan();
         plan.survivors = vec![example_survivor("m2", 1_000_000_103, 2, 30)];
         plan.survivors[0].held.members = [MemberId(7)].into();
-        (plan.bump.last_seen, plan.bump.members) = (Some(1_000_000_103), [MemberId(7)].into());
+        (plan.bump.last_seen, plan.bump.members) =
+            (Some(Revision(1_000_000_103)), [MemberId(7)].into());
         let text = render_summary(&plan, now());
         for part in [
             "the cluster was recovered since the backup, which raised its revisions",
@@ -433,8 +435,8 @@ What there is to bring it back from (*: what this plan takes)
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
         assert!(!text.contains("1000000003"), "{text}");
-        plan.survivors[0].held.revision = Some(90);
-        plan.backup.revision = Some(1_000_000_103);
+        plan.survivors[0].held.revision = Some(Revision(90));
+        plan.backup.revision = Some(Revision(1_000_000_103));
         says(
             &plan,
             &["Recommended: the backup; m2's data are from before the cluster was recovered"],

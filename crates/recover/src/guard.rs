@@ -56,13 +56,14 @@ pub fn refuse_cluster_in_use(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use units::Revision;
 
     fn answers(members: &[(bool, bool)]) -> Vec<(String, AgentAnswer)> {
         let answer = |(number, (healthy, denied)): (usize, &(bool, bool))| {
             let answer = AgentAnswer {
                 healthy: *healthy,
                 denied: *denied,
-                revision: 900,
+                revision: Revision(900),
                 ..AgentAnswer::default()
             };
             (format!("m{}", number + 1), answer)
@@ -86,8 +87,8 @@ mod tests {
     #[test]
     fn a_cluster_that_may_have_begun_anew_is_left_to_a_person() {
         let mut answers = answers(&[(true, false)]);
-        (answers[0].1.revision, answers[0].1.raft_index) = (20, 30);
-        let backup = ChosenBackup { revision: Some(600), ..ChosenBackup::default() };
+        (answers[0].1.revision, answers[0].1.raft_index) = (Revision(20), 30);
+        let backup = ChosenBackup { revision: Some(Revision(600)), ..ChosenBackup::default() };
         let error = refuse_cluster_in_use(&answers, &backup).unwrap_err();
         assert!(matches!(error, ClusterInUse::Doubtful { .. }), "{error}");
         assert!(error.to_string().contains("but it began anew in an empty directory"), "{error}");

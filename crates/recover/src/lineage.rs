@@ -15,13 +15,14 @@ use restore::BUMP_AUTO;
 use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
 use std::{collections::BTreeSet, fs::File, path::Path};
+use units::Revision;
 
 /// The newest revision of some data, and the cluster that they belong to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct DataLineage {
     /// The newest revision, if it is known.
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// The ids of the cluster's members. Empty if they are not known.
     pub members: BTreeSet<MemberId>,
 }
@@ -68,7 +69,7 @@ impl DataLineage {
         let members = members.iter().flat_map(bolt::Bucket::iter).map_while(Result::ok);
         let ids = members.filter_map(|(key, _)| MemberId::parse_key(key).ok());
         Some(Self {
-            revision: last.map(|key| key.revision.main).max(meta.compact_revision()),
+            revision: last.map(|key| key.revision.main).max(meta.compact_revision()).map(Revision),
             members: ids.collect(),
         })
     }
@@ -87,7 +88,7 @@ impl DataLineage {
     pub(crate) fn relation_to(&self, other: &Self) -> LineageRelation {
         let revisions = self.revision.zip(other.revision);
         // Members in common do not exclude a recovery, as a person who restores by hand may reuse the old token.
-        if revisions.is_some_and(|(ours, theirs)| ours.abs_diff(theirs) >= BUMP_AUTO) {
+        if revisions.is_some_and(|(ours, theirs)| ours.0.abs_diff(theirs.0) >= BUMP_AUTO) {
             return LineageRelation::Recovered;
         }
         match (self.members.is_empty() || other.members.is_empty(), &self.members & &other.members)
@@ -113,7 +114,11 @@ mod tests {
         for version in ["3.4.23", "3.5.16", "3.5.30", "3.6.14"] {
             let base = fixture(&format!("{version}/base.db"));
             let last = fixture(&format!("{version}/final.db"));
-            assert_eq!((base.revision, last.revision), (Some(360), Some(600)), "{version}");
+            assert_eq!(
+                (base.revision, last.revision),
+                (Some(Revision(360)), Some(Revision(600))),
+                "{version}"
+            );
             assert_eq!(base.members.len(), 1, "{version}");
             assert_eq!(base.relation_to(&last), LineageRelation::SameCluster, "{version}");
         }
@@ -126,7 +131,7 @@ mod tests {
     #[test]
     fn revisions_are_compared_within_a_cluster_alone() {
         let of = |revision, members: &[u64]| DataLineage {
-            revision: Some(revision),
+            revision: Some(Revision(revision)),
             members: members.iter().copied().map(MemberId).collect(),
         };
         let backup = of(100, &[1, 2, 3]);

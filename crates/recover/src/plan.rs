@@ -18,6 +18,7 @@ use std::{
     io,
     path::PathBuf,
 };
+use units::Revision;
 
 mod other_runs;
 mod preflight;
@@ -82,7 +83,7 @@ pub struct ChosenBackup {
     /// The name of the backup in the repository.
     pub name: Option<String>,
     /// The newest revision in the backup, if that is known before it is read.
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// Member ids of the cluster that the backup was made of, as far as the backup lists them.
     pub members: BTreeSet<MemberId>,
     /// When the backup was begun. Later writes are not in it.
@@ -116,7 +117,7 @@ pub struct RevisionBump {
     /// What is added on top of the newest revision that is known. With 0, the revision of the backup stays as it is.
     pub margin: u64,
     /// The newest revision that any member reported.
-    pub last_seen: Option<i64>,
+    pub last_seen: Option<Revision>,
     /// The label of the member that reported it.
     pub seen_at: Option<String>,
     /// Member ids of the cluster that this member belongs to.
@@ -155,12 +156,12 @@ impl RevisionBump {
     }
 
     /// What must be added to a backup of this revision. It is more than the margin if members were seen at a later revision.
-    pub fn amount_above(&self, backup_revision: i64) -> u64 {
+    pub fn amount_above(&self, backup_revision: Revision) -> u64 {
         if self.margin == 0 {
             return 0;
         }
-        let ahead = self.last_seen.unwrap_or(0).saturating_sub(backup_revision).max(0);
-        self.margin.saturating_add(ahead.unsigned_abs())
+        let ahead = self.last_seen.map_or(0, |seen| seen.writes_since(backup_revision));
+        self.margin.saturating_add(ahead)
     }
 }
 
@@ -354,7 +355,7 @@ hosts:
                 from: "s3://backups/etcd".to_owned(),
                 cluster: Some("prod".to_owned()),
                 name: Some("00000000000000000100-20261122T150000Z".to_owned()),
-                revision: Some(100),
+                revision: Some(Revision(100)),
                 members: [1, 2, 3].map(MemberId).into(),
                 dated: None,
                 taken: Some("2026-11-22T15:00:00Z".parse().unwrap()),
@@ -363,7 +364,7 @@ hosts:
             },
             bump: RevisionBump {
                 margin: 1000,
-                last_seen: Some(150),
+                last_seen: Some(Revision(150)),
                 seen_at: Some("m1".to_owned()),
                 members: [1, 2, 3].map(MemberId).into(),
             },
@@ -443,11 +444,14 @@ hosts:
 
     #[test]
     fn the_revision_is_raised_above_what_was_seen_last() {
-        assert_eq!(example_plan().bump.amount_above(100), 1050);
-        assert_eq!(RevisionBump { margin: 7, ..RevisionBump::default() }.amount_above(100), 7);
+        assert_eq!(example_plan().bump.amount_above(Revision(100)), 1050);
         assert_eq!(
-            RevisionBump { margin: 0, last_seen: Some(500), ..RevisionBump::default() }
-                .amount_above(100),
+            RevisionBump { margin: 7, ..RevisionBump::default() }.amount_above(Revision(100)),
+            7
+        );
+        assert_eq!(
+            RevisionBump { margin: 0, last_seen: Some(Revision(500)), ..RevisionBump::default() }
+                .amount_above(Revision(100)),
             0
         );
     }

@@ -38,6 +38,7 @@ use std::{
     path::{Path, PathBuf},
     time::SystemTime,
 };
+use units::Revision;
 
 /// The ids of the steps that fetch the data of a member. They come before anything can be built.
 pub(crate) const BEFORE_BUILD: [&str; 4] = [CLAIM_STEP, HOLD, TAKE, FETCH];
@@ -72,7 +73,7 @@ pub struct RescueSource {
 #[serde(default, rename_all = "kebab-case")]
 pub struct DataDirContents {
     /// The newest revision, including the write-ahead log if that could be applied.
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// The ids of the members that the database lists.
     pub members: BTreeSet<MemberId>,
     /// How many of these members are learners in the database. Some releases of etcd never record there that a learner was
@@ -133,7 +134,7 @@ pub struct RescuedSnapshot {
     /// The size in bytes.
     pub bytes: u64,
     /// The newest revision in it.
-    pub revision: i64,
+    pub revision: Revision,
     /// What the write-ahead log has added, unless it was left out.
     pub log: Option<LogBeyondDatabase>,
 }
@@ -141,7 +142,7 @@ pub struct RescuedSnapshot {
 /// The part of the output of `lifeboat snapshot save -w json` that is needed here.
 #[derive(Deserialize)]
 struct SaveReport {
-    revision: i64,
+    revision: Revision,
     log: Option<SaveReportLog>,
 }
 
@@ -176,7 +177,7 @@ impl DataDirContents {
         let mut written = found.modified().ok();
         match snapshot::glance(&member, APPLY_BYTES_MAX) {
             Ok(glance) => {
-                held.revision = glance.revision.or(of_database);
+                held.revision = glance.revision.map(Revision).or(of_database);
                 held.counted_only = glance.revision.is_none() && glance.replayed.entries > 0;
                 held.log = Some(LogBeyondDatabase {
                     entries: glance.replayed.entries,
@@ -185,7 +186,7 @@ impl DataDirContents {
                     last_term: glance.replayed.term,
                 });
                 // A member without quorum writes votes to its log. Only entries mean that the data are newer than the database.
-                if held.counted_only || glance.revision > of_database {
+                if held.counted_only || glance.revision.map(Revision) > of_database {
                     let wal_dir = member.wal_dir.unwrap_or_else(|| data_dir.join("member/wal"));
                     written = written.max(newest_segment(&wal_dir));
                 }
@@ -210,9 +211,9 @@ impl DataDirContents {
     }
 
     /// The greatest revision that the data can have, if every counted entry is a write.
-    pub(crate) fn greatest_revision(&self) -> Option<i64> {
+    pub(crate) fn greatest_revision(&self) -> Option<Revision> {
         let counted = self.log.filter(|_| self.counted_only).map_or(0, |log| log.entries);
-        Some(self.revision?.saturating_add(i64::try_from(counted).unwrap_or(i64::MAX)))
+        Some(self.revision?.saturating_add(counted))
     }
 }
 
@@ -248,9 +249,9 @@ fn join_causes(error: &dyn Error) -> String {
 impl SurvivingData {
     /// Sorts data by how recent they are. Raft's own order comes first, by which a majority elects a member that has every
     /// acknowledged write; then the revision.
-    fn recency(&self) -> (u64, u64, i64) {
+    fn recency(&self) -> (u64, u64, Revision) {
         let log = self.held.log.filter(|_| self.held.trouble.is_none()).unwrap_or_default();
-        (log.last_term.unwrap_or(0), log.last_index, self.held.revision.unwrap_or(0))
+        (log.last_term.unwrap_or(0), log.last_index, self.held.revision.unwrap_or_default())
     }
 
     /// Compares two members by how recent their data are. Terms and indexes from before a recovery belong to another log, so only
@@ -482,7 +483,7 @@ pub(crate) mod tests {
         SurvivingData {
             label: label.to_owned(),
             held: DataDirContents {
-                revision: Some(revision),
+                revision: Some(Revision(revision)),
                 members: [1, 2, 3].map(MemberId).into(),
                 written: Some("2026-11-22T15:58:00Z".parse().unwrap()),
                 log: Some(LogBeyondDatabase {

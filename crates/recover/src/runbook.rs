@@ -128,7 +128,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         ),
         (Some(revision), _) => {
             let by = plan.bump.amount_above(revision);
-            let to = revision.unsigned_abs().saturating_add(by);
+            let to = revision.saturating_add(by);
             line(
                 "revision",
                 format!(
@@ -226,7 +226,7 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
                 LineageRelation::SameCluster | LineageRelation::Unknown => {
                     format!(
                         ": {}, up to {seen}, which {at} was seen at",
-                        count_revisions(seen - revision)
+                        count_revisions(seen.writes_since(revision))
                     )
                 }
             }

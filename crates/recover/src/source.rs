@@ -179,6 +179,7 @@ impl ChosenSource {
 mod tests {
     use super::*;
     use crate::{agent::AgentAnswer, plan::tests::example_plan, rescue::tests::example_survivor};
+    use units::Revision;
 
     fn choose(
         wanted: &str,
@@ -205,7 +206,10 @@ mod tests {
         let member = |wanted| choose(wanted, false, |_| {}).unwrap().rescue.unwrap().member;
         assert_eq!((member("m1"), member("newest")), ("m1".to_owned(), "m2".to_owned()));
         let chosen = choose("m2", false, |_| {}).unwrap().backup;
-        assert_eq!((chosen.revision, chosen.version.as_deref()), (Some(150), Some("3.5.16")));
+        assert_eq!(
+            (chosen.revision, chosen.version.as_deref()),
+            (Some(Revision(150)), Some("3.5.16"))
+        );
         assert!(chosen.from.ends_with("on 10.0.0.2, with its write-ahead log"), "{}", chosen.from);
         let without_log = choose("m2", true, |_| {}).unwrap().backup;
         assert_eq!(without_log.revision, None, "how much the log adds is not known");

@@ -14,6 +14,7 @@ use crate::{
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use std::{collections::BTreeMap, path::Path, time::Duration};
+use units::Revision;
 
 /// How often members are asked again that may be electing a leader. For some seconds, a cluster without a leader looks like a dead one.
 const ELECTION_RETRIES: u32 = 3;
@@ -122,9 +123,10 @@ impl ClusterSurvey {
     /// Raises the revision by `margin` above the newest one that any member reports.
     pub fn revision_bump(&self, margin: u64) -> RevisionBump {
         let revision =
-            |answer: &AgentAnswer| answer.revision.max(answer.disk_revision.unwrap_or(0));
+            |answer: &AgentAnswer| answer.revision.max(answer.disk_revision.unwrap_or_default());
         let newest = self.answers.iter().max_by_key(|(label, answer)| (revision(answer), label));
-        let Some((label, answer)) = newest.filter(|(_, answer)| revision(answer) > 0) else {
+        let Some((label, answer)) = newest.filter(|(_, answer)| revision(answer) > Revision::UNSET)
+        else {
             return RevisionBump { margin, ..RevisionBump::default() };
         };
         let on_disk = answer.held.iter().flat_map(|held| held.members.iter().copied());

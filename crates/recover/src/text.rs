@@ -14,6 +14,6 @@ pub(crate) fn format_age(then: Timestamp, now: Timestamp) -> String {
 }
 
 /// Writes a number of revisions with the right plural.
-pub(crate) fn count_revisions(count: i64) -> String {
+pub(crate) fn count_revisions(count: u64) -> String {
     if count == 1 { "1 revision".to_owned() } else { format!("{count} revisions") }
 }

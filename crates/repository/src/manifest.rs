@@ -24,6 +24,7 @@ use codec::{ContentDigest, Encoding, ExpectedObject, FRAME_BYTES};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use units::Revision;
 
 /// The format that this version writes, and the newest that it reads.
 pub const FORMAT: u32 = 1;
@@ -235,9 +236,9 @@ pub struct Etcd {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// The newest revision in the snapshot.
-    pub revision: i64,
+    pub revision: Revision,
     /// The revision up to which history was compacted; 0 if never.
-    pub compact_revision: i64,
+    pub compact_revision: Revision,
     /// The hash that `etcdutl snapshot status` prints.
     pub hash: u32,
     /// `snapshot status`'s count of keys: every record counts.
@@ -286,7 +287,7 @@ pub struct HashKvComparison {
     /// Computed from the snapshot.
     pub hash: u32,
     /// The compacted revision that it was computed with.
-    pub compact_revision: i64,
+    pub compact_revision: Revision,
     /// Ids of the members that said the same.
     #[serde(default)]
     pub agreed: Vec<String>,

@@ -4,6 +4,7 @@
 
 use crate::BackupId;
 use jiff::Timestamp;
+use units::Revision;
 
 /// The place of a backup in the order: the newest is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,7 +12,7 @@ pub struct Newness {
     /// How new its data are.
     pub dated: Timestamp,
     /// The newest revision in the snapshot.
-    pub revision: i64,
+    pub revision: Revision,
     /// Whether nothing spoke against the member that it came from. Of two with equal data, this one is taken.
     pub is_undoubted: bool,
     /// When it was begun.

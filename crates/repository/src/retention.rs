@@ -33,6 +33,7 @@ use crate::{BackupId, Newness};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeSet, fmt};
+use units::Revision;
 
 /// How many backups of a cluster are kept, and for how long. A rule that is 0 or absent keeps none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +156,7 @@ pub enum RetentionReason {
     /// Kept by a rule, although backups with lower revisions were made since.
     HigherRevision {
         /// Its revision.
-        revision: i64,
+        revision: Revision,
     },
     /// Kept: one of the newest so many.
     Floor {

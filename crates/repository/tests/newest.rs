@@ -16,6 +16,7 @@ use repository::{
 };
 use serde_json::json;
 use std::sync::Arc;
+use units::Revision;
 
 /// A backup that a member of the cluster with that id has sent.
 fn live(place: &Place, cluster: &str, revision: u64, started: Timestamp) -> BackupId {
@@ -46,7 +47,7 @@ fn changed(
 ) -> BackupId {
     let id = BackupId::new(revision, started);
     place.add(id, |manifest| {
-        manifest.etcd.revision = i64::try_from(revision).unwrap();
+        manifest.etcd.revision = Revision(revision.try_into().unwrap());
         let member = json!({ "id": "c1", "name": "m1", "peer_urls": ["http://m1:2380"] });
         manifest.etcd.members = vec![serde_json::from_value(member).unwrap()];
         change(manifest);

@@ -16,6 +16,7 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+use units::Revision;
 
 /// What is to be written to one file system, and what is free there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,9 +99,8 @@ impl Destination {
 }
 
 /// The revision that a cluster begins at whose snapshot is of `revision`, raised by `by`.
-pub fn raised(revision: i64, by: u64) -> Result<i64, RestoreError> {
-    let raised = i64::try_from(by).ok().and_then(|by| revision.checked_add(by));
-    raised.ok_or(RestoreError::BumpTooFar { revision, by })
+pub fn raised(revision: Revision, by: u64) -> Result<Revision, RestoreError> {
+    revision.checked_add(by).ok_or(RestoreError::BumpTooFar { revision, by })
 }
 
 /// The folder itself, or the nearest above it that is there.
@@ -177,9 +177,9 @@ mod tests {
 
     #[test]
     fn a_revision_past_the_greatest_is_refused() {
-        assert_eq!(raised(5, 10).unwrap(), 15);
+        assert_eq!(raised(Revision(5), 10).unwrap(), Revision(15));
         for (revision, by) in [(1, u64::MAX), (2, u64::try_from(i64::MAX).unwrap())] {
-            assert!(matches!(raised(revision, by), Err(RestoreError::BumpTooFar { .. })));
+            assert!(matches!(raised(Revision(revision), by), Err(RestoreError::BumpTooFar { .. })));
         }
     }
 }

@@ -1,6 +1,7 @@
 use crate::cluster::ClusterError;
 use advice::{Advice, Explain, FailureKind, advise};
 use std::{io, path::PathBuf};
+use units::Revision;
 
 /// Why data directories could not be made. Nothing was left behind, unless the variant says so.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +43,7 @@ pub enum RestoreError {
     NotUtf8(PathBuf),
     /// `--bump-revision` leads past the greatest revision.
     #[error("revision {revision} cannot be raised by {by}")]
-    BumpTooFar { revision: i64, by: u64 },
+    BumpTooFar { revision: Revision, by: u64 },
     /// The file system said no.
     #[error("cannot {action} {}", path.display())]
     Io {

@@ -189,7 +189,7 @@ impl RestorePlan<'_> {
         Rewrite {
             cluster: &self.cluster,
             target: self.target.database_form(),
-            bump_to: self.bump_to,
+            bump_to: self.bump_to.map(|revision| revision.0),
         }
     }
 

@@ -6,6 +6,7 @@ use crate::{
 use etcd_raftfiles::restore::RestoredCluster;
 use snapshot::{Snapshot, Walked};
 use std::path::{Path, PathBuf};
+use units::Revision;
 
 /// Which members' directories are made, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub struct RestorePlan<'s> {
     pub(crate) cluster: RestoredCluster,
     pub(crate) destination: Destination,
     pub(crate) target: TargetVersion,
-    pub(crate) bump_to: Option<i64>,
+    pub(crate) bump_to: Option<Revision>,
 }
 
 impl<'s> RestorePlan<'s> {
@@ -77,7 +78,7 @@ impl<'s> RestorePlan<'s> {
     }
 
     /// The revision that the cluster will begin at.
-    pub fn revision(&self) -> i64 {
+    pub fn revision(&self) -> Revision {
         self.bump_to.unwrap_or_else(|| self.source.survey().revision())
     }
 

@@ -224,7 +224,7 @@ fn a_bump_adds_one_marker_and_schedules_the_compaction() {
             let bumped = Snapshot::open(&database(&all, member)).unwrap();
             let bumped =
                 bumped.verify(DigestRule::Skip, &mut |finding| panic!("{finding}")).unwrap();
-            assert_eq!(bumped.survey().revision(), 1600);
+            assert_eq!(bumped.survey().revision().0, 1600);
             assert_eq!(bumped.survey().meta.compact_revision(), Some(1600));
             let mut expected = rows(&walked("3.5.30").db(), "key");
             expected.insert(Revision { main: 1600, sub: 0 }.encode().to_vec(), Vec::new());

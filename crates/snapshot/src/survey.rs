@@ -76,8 +76,8 @@ impl Survey {
     }
 
     /// The store's revision: that of the last record, or of the last compaction if that is greater.
-    pub fn revision(&self) -> i64 {
-        self.last_record().max(self.meta.compact_revision().unwrap_or(1)).max(1)
+    pub fn revision(&self) -> units::Revision {
+        units::Revision(self.last_record().max(self.meta.compact_revision().unwrap_or(1)).max(1))
     }
 }
 

@@ -75,7 +75,7 @@ fn whole_snapshots_verify_and_their_status_is_that_of_the_tools() {
             assert_eq!(findings, [], "{version}/{name}");
             let survey = verified.unwrap().survey().clone();
             let expected = &expected[name];
-            assert_eq!(survey.revision(), expected["revision"], "{version}/{name}");
+            assert_eq!(survey.revision().0, expected["revision"], "{version}/{name}");
             for (bucket, pairs) in expected["bucket_pairs"].as_object().unwrap() {
                 assert_eq!(survey.pairs_in(bucket.as_bytes()), *pairs, "{version}/{name} {bucket}");
             }

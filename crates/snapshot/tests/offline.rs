@@ -63,7 +63,7 @@ fn no_acknowledged_write_of_a_killed_member_is_lost() {
         let seen = glance(&member, u64::MAX).unwrap();
         let counted = glance(&member, 0).unwrap();
         let saved = save(dir.path(), &file, UseLog::Whole).unwrap();
-        assert_eq!(seen.revision, Some(saved.snapshot.survey().revision()), "{version}");
+        assert_eq!(seen.revision, Some(saved.snapshot.survey().revision().0), "{version}");
         assert_eq!(Some(seen.replayed), saved.replayed, "{version}");
         assert_eq!((counted.revision, Some(counted.replayed)), (None, saved.replayed), "{version}");
         let recorded = &expected["hashkv_after_restart"];
@@ -71,7 +71,7 @@ fn no_acknowledged_write_of_a_killed_member_is_lost() {
         let hash = saved.snapshot.hash_kv(acknowledged).unwrap();
         assert_eq!(u64::from(hash.hash), recorded["hash"], "{version}");
         assert_eq!(hash.compact_revision, recorded["compact_revision"].as_i64(), "{version}");
-        let revision = saved.snapshot.survey().revision();
+        let revision = saved.snapshot.survey().revision().0;
         assert_eq!(revision, expected["revision_after_restart"], "{version}");
         let (log, replayed) = (&expected["wal"], saved.replayed.unwrap());
         assert_eq!(replayed.beyond_commit, log["entries_above_commit"], "{version}");
@@ -88,7 +88,7 @@ fn on_request_entries_beyond_the_commit_of_the_log_are_left_out() {
     for version in VERSIONS {
         let (dir, expected) = (unpacked(version), json(version));
         let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::Committed).unwrap();
-        let revision = saved.snapshot.survey().revision();
+        let revision = saved.snapshot.survey().revision().0;
         assert_eq!(revision, expected["revision_at_hard_state_commit"], "{version}");
         let replayed = saved.replayed.unwrap();
         assert_eq!(replayed.entries, expected["wal"]["entries_to_apply"], "{version}");
@@ -257,7 +257,7 @@ fn a_torn_database_that_looks_sound_is_made_anew_of_its_log() {
 
     // Without the log, nobody can tell.
     let alone = save(dir.path(), &dir.path().join("alone.db"), UseLog::No).unwrap();
-    assert!(alone.snapshot.survey().revision() < hash.hash_revision);
+    assert!(alone.snapshot.survey().revision().0 < hash.hash_revision);
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn is_the_fixture(snapshot: Snapshot<Fetched>) {
     let no_finding = &mut |finding| panic!("{finding}");
     let snapshot = snapshot.verify(DigestRule::Required, no_finding).unwrap();
     let expected = testbed::fixtures::expected("3.5.30").final_;
-    assert_eq!(snapshot.survey().revision(), expected.revision);
+    assert_eq!(snapshot.survey().revision().0, expected.revision);
 }
 
 #[test]

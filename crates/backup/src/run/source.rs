@@ -32,6 +32,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
+use units::Revision;
 
 /// What is backed up.
 pub enum Source {
@@ -80,7 +81,7 @@ pub(super) enum PreparedSource {
 pub(super) struct LiveSource {
     candidates: Vec<Candidate>,
     /// What all of them have reached.
-    at_least: u64,
+    at_least: Revision,
 }
 
 /// What is left to do when the leases are taken.
@@ -130,15 +131,15 @@ async fn choose_members(
     Ok(LiveSource { candidates, at_least })
 }
 
-fn revision_of(candidate: &Candidate) -> u64 {
-    u64::try_from(candidate.status.header.revision).unwrap_or(0)
+fn revision_of(candidate: &Candidate) -> Revision {
+    candidate.status.header.revision
 }
 
 /// What every sound member has reached, so that the name holds for whichever of them delivers; one that
 /// lags behind must not pull it down, as names sort by revision.
-fn at_least(members: impl Iterator<Item = (bool, u64)> + Clone) -> u64 {
+fn at_least(members: impl Iterator<Item = (bool, Revision)> + Clone) -> Revision {
     let sound = members.clone().filter(|(sound, _)| *sound).map(|(_, revision)| revision).min();
-    sound.or(members.map(|(_, revision)| revision).min()).unwrap_or(0)
+    sound.or(members.map(|(_, revision)| revision).min()).unwrap_or_default()
 }
 
 /// What work on a thread of its own needs.
@@ -289,10 +290,10 @@ fn last_write(member: &StoppedMember, now: Timestamp) -> Option<Timestamp> {
 
 impl PreparedSource {
     /// The revision that the snapshot has at least.
-    pub(super) fn at_least(&self) -> u64 {
+    pub(super) fn at_least(&self) -> Revision {
         match self {
             Self::Live(live) => live.at_least,
-            Self::Proved { facts, .. } => u64::try_from(facts.etcd.revision).unwrap_or(0),
+            Self::Proved { facts, .. } => facts.etcd.revision,
         }
     }
 
@@ -352,7 +353,7 @@ impl LiveSource {
         let told = self.told_by(candidate).await;
         let source = source_of(candidate, &told);
         let found = snapshot.survey().revision();
-        if u64::try_from(found).is_ok_and(|found| found < self.at_least) {
+        if found < self.at_least {
             return Err(BackupError::WentBack { promised: self.at_least, found });
         }
         let content = facts::content_of(&snapshot, snapshot.digests().file);
@@ -371,7 +372,7 @@ impl LiveSource {
         let (mut facts, own) = gathered.expect("reading records does not panic")?;
         if let Some(answers) = answers {
             facts.etcd.hash_kv = hashkv::compare_hashes(&told.members, &answers, &own);
-            judge_hash_kv(&mut facts, options.hash_kv, own.hash_revision, watcher)?;
+            judge_hash_kv(&mut facts, options.hash_kv, Revision(own.hash_revision), watcher)?;
         }
         told.add_to(&mut facts.etcd);
         facts.etcd.doubt = facts::doubt_of(candidate);
@@ -408,7 +409,7 @@ fn source_of(candidate: &Candidate, told: &ClusterAnswers) -> manifest::Source {
 fn judge_hash_kv(
     facts: &mut Facts,
     policy: HashKvPolicy,
-    revision: i64,
+    revision: Revision,
     watcher: &Watcher,
 ) -> Result<(), BackupError> {
     let manifest::HashKvComparison { agreed, differed, unasked, .. } = facts.etcd.hash_kv.clone();
@@ -439,7 +440,9 @@ mod tests {
 
     #[test]
     fn a_name_holds_for_every_sound_member_and_no_laggard_pulls_it_down() {
-        let at_least = |members: &[(bool, u64)]| at_least(members.iter().copied());
+        let at_least = |members: &[(bool, i64)]| {
+            at_least(members.iter().map(|&(sound, at)| (sound, Revision(at)))).0
+        };
         assert_eq!(at_least(&[(true, 12), (true, 10), (false, 3)]), 10);
         assert_eq!(at_least(&[(false, 12), (false, 3)]), 3);
     }

@@ -125,8 +125,8 @@ fn a_file_is_stored_as_it_is_and_the_manifest_says_what_etcd_says() {
         let manifest = only(make(&job(file(&path), vec![target("a", &store)])).unwrap());
         let known = expected(version);
         let last = known.final_;
-        assert_eq!(manifest.etcd.revision, last.revision, "{version}");
-        assert_eq!(manifest.etcd.compact_revision, last.compact_revision);
+        assert_eq!(manifest.etcd.revision.0, last.revision, "{version}");
+        assert_eq!(manifest.etcd.compact_revision.0, last.compact_revision);
         assert_eq!(manifest.etcd.hash, last.status.hash);
         assert_eq!(manifest.etcd.live_keys, last.live_keys);
         let newest = last.hashkv.iter().find(|h| h.revision == last.revision).unwrap();
@@ -340,7 +340,7 @@ fn a_stopped_members_data_is_stored_with_what_its_log_adds() {
     });
     let manifest = only(make(&job(source, vec![target("a", &store)])).unwrap());
     let known = testbed::fixtures::killed_expected("3.5.30");
-    assert_eq!(manifest.etcd.revision, known.revision_after_restart);
+    assert_eq!(manifest.etcd.revision.0, known.revision_after_restart);
     assert_eq!(manifest.etcd.live_keys, known.live_keys_after_restart);
     assert_eq!(manifest.started, last_write, "it is as old as its data, whenever it is saved");
     block_on(brought_back(&store, &manifest, &Identities::none()));

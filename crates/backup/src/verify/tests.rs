@@ -91,13 +91,13 @@ fn an_object_that_is_gone_is_a_problem_and_a_store_that_is_gone_is_none() {
 fn a_manifest_that_says_something_else_of_the_snapshot_is_a_problem() {
     let (_folder, store, manifest) = backup();
     let lies: [fn(&mut Etcd); 7] = [
-        |etcd| etcd.revision += 1,
-        |etcd| etcd.compact_revision += 1,
+        |etcd| etcd.revision.0 += 1,
+        |etcd| etcd.compact_revision.0 += 1,
         |etcd| etcd.hash ^= 1,
         |etcd| etcd.total_key += 1,
         |etcd| etcd.live_keys += 1,
         |etcd| etcd.hash_kv.hash ^= 1,
-        |etcd| etcd.hash_kv.compact_revision += 1,
+        |etcd| etcd.hash_kv.compact_revision.0 += 1,
     ];
     for lie in lies {
         let mut said = manifest.clone();

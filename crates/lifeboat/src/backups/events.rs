@@ -3,6 +3,7 @@
 use crate::{commands::findings, output::humanize_bytes, progress::ByteProgress, report::in_flags};
 use backup::{Event, Watcher};
 use std::sync::{Arc, Mutex};
+use units::Revision;
 
 /// Shows events on stderr.
 pub(crate) struct Show(Arc<PrinterState>);
@@ -112,7 +113,7 @@ pub(crate) fn tell_new_repository(name: &str) {
     );
 }
 
-fn tell_hash_kv(revision: i64, agreed: &[String], differed: &[String], unasked: &[String]) {
+fn tell_hash_kv(revision: Revision, agreed: &[String], differed: &[String], unasked: &[String]) {
     if !differed.is_empty() {
         stderr_line!(
             "WARNING: at revision {revision} the data of member{} {} DIFFER from the snapshot's: the members of \

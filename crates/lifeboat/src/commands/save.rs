@@ -17,6 +17,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Mutex,
 };
+use units::Revision;
 
 /// Save a snapshot of a live cluster, or of a stopped member, and prove it
 ///
@@ -87,7 +88,7 @@ struct SavedSnapshotJson {
     endpoint: Option<String>,
     sha256: String,
     hash: u32,
-    revision: i64,
+    revision: Revision,
     total_key: u64,
     total_size: u64,
     #[serde(skip_serializing_if = "Option::is_none")]

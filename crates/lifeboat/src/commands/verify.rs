@@ -6,6 +6,7 @@ use crate::{
 };
 use snapshot::{DigestRule, Snapshot};
 use std::path::PathBuf;
+use units::Revision;
 
 /// Prove a snapshot file: digest, every page, every record
 ///
@@ -30,8 +31,8 @@ struct VerifiedSnapshotJson {
     verified: bool,
     sha256: String,
     hash: u32,
-    revision: i64,
-    compact_revision: i64,
+    revision: Revision,
+    compact_revision: Revision,
     records: u64,
     total_key: u64,
     total_size: u64,
@@ -48,7 +49,7 @@ impl SnapshotVerifyArgs {
             sha256: snapshot.digest().to_string(),
             hash: survey.status_hash,
             revision: survey.revision(),
-            compact_revision: survey.meta.compact_revision().unwrap_or(-1),
+            compact_revision: Revision(survey.meta.compact_revision().unwrap_or(-1)),
             records: survey.pairs_in(etcd_schema::bucket::KEY),
             total_key: survey.pairs(),
             total_size: snapshot.db().size(),

@@ -5,6 +5,7 @@
 //! here several endpoints are first asked for their revision, and all are hashed at the smallest.
 
 use std::time::Duration;
+use units::Revision;
 
 use etcd_live::{Connection, Connector, Endpoint, HashKv, LiveError, Request, Status};
 use serde::Serialize;
@@ -58,7 +59,7 @@ impl EndpointHashKvArgs {
         let limit = context.connection.given_command_timeout()?;
         let revision = match (self.rev, endpoints) {
             (0, [_, _, ..]) => find_common_revision(connector, endpoints).await?,
-            (given, _) => given,
+            (given, _) => Revision(given),
         };
         let ask = move |connection| ask_hash(connection, revision, limit);
         let answers = ask_each(connector, endpoints, ask).await;
@@ -81,7 +82,7 @@ impl EndpointHashKvArgs {
 /// Asks a member for its hash, and waits no longer than `limit`.
 async fn ask_hash(
     connection: Connection,
-    revision: i64,
+    revision: Revision,
     limit: Option<Duration>,
 ) -> Result<HashKv, LiveError> {
     let Some(after) = limit else { return connection.hash_kv(revision).await };
@@ -96,17 +97,19 @@ async fn ask_hash(
 async fn find_common_revision(
     connector: &Connector,
     endpoints: &[Endpoint],
-) -> Result<i64, Failure> {
+) -> Result<Revision, Failure> {
     let ask = |connection: Connection| async move { connection.status().await };
     smallest_revision(ask_each(connector, endpoints, ask).await)
 }
 
 /// Fails if no member told its revision: each would be hashed at another one, and the hashes would seem to differ.
-fn smallest_revision(answers: Vec<(Endpoint, Result<Status, LiveError>)>) -> Result<i64, Failure> {
+fn smallest_revision(
+    answers: Vec<(Endpoint, Result<Status, LiveError>)>,
+) -> Result<Revision, Failure> {
     let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     match statuses.map(|status| status.header.revision).min() {
         Some(revision) => Ok(revision),
-        None => report_failed("status", answers).1.map(|()| 0),
+        None => report_failed("status", answers).1.map(|()| Revision::UNSET),
     }
 }
 
@@ -116,11 +119,11 @@ enum HashComparison {
     /// Compact revisions differ; where they are equal the hashes are too.
     NotComparable,
     /// Groups of members that should be equal and are not: compact revision, endpoints and hashes.
-    Different(Vec<(i64, Vec<(String, u32)>)>),
+    Different(Vec<(Revision, Vec<(String, u32)>)>),
 }
 
 fn compare_hashes(answers: &[(Endpoint, HashKv)]) -> HashComparison {
-    let mut groups: Vec<(i64, Vec<(String, u32)>)> = Vec::new();
+    let mut groups: Vec<(Revision, Vec<(String, u32)>)> = Vec::new();
     for (endpoint, hash) in answers {
         let member = (endpoint.to_string(), hash.hash);
         match groups.iter_mut().find(|(compacted, _)| *compacted == hash.compact_revision) {
@@ -137,7 +140,7 @@ fn compare_hashes(answers: &[(Endpoint, HashKv)]) -> HashComparison {
     }
 }
 
-fn members_differ(revision: i64, groups: &[(i64, Vec<(String, u32)>)]) -> Failure {
+fn members_differ(revision: Revision, groups: &[(Revision, Vec<(String, u32)>)]) -> Failure {
     let mut message = format!("THE MEMBERS' DATA DIFFERS at revision {revision}:");
     for (compacted, members) in groups {
         for (endpoint, hash) in members {
@@ -183,11 +186,14 @@ mod tests {
 
     fn member(place: u16, hash: u32, compact_revision: i64) -> (Endpoint, HashKv) {
         let endpoint = format!("m{place}:2379").parse().unwrap();
-        (endpoint, HashKv { hash, compact_revision, ..HashKv::default() })
+        (
+            endpoint,
+            HashKv { hash, compact_revision: Revision(compact_revision), ..HashKv::default() },
+        )
     }
 
     fn status(revision: i64) -> Result<Status, LiveError> {
-        let header = Header { revision, ..Header::default() };
+        let header = Header { revision: Revision(revision), ..Header::default() };
         Ok(Status { header, ..Status::default() })
     }
 
@@ -205,7 +211,7 @@ mod tests {
         let endpoint: Endpoint = "m1:2379".parse().unwrap();
         let answers = |all: Vec<_>| all.into_iter().map(|a| (endpoint.clone(), a)).collect();
         let some = smallest_revision(answers(vec![status(8), silent(), status(7)]));
-        assert_eq!(some.unwrap(), 7);
+        assert_eq!(some.unwrap(), Revision(7));
         let none = smallest_revision(answers(vec![silent(), silent()]));
         assert_eq!(none.unwrap_err().exit, Exit::Unreachable);
     }
@@ -228,7 +234,7 @@ mod tests {
         let HashComparison::Different(groups) = compare_hashes(&answers) else {
             panic!("not found")
         };
-        let failure = members_differ(40, &groups);
+        let failure = members_differ(Revision(40), &groups);
         assert_eq!(failure.exit, Exit::Damaged);
         assert_eq!(
             failure.error.to_string(),

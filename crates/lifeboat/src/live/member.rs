@@ -100,6 +100,7 @@ mod tests {
     use super::*;
     use etcd_live::Header;
     use etcd_schema::{ClusterId, MemberId};
+    use units::Revision;
 
     /// A started member and an added one. The texts below have the shapes that etcdctl 3.5.16 prints.
     fn two_members() -> Members {
@@ -119,7 +120,7 @@ mod tests {
         let header = Header {
             cluster_id: ClusterId(0x1666_bf44),
             member_id: MemberId(0x19a4_ad7f_302d_aa31),
-            revision: 0,
+            revision: Revision(0),
             raft_term: 2,
         };
         Members { header, members: vec![started, added] }

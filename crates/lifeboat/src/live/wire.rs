@@ -3,6 +3,7 @@
 
 use etcd_live::{Downgrade, HashKv, Header, Member, Members, Status};
 use serde::Serialize;
+use units::Revision;
 
 use crate::etcd_version::EtcdVersion::V3_6;
 use crate::output::{Style, is_default};
@@ -31,7 +32,7 @@ pub(super) struct HeaderJson<I: JsonId = u64> {
     #[serde(skip_serializing_if = "is_default")]
     member_id: I,
     #[serde(skip_serializing_if = "is_default")]
-    revision: i64,
+    revision: Revision,
     #[serde(skip_serializing_if = "is_default")]
     raft_term: u64,
 }
@@ -121,9 +122,9 @@ pub(super) struct HashKvJson {
     #[serde(skip_serializing_if = "is_default")]
     hash: u32,
     #[serde(skip_serializing_if = "is_default")]
-    compact_revision: i64,
+    compact_revision: Revision,
     #[serde(skip_serializing_if = "is_default")]
-    hash_revision: i64,
+    hash_revision: Revision,
 }
 
 impl HashKvJson {
@@ -133,7 +134,7 @@ impl HashKvJson {
             header: (&hash.header).into(),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
-            hash_revision: if style.is_before(V3_6) { 0 } else { hash.hash_revision },
+            hash_revision: if style.is_before(V3_6) { Revision::UNSET } else { hash.hash_revision },
         }
     }
 }
@@ -251,7 +252,7 @@ pub(super) fn header_fields(style: Style, header: &Header) -> String {
     let mut text: String =
         ids.map(|(name, id)| format!("\"{name}\" : {}\n", id_in_fields(style, id))).concat();
     // Since 3.6, only answers that are about keys have it.
-    if *revision > 0 || !style.is_since(V3_6) {
+    if *revision > Revision::UNSET || !style.is_since(V3_6) {
         text += &format!("\"Revision\" : {revision}\n");
     }
     text + &format!("\"RaftTerm\" : {raft_term}\n")

@@ -7,6 +7,7 @@ use operator::conditions;
 use serde_json::json;
 use std::fs;
 use testbed::{Cluster, Etcd, Identity, Security};
+use units::Revision;
 
 const RECIPIENT: &str = "age1yyf88h80hq6nku8xflcqtm26a494gvm69u56lpfmg629g8fqx5qszlr22p";
 
@@ -38,7 +39,7 @@ async fn a_backup_is_made_verified_shown_and_goes_with_its_object_only_where_tha
     world.make::<EtcdBackup>("kept", spec("Retain")).await;
     let kept = world.wait_for_phase("kept", BackupPhase::Succeeded).await;
     let shown = kept.status.unwrap();
-    assert_eq!(shown.revision, Some(revision));
+    assert_eq!(shown.revision, Some(Revision(revision)));
     assert!(shown.etcd_version.unwrap().starts_with("3.5."));
     let proved = shown.verification.unwrap();
     assert_eq!((proved.agreed.len(), proved.differed.len()), (3, 0));

@@ -11,6 +11,7 @@ use operator::{
 };
 use serde_json::{Value, json};
 use testbed::{Cluster, Etcd, Identity, Security, Tool};
+use units::Revision;
 
 fn overlay() -> String {
     format!("{DEPLOY}/coreos-compat")
@@ -120,7 +121,7 @@ async fn one_file_is_made_where_it_was_made_before_and_nothing_is_overwritten() 
     let once = spec(&world, &cluster.endpoints(), "backups/prod/etcd.backup", tls);
     world.make::<CoreosBackup>("one", once.clone()).await;
     let status = made(&world, "one").await;
-    assert_eq!((status.etcd_revision, status.reason.as_str()), (Some(revision), ""));
+    assert_eq!((status.etcd_revision, status.reason.as_str()), (Some(Revision(revision)), ""));
     assert!(status.etcd_version.unwrap().starts_with("3.5."));
     assert!(status.last_success_date.is_some() && status.writing.is_none());
     assert_eq!(status.path.as_deref(), Some("backups/prod/etcd.backup"));
@@ -146,7 +147,7 @@ async fn one_file_is_made_where_it_was_made_before_and_nothing_is_overwritten() 
     let patch = json!({ "spec": { "s3": { "path": "backups/prod/second.backup" } } });
     let all = world.all::<CoreosBackup>();
     all.patch("again", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
-    assert_eq!(made(&world, "again").await.etcd_revision, Some(revision + 1));
+    assert_eq!(made(&world, "again").await.etcd_revision, Some(Revision(revision + 1)));
     assert!(running.stop().await.success());
 
     // An operator that was killed after the file was whole, and one that has begun where another's file is.
@@ -161,7 +162,7 @@ async fn one_file_is_made_where_it_was_made_before_and_nothing_is_overwritten() 
     }
     let _next = operator(&world);
     let status = made(&world, "cut").await;
-    assert_eq!((status.etcd_revision, status.writing), (Some(revision), None));
+    assert_eq!((status.etcd_revision, status.writing), (Some(Revision(revision)), None));
     assert_eq!(world.s3.get("cut/etcd.backup"), bytes);
     let junk = until(&world, "junk", "refused", |status| !status.reason.is_empty()).await;
     assert!(junk.reason.contains("there is an object at backups/cut/other"), "{}", junk.reason);
@@ -196,7 +197,7 @@ async fn in_an_interval_files_are_made_and_the_oldest_go_those_of_the_other_oper
     cluster.put("a", "c");
     let newer = until(&world, "every", "made again, and the oldest are gone", |status| {
         let pruned = conditions::get(&status.conditions, "Pruned");
-        status.etcd_revision == Some(revision + 1)
+        status.etcd_revision == Some(Revision(revision + 1))
             && pruned.is_some_and(|pruned| pruned.status == "True")
     });
     newer.await;
@@ -363,11 +364,14 @@ async fn objects_of_the_coreos_operator_are_taken_over_as_it_left_them() {
     world.poll("the status is served by itself", look).await;
     let _operator = operator(&world);
     let every = made(&world, "every").await;
-    assert_eq!((every.reason.as_str(), every.etcd_revision), ("", Some(cluster.revision())));
+    assert_eq!(
+        (every.reason.as_str(), every.etcd_revision),
+        ("", Some(Revision(cluster.revision())))
+    );
     assert!(every.last_success_date.is_some());
     // Followed by now, and left as it was.
     let once = world.all::<CoreosBackup>().get("once").await.unwrap().status.unwrap();
-    assert_eq!((once.etcd_revision, once.observed_generation), (Some(7), None));
+    assert_eq!((once.etcd_revision, once.observed_generation), (Some(Revision(7)), None));
     assert!(world.s3.list("old/once").is_empty());
     // Nobody else takes the finalizer away any more.
     world.remove::<CoreosBackup>("every").await;

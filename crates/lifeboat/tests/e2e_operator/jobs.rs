@@ -10,6 +10,7 @@ use kube::{
 use operator::api::{BackupPhase, BackupStore, EtcdBackup};
 use serde_json::{Value, json};
 use testbed::{Etcd, Run, Tool};
+use units::Revision;
 
 /// The Job of an attempt, when it is there.
 pub(crate) async fn job(world: &World, attempt: u32) -> Job {
@@ -65,7 +66,7 @@ async fn a_backup_in_a_job_outlives_its_operator_and_is_found_by_the_next() {
 
     let _second = world.start_operator("second");
     let near = world.wait_for_phase("near", BackupPhase::Succeeded).await.status.unwrap();
-    assert_eq!((near.attempts, near.revision), (Some(2), Some(revision)));
+    assert_eq!((near.attempts, near.revision), (Some(2), Some(Revision(revision))));
     world.wait_for_event("near", "BackupFailed").await;
     let snapshots = world.folder().join("store/prod/snapshots");
     let folder = snapshots.join(near.backup.unwrap());

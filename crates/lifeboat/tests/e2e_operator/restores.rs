@@ -13,6 +13,7 @@ use operator::{
 use serde_json::{Value, json};
 use std::fs;
 use testbed::{Cluster, Etcd, Security};
+use units::Revision;
 
 /// A key for tests, and what is encrypted to it.
 const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
@@ -98,7 +99,7 @@ async fn an_etcd_with_users_and_tls_is_found_backed_up_encrypted_and_brought_bac
     by_service["cluster"] = reached("service", "clients", &cluster);
     world.make::<EtcdBackup>("by-service", by_service).await;
     let made = world.wait_for_phase("by-service", BackupPhase::Succeeded).await.status.unwrap();
-    assert_eq!(made.revision, Some(revision));
+    assert_eq!(made.revision, Some(Revision(revision)));
     let proved = made.verification.clone().unwrap();
     assert_eq!((proved.hash_kv, proved.agreed.len()), (hash, 1), "as etcd itself hashes");
     assert!(made.uri.as_ref().unwrap().ends_with("db.zst.age"));
@@ -119,7 +120,7 @@ async fn an_etcd_with_users_and_tls_is_found_backed_up_encrypted_and_brought_bac
     let is_shown = |restore: &EtcdRestore| {
         let status = restore.status.clone().unwrap_or_default();
         let told = conditions::get(&status.conditions, "Succeeded");
-        (status.backup, status.revision) == (made.backup.clone(), Some(revision))
+        (status.backup, status.revision) == (made.backup.clone(), Some(Revision(revision)))
             && told.is_some_and(|told| told.message.contains("in BackupStore \"sealed\""))
     };
     world.wait_for::<EtcdRestore>("back", "shown before it is confirmed", is_shown).await;
@@ -136,7 +137,7 @@ async fn an_etcd_with_users_and_tls_is_found_backed_up_encrypted_and_brought_bac
     cluster.start(0);
     make_pod_of_set(&world).await;
     let back = wait_for_phase(&world, "back", RestorePhase::Succeeded).await.status.unwrap();
-    assert_eq!((back.revision, back.hash_kv.is_some()), (Some(revision), true));
+    assert_eq!((back.revision, back.hash_kv.is_some()), (Some(Revision(revision)), true));
     let get = |key: &str| cluster.etcdctl([&as_root[..], &["get", key]].concat()).stdout;
     assert_eq!((get("later"), get("single/7")), (String::new(), "single/7\nvalue 7\n".to_owned()));
     let refused = cluster.try_etcdctl(["--user", "root:wrong", "get", "single/7"]);

@@ -6,6 +6,7 @@ use operator::api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule};
 use operator::conditions;
 use serde_json::{Value, json};
 use testbed::Etcd;
+use units::Revision;
 
 fn schedule(backup: Value, more: Value) -> Value {
     let mut spec = json!({ "schedule": "0 0 1 1 *", "template": { "spec": backup } });
@@ -26,7 +27,7 @@ async fn answered(world: &World, name: &str, value: &str, revision: i64) {
         let retained = conditions::get(&status.conditions, "Retained");
         status.last_run_now.as_deref() == Some(value)
             && status.active.is_none()
-            && status.last_success_revision == Some(revision)
+            && status.last_success_revision == Some(Revision(revision))
             && retained.is_none_or(|retained| retained.status == "True")
     };
     world.wait_for::<EtcdBackupSchedule>(name, "answered", is_answered).await;
@@ -50,7 +51,7 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
     let mut revisions = Vec::new();
     for run in ["1", "2", "3"] {
         cluster.put("run", run);
-        revisions.push(cluster.revision());
+        revisions.push(Revision(cluster.revision()));
         run_now(&world, "yearly", run).await;
         answered(&world, "yearly", run, cluster.revision()).await;
     }

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use units::Revision;
 
 /// One verified backup of one cluster. Once the backup has started, changes to the spec are ignored, and the condition
 /// `SpecChanged` says so.
@@ -169,7 +170,8 @@ pub struct EtcdBackupStatus {
     pub uri: Option<String>,
     /// The newest revision in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<i64>,
+    #[schemars(with = "Option<i64>")]
+    pub revision: Option<Revision>,
     /// The size of the snapshot in readable units.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,

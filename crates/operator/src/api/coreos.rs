@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use units::Revision;
 
 /// The API group of the CoreOS operator.
 pub const GROUP: &str = "etcd.database.coreos.com";
@@ -146,7 +147,8 @@ pub struct CoreosBackupStatus {
     pub etcd_version: Option<String>,
     /// The newest revision in the last snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub etcd_revision: Option<i64>,
+    #[schemars(with = "Option<i64>")]
+    pub etcd_revision: Option<Revision>,
     /// When the last successful backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]

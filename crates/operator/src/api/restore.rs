@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use units::Revision;
 
 /// Restores a backup into a running cluster or into a volume. Nothing starts until `confirm` holds the target's name.
 /// Old data are renamed, never deleted. Once the restore has started, only `job` and `readySeconds` can be changed;
@@ -254,7 +255,8 @@ pub struct EtcdRestoreStatus {
     pub backup: Option<String>,
     /// The revision of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<i64>,
+    #[schemars(with = "Option<i64>")]
+    pub revision: Option<Revision>,
     /// How many replicas the StatefulSet had before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
@@ -266,7 +268,8 @@ pub struct EtcdRestoreStatus {
     pub source: Option<RestoreSource>,
     /// The revision that the restored cluster starts with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restored_revision: Option<i64>,
+    #[schemars(with = "Option<i64>")]
+    pub restored_revision: Option<Revision>,
     /// The HashKV that each member must have at that revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<u32>,

@@ -7,6 +7,7 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use units::Revision;
 
 /// Makes backups on a schedule, and deletes those that retention does not keep. Backups of one schedule never overlap:
 /// one that is due while the last still runs is skipped. Changing the value of the annotation `lifeboat.dev/run-now`
@@ -126,7 +127,8 @@ pub struct EtcdBackupScheduleStatus {
     pub last_success_time: Option<Time>,
     /// The revision of the last successful backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_success_revision: Option<i64>,
+    #[schemars(with = "Option<i64>")]
+    pub last_success_revision: Option<Revision>,
     /// The name of the last successful backup in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success_backup: Option<String>,

@@ -321,7 +321,7 @@ impl Attempt<'_> {
             backup = self.backup.name_any(),
             cluster = place.cluster,
             id = %manifest.id,
-            revision = manifest.etcd.revision,
+            revision = manifest.etcd.revision.0,
             bytes = manifest.db.bytes,
             took_ms = i64::try_from(took.as_millis()).unwrap_or(i64::MAX),
             "a backup is stored"
@@ -330,7 +330,7 @@ impl Attempt<'_> {
         #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
         let finished = manifest.finished.as_second() as f64;
         metrics.last_success.get_or_create(&place).set(finished);
-        metrics.last_revision.get_or_create(&place).set(manifest.etcd.revision);
+        metrics.last_revision.get_or_create(&place).set(manifest.etcd.revision.0);
         metrics
             .size
             .get_or_create(&place)

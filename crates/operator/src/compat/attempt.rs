@@ -335,7 +335,7 @@ impl Attempt<'_> {
             namespace = place.namespace,
             backup = place.cluster,
             file = self.order.place.path,
-            revision = facts.etcd.revision,
+            revision = facts.etcd.revision.0,
             bytes = facts.content.bytes,
             took_s,
             "a backup is stored as a plain file"
@@ -343,7 +343,7 @@ impl Attempt<'_> {
         metrics.backups.get_or_create(&place).inc();
         #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
         metrics.last_success.get_or_create(&place).set(now.as_second() as f64);
-        metrics.last_revision.get_or_create(&place).set(facts.etcd.revision);
+        metrics.last_revision.get_or_create(&place).set(facts.etcd.revision.0);
         let bytes = i64::try_from(facts.content.bytes).unwrap_or(i64::MAX);
         metrics.size.get_or_create(&place).set(bytes);
         metrics.duration.get_or_create(&place).set(took_s);

@@ -1,12 +1,13 @@
 //! File names of backups with an interval: `FILE_vREVISION_DATE`, as the CoreOS operator named them.
 
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use units::Revision;
 
 /// The format of the date in a file name, in UTC.
 const DATE: &str = "%Y-%m-%d-%H:%M:%S";
 
 /// The file name of a backup.
-pub(super) fn file_name(file: &str, revision: i64, begun: Timestamp) -> String {
+pub(super) fn file_name(file: &str, revision: Revision, begun: Timestamp) -> String {
     format!("{file}_v{revision}_{}", begun.to_zoned(TimeZone::UTC).strftime(DATE))
 }
 
@@ -40,8 +41,10 @@ mod tests {
     #[test]
     fn a_name_has_the_revision_and_the_date() {
         let at = "2026-11-23T06:07:08Z".parse().unwrap();
-        assert_eq!(file_name("etcd.db", 1234, at), "etcd.db_v1234_2026-11-23-06:07:08");
-        assert!(parse_date_and_revision("etcd.db", &file_name("etcd.db", 1234, at)).is_some());
+        assert_eq!(file_name("etcd.db", Revision(1234), at), "etcd.db_v1234_2026-11-23-06:07:08");
+        assert!(
+            parse_date_and_revision("etcd.db", &file_name("etcd.db", Revision(1234), at)).is_some()
+        );
     }
 
     #[test]

@@ -34,6 +34,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+use units::Revision;
 
 /// How long pods may take to end, or to start.
 const POD_TIMEOUT_SECONDS: i64 = 600;
@@ -104,7 +105,7 @@ pub struct ResolvedSource {
     /// The name of the backup.
     pub backup: Option<String>,
     /// The revision of the backup.
-    pub revision: Option<i64>,
+    pub revision: Option<Revision>,
     /// The members of the cluster that was backed up.
     pub members: Vec<RestoredMember>,
     /// A warning if the latest backup has a lower revision than an earlier one.

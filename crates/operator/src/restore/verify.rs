@@ -14,6 +14,7 @@ use futures::future::join_all;
 use kube::ResourceExt;
 use recover::{BuiltData, ExpectedHash, find_cluster_faults};
 use restore::parse_cluster;
+use units::Revision;
 
 /// Lists the differences between the cluster and the plan.
 pub(super) async fn find_faults(
@@ -163,7 +164,7 @@ impl QueriedMember {
             Ok(hash) => answer.hash = Some(hash.hash),
             Err(error) if error.refusal() == Some(&Refusal::Compacted) => {
                 // Its newest revision can be hashed; as long as nothing was written, that is the same.
-                let newest = connection.hash_kv(0).await.map_err(told)?;
+                let newest = connection.hash_kv(Revision::UNSET).await.map_err(told)?;
                 answer.revision = newest.header.revision;
                 answer.hash = Some(newest.hash);
                 self.has_moved = newest.header.revision != built.revision;

@@ -1,6 +1,7 @@
 use super::*;
 use crate::api::EtcdBackupScheduleSpec;
 use serde_json::json;
+use units::Revision;
 
 fn at(text: &str) -> Timestamp {
     format!("2026-11-23T{text}Z").parse().unwrap()
@@ -27,7 +28,7 @@ fn child(name: &str, phase: BackupPhase, finished: Option<&str>) -> EtcdBackup {
     child.status = Some(crate::api::EtcdBackupStatus {
         phase: Some(phase),
         finished_at: finished.map(|finished| Time(at(finished))),
-        revision: Some(7),
+        revision: Some(Revision(7)),
         backup: Some("00000000000000000007-20261123T094000Z".to_owned()),
         ..Default::default()
     });
@@ -135,7 +136,7 @@ fn a_success_is_shown_once_and_never_goes_back() {
     let first = decided(&hourly, &done, "09:41:00");
     assert!(first.retains);
     assert_eq!(first.status.last_success_time, Some(Time(at("09:40:00"))));
-    assert_eq!(first.status.last_success_revision, Some(7));
+    assert_eq!(first.status.last_success_revision, Some(Revision(7)));
     let shown = after(hourly, &first);
     // Nothing was written in between: the revision is the same too.
     let mut next = child("b", BackupPhase::Succeeded, Some("09:40:00"));

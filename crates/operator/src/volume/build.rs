@@ -21,6 +21,7 @@ use std::{
     path::Path,
 };
 use stores::Store;
+use units::Revision;
 
 /// What to build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +49,7 @@ pub struct DataToBuild {
 #[serde(rename_all = "camelCase")]
 pub struct BuiltData {
     /// The revision that the cluster starts with.
-    pub revision: i64,
+    pub revision: Revision,
     /// The HashKV that each member must have at that revision.
     pub hash_kv: u32,
 }
@@ -233,7 +234,7 @@ impl VolumeBuilder<'_> {
         let Some(manifest) = &self.source.manifest else { return Ok(snapshot) };
         let (etcd, survey) = (&manifest.etcd, snapshot.survey());
         let pairs = [
-            ("revision", etcd.revision, survey.revision()),
+            ("revision", etcd.revision.0, survey.revision().0),
             ("hash", etcd.hash.into(), survey.status_hash.into()),
         ];
         match pairs.into_iter().find(|(_, said, found)| said != found) {
@@ -291,5 +292,5 @@ fn copy_durably(mut from: File, path: &Path) -> io::Result<()> {
 /// Reads revision and hash from the data, so that a repeated build returns the same.
 fn hash_member(member: &Path) -> Result<BuiltData, VolumeError> {
     let hash = restore::hash_restored(&member.join("snap/db"), None, None)?;
-    Ok(BuiltData { revision: hash.hash_revision, hash_kv: hash.hash })
+    Ok(BuiltData { revision: Revision(hash.hash_revision), hash_kv: hash.hash })
 }

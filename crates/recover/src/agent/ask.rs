@@ -8,6 +8,7 @@ use etcd_live::{
 };
 use etcd_schema::MemberId;
 use std::time::{Duration, Instant};
+use units::Revision;
 use userfile::Secret;
 
 /// How long to wait before the member is asked again.
@@ -85,7 +86,7 @@ impl AgentQuestion {
         }
         if self.as_root {
             // The rights are checked before the revision. As this one does not exist, nothing is hashed.
-            let asked = connection.hash_kv(i64::MAX).await;
+            let asked = connection.hash_kv(Revision::MAX).await;
             answer.denied = asked.is_err_and(|error| error.is_denied());
         }
         if let Some(change) = &self.change {

@@ -16,9 +16,10 @@ use super::AgentAnswer;
 use crate::{lineage::DataLineage, plan::ChosenBackup};
 use etcd_schema::MemberId;
 use std::collections::BTreeSet;
+use units::Revision;
 
 /// A control plane writes about this much in its first hours. A cluster with more may be in use.
-const NEW_REVISIONS_MAX: i64 = 10_000;
+const NEW_REVISIONS_MAX: Revision = Revision(10_000);
 
 /// Data that a cluster is compared with.
 struct ComparedData {
@@ -57,14 +58,14 @@ impl AgentAnswer {
             answer.healthy = false;
             answer.error = Some(why);
             // The revision of an empty cluster does not tell what clients of the old one have seen.
-            (answer.revision, answer.raft_index) = (0, 0);
+            (answer.revision, answer.raft_index) = (Revision::UNSET, 0);
         }
         said
     }
 
     /// Whether [`Self::disown_new_clusters`] has marked the member. Every other member that answers has a revision.
     pub fn is_disowned(&self) -> bool {
-        self.member_id != MemberId::default() && self.revision == 0
+        self.member_id != MemberId::default() && self.revision == Revision::UNSET
     }
 
     /// Explains why the cluster may not be the one of the backup, so that a person must decide.
@@ -76,7 +77,7 @@ impl AgentAnswer {
 
     /// Whether the log has every write since revision 1, so that the cluster was not restored from a snapshot.
     fn has_whole_history(&self) -> bool {
-        u64::try_from(self.revision).is_ok_and(|revision| revision <= self.raft_index)
+        self.revision.to_unsigned() <= self.raft_index
     }
 
     fn is_young(&self) -> bool {
@@ -89,7 +90,7 @@ impl AgentAnswer {
 
     /// Whether nothing is lost if the other data replace these: they are empty, or both belong to the same cluster.
     fn is_empty_or_same_cluster(&self, other: &ComparedData) -> bool {
-        self.revision <= 1 || !self.member_ids().is_disjoint(&other.contents.members)
+        self.revision <= Revision::FIRST || !self.member_ids().is_disjoint(&other.contents.members)
     }
 
     fn describe_new_cluster(&self, other: &ComparedData) -> String {
@@ -140,7 +141,7 @@ mod tests {
         AgentAnswer {
             healthy: true,
             member_id: MemberId(1),
-            revision,
+            revision: Revision(revision),
             raft_index,
             members,
             ..AgentAnswer::default()
@@ -149,7 +150,7 @@ mod tests {
 
     fn backup(revision: i64, members: &[u64]) -> ChosenBackup {
         let members = members.iter().copied().map(MemberId).collect();
-        ChosenBackup { revision: Some(revision), members, ..ChosenBackup::default() }
+        ChosenBackup { revision: Some(Revision(revision)), members, ..ChosenBackup::default() }
     }
 
     /// Which of these members are still considered healthy.
@@ -197,7 +198,7 @@ mod tests {
         };
         assert_eq!(healthy(&[anew.clone(), lives, behind], None), [false, true, true]);
         let held = DataDirContents {
-            revision: Some(800),
+            revision: Some(Revision(800)),
             members: [1, 2, 3].map(MemberId).into(),
             ..DataDirContents::default()
         };

@@ -34,7 +34,7 @@ impl RecoveryRun<'_> {
         let written =
             self.probe_first_member(step, WriteProbe::Put { key: key.clone(), value }).await?;
         if answers.iter().any(|(_, answer)| answer.hash_above_compacted) {
-            let revision = built.revision + 1;
+            let revision = built.revision.saturating_add(1);
             expected = Some(ExpectedHash { revision, hash_kv: hashes.hash_kv_probed });
             answers = self.hash_members(Some(revision)).await?;
         }

@@ -10,6 +10,7 @@ use crate::{
 };
 use std::time::Duration;
 use tokio::{task::JoinSet, time::Instant};
+use units::Revision;
 
 /// How long members may take to find each other.
 const WAIT_SECONDS: u64 = 180;
@@ -25,7 +26,7 @@ impl RecoveryRun<'_> {
     pub(super) async fn hash_when_healthy(
         &self,
         step: &RunStep,
-        revision: Option<i64>,
+        revision: Option<Revision>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let asked: Vec<_> = step.hosts.iter().map(|part| &self.fleet.hosts()[part.host]).collect();
         let pods = asked.iter().any(|host| is_pod(host));
@@ -70,7 +71,7 @@ impl RecoveryRun<'_> {
     /// Asks all members of a healthy cluster for their hashes, once.
     pub(super) async fn hash_members(
         &self,
-        revision: Option<i64>,
+        revision: Option<Revision>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let question = |host: &ResolvedHost| {
             host.member.as_ref()?;

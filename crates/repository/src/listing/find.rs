@@ -5,6 +5,7 @@ use crate::{BackupId, ClusterName, retention::Soundness};
 use advice::{Advice, Explain, FailureKind, advise};
 use jiff::{SignedDuration, Timestamp, civil, tz::TimeZone};
 use std::{fmt, str::FromStr};
+use units::Revision;
 
 /// How far a writer's clock may be ahead of ours before its backups are taken to be of a clock that jumped.
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
@@ -27,7 +28,7 @@ pub enum Target {
     /// whatever is known against it: whoever names it has a reason.
     Name(String),
     /// The one with the highest revision that is not above this; of several, the newest.
-    Revision(i64),
+    Revision(Revision),
     /// The newest of those that began no later than this. A snapshot is of the instant at which its stream begins, a moment
     /// after that: a write in this moment may be in it.
     Time(Timestamp),
@@ -239,7 +240,7 @@ impl FromStr for Target {
         let wrong = || TargetError(text.to_owned());
         match text.split_once(':') {
             Some(("revision", number)) => match number.parse() {
-                Ok(revision) if revision > 0 => Ok(Self::Revision(revision)),
+                Ok(revision) if revision > 0 => Ok(Self::Revision(Revision(revision))),
                 _ => Err(wrong()),
             },
             Some(("time", time)) => parse_instant(time).map(Self::Time).ok_or_else(wrong),

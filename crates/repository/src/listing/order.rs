@@ -43,6 +43,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt,
 };
+use units::Revision;
 
 /// Backups with the same timeline can be compared by their revisions; see the [module](self).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,13 +60,13 @@ pub struct FallenRevision {
     /// The backup that was begun last.
     pub newest: BackupId,
     /// The revision of the newest backup.
-    pub newest_revision: i64,
+    pub newest_revision: Revision,
     /// When it was begun.
     pub newest_started: Timestamp,
     /// The earlier backup with the highest revision.
     pub highest: BackupId,
     /// The revision of the earlier backup, which is higher.
-    pub highest_revision: i64,
+    pub highest_revision: Revision,
     /// When it was begun.
     pub highest_started: Timestamp,
 }

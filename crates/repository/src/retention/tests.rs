@@ -14,7 +14,7 @@ fn candidate(started: &str) -> RetentionCandidate {
 
 fn sound(started: Timestamp, soundness: Soundness) -> RetentionCandidate {
     let id = BackupId::new(u64::try_from(started.as_second()).unwrap(), started);
-    let revision = started.as_second();
+    let revision = Revision(started.as_second());
     let newness = Newness { dated: started, revision, is_undoubted: true, started, id };
     RetentionCandidate { newness, bytes: 10, soundness, pins: Vec::new() }
 }
@@ -392,7 +392,7 @@ proptest! {
 fn with_revisions(backups: &[RetentionCandidate], revisions: &[i64]) -> Vec<RetentionCandidate> {
     let mut backups = backups.to_vec();
     for (backup, revision) in backups.iter_mut().zip(revisions) {
-        backup.newness.revision = *revision;
+        backup.newness.revision = Revision(*revision);
     }
     let all = backups.clone();
     for backup in &mut backups {

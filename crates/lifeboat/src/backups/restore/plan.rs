@@ -17,6 +17,7 @@ use repository::{
 use restore::Room;
 use serde::Serialize;
 use std::path::PathBuf;
+use units::Revision;
 
 /// All that is known before.
 pub(super) struct Plan<'a> {
@@ -40,8 +41,8 @@ struct PlanJson<'a> {
     name: String,
     object: String,
     age_seconds: i64,
-    revision: i64,
-    restored_revision: u64,
+    revision: Revision,
+    restored_revision: Revision,
     exact: bool,
     skipped: Vec<String>,
     /// Where time and revision disagree on which backup is the newest.
@@ -97,9 +98,8 @@ impl Plan<'_> {
     }
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
-    fn restored_revision(&self) -> u64 {
-        let revision = u64::try_from(self.manifest.etcd.revision).unwrap_or_default();
-        revision.saturating_add(self.args.bump())
+    fn restored_revision(&self) -> Revision {
+        self.manifest.etcd.revision.saturating_add(self.args.bump())
     }
 
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {

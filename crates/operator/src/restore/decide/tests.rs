@@ -4,6 +4,7 @@ use super::*;
 use crate::api::{VolumePhase, VolumeStatus};
 use crate::{restore::samples, volume::BuiltData};
 use data_swap::SwapState;
+use units::Revision;
 
 /// The simulated cluster.
 #[derive(Clone)]
@@ -45,8 +46,11 @@ pub(super) fn members(count: u32) -> Vec<RestoredMember> {
 
 impl World {
     pub(super) fn new(restore: EtcdRestore) -> Self {
-        let found =
-            ResolvedSource { members: members(3), revision: Some(7), ..ResolvedSource::default() };
+        let found = ResolvedSource {
+            members: members(3),
+            revision: Some(Revision(7)),
+            ..ResolvedSource::default()
+        };
         let pods = (0..3).map(|n| (format!("etcd-{n}"), true)).collect();
         let claim = |n| ClaimState { uid: Some(format!("claim-{n}")), ..ClaimState::default() };
         let claims = (0..3).map(|n| (format!("data-etcd-{n}"), claim(n))).collect();
@@ -151,7 +155,7 @@ impl World {
                 *job = JobProgress::Failed("no room".to_owned());
                 continue;
             }
-            let built = BuiltData { revision: 1007, hash_kv: 5 };
+            let built = BuiltData { revision: Revision(1007), hash_kv: 5 };
             let state = match step {
                 VolumeStep::Probe => SwapState::Untouched,
                 VolumeStep::Build => SwapState::Built,
@@ -234,7 +238,7 @@ fn a_cluster_is_brought_back_and_everything_is_remembered() {
     assert_eq!(world.seen.deployment, Some(ReplicaCount { wanted: 1, there: 1 }));
     assert_eq!(world.restore.metadata.finalizers, None);
     let status = world.status();
-    assert_eq!((status.restored_revision, status.hash_kv), (Some(1007), Some(5)));
+    assert_eq!((status.restored_revision, status.hash_kv), (Some(Revision(1007)), Some(5)));
     assert_eq!((status.run.as_deref(), status.replicas), (Some("0123456789"), Some(3)));
     assert!(world.message().contains("member.lifeboat-0123456789"), "{}", world.message());
 }
@@ -599,7 +603,7 @@ fn new_data_that_differ_are_not_put_in_place() {
     let mut world = World::of_set();
     world.until(Building);
     world.turn(0);
-    let built = Some(BuiltData { revision: 9, hash_kv: 9 });
+    let built = Some(BuiltData { revision: Revision(9), hash_kv: 9 });
     let other = VolumeReport { built, ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Build, 1), JobProgress::Succeeded(other));
     world.run().is_as_before();
