@@ -5,6 +5,7 @@ use clap::builder::NonEmptyStringValueParser;
 use operator::{
     context::OperatorSettings,
     error::OperatorError,
+    failure::ConditionReason,
     limits::ObjectLimits,
     run::{run_operator, stop_signals},
 };
@@ -188,8 +189,12 @@ fn usage_failure(message: String, help: &str) -> Failure {
 
 pub(crate) fn to_failure(error: OperatorError) -> Failure {
     let exit = match &error {
-        OperatorError::Kubernetes(failure) if failure.reason == "Kubernetes" => Exit::Unreachable,
-        OperatorError::Kubernetes(failure) if failure.reason == "Stopped" => Exit::Interrupted,
+        OperatorError::Kubernetes(failure) if failure.reason == ConditionReason::Kubernetes => {
+            Exit::Unreachable
+        }
+        OperatorError::Kubernetes(failure) if failure.reason == ConditionReason::Stopped => {
+            Exit::Interrupted
+        }
         _ => Exit::Failed,
     };
     let help = error.remedy();

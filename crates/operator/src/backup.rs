@@ -27,10 +27,10 @@ use crate::{
     api::{BackupPhase, DeletionPolicy, EtcdBackup, EtcdBackupStatus, RunAs},
     conditions::{self, ConditionStatus},
     context::OperatorContext,
-    controller::WatchScope,
-    failure::Failure,
+    controller::{WatchScope, requeue_at},
+    failure::{ConditionReason, Failure},
 };
-use attempt::Attempt;
+use attempt::RepositoryAttempt;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
@@ -39,7 +39,7 @@ use kube::{
     runtime::{Controller, controller::Action, watcher},
 };
 use repository::{ClusterName, Manifest, Repository};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// The finalizer that keeps an object until its backup is deleted.
 pub const FINALIZER: &str = "lifeboat.dev/backup";
@@ -55,12 +55,6 @@ const SPEC_CHANGED: &str = "SpecChanged";
 
 /// The reason of conditions while the store's object lock prevents a deletion.
 pub(crate) const LOCKED: &str = "Locked";
-
-/// The delay after the first failed attempt. It doubles after each further one.
-const FIRST_WAIT: SignedDuration = SignedDuration::from_secs(10);
-
-/// The longest delay between two attempts.
-const LONGEST_WAIT: SignedDuration = SignedDuration::from_mins(10);
 
 /// What the controller does next about an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,12 +152,6 @@ fn step_after_end(backup: &EtcdBackup, status: &EtcdBackupStatus, now: Timestamp
     if over <= now { BackupStep::DeleteObject } else { BackupStep::WaitUntil(over) }
 }
 
-/// How long to wait after this many failed attempts.
-pub(crate) fn retry_delay(attempts: u32) -> SignedDuration {
-    let doubled = FIRST_WAIT.checked_mul(1 << attempts.saturating_sub(1).min(16));
-    doubled.unwrap_or(LONGEST_WAIT).min(LONGEST_WAIT)
-}
-
 /// Follows all EtcdBackups in `scope` until `stop`.
 pub async fn run_controller(
     context: Arc<OperatorContext>,
@@ -202,7 +190,7 @@ async fn reconcile(
         BackupStep::WaitUntil(until) => Ok(requeue_at(now, until)),
         BackupStep::SetFinalizer(held) => set_finalizer(&api, &backup, held).await,
         BackupStep::StartAttempt(attempt) => {
-            Attempt { context: &context, backup: &backup }.begin(attempt).await
+            RepositoryAttempt { context: &context, backup: &backup }.start(attempt).await
         }
         BackupStep::CheckJob(attempt) => {
             let status = backup.status.clone().unwrap_or_default();
@@ -212,13 +200,6 @@ async fn reconcile(
         BackupStep::DeleteObject => delete_object(&api, &backup).await,
         BackupStep::ReportSpecChange => report_spec_change(&context, &backup, now).await,
     }
-}
-
-/// Has the object looked at again at that time.
-pub(crate) fn requeue_at(now: Timestamp, until: Timestamp) -> Action {
-    let wait = until.duration_since(now).max(SignedDuration::ZERO);
-    // The decision compares whole seconds, so do not come back a moment early.
-    Action::requeue(Duration::try_from(wait).unwrap_or_default() + Duration::from_millis(50))
 }
 
 async fn set_finalizer(
@@ -285,7 +266,7 @@ fn spec_change_message(backup: &EtcdBackup) -> Option<String> {
 /// help.
 fn explain_missing_store(backup: &EtcdBackup, failure: Failure) -> Failure {
     let has_begun = backup.status.as_ref().is_some_and(|status| status.begun_with.is_some());
-    match has_begun && failure.reason == "StoreMissing" {
+    match has_begun && failure.reason == ConditionReason::StoreMissing {
         true => Failure {
             remedy: "create it again: the backup has begun with it, and another storeName does not count any more".to_owned(),
             ..failure

@@ -9,7 +9,7 @@
 use crate::{
     api::{ClusterAccess, MembersRef, UrlScheme},
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     help::in_objects,
     secrets,
 };
@@ -180,7 +180,7 @@ fn urls_of_service(
     let addresses = if ready.is_empty() { unready } else { ready };
     if addresses.is_empty() {
         return Err(Failure {
-            reason: "Cluster",
+            reason: ConditionReason::Cluster,
             ..Failure::settings(
                 format!("Service {name:?} has no endpoints"),
                 "see whether its selector matches the pods of etcd, and whether they run",
@@ -215,7 +215,7 @@ fn urls_of_stateful_set(
     let first = spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0);
     match spec.replicas.unwrap_or(1) {
         ..=0 => Err(Failure {
-            reason: "Cluster",
+            reason: ConditionReason::Cluster,
             ..Failure::settings(
                 format!("StatefulSet {name:?} has no replicas"),
                 "scale it up: there is no etcd that could be asked",

@@ -20,13 +20,13 @@ mod place;
 
 use crate::{
     api::coreos::{CoreosBackup, CoreosBackupStatus},
-    backup::requeue_at,
+    attempt::run_attempt,
     conditions::{self, ConditionStatus},
     context::{OperatorContext, set_finalizer},
-    controller::WatchScope,
-    failure::Failure,
+    controller::{WatchScope, requeue_at},
+    failure::{ConditionReason, Failure},
 };
-use attempt::Attempt;
+use attempt::PlainFileAttempt;
 use decide::{CoreosStep, THEIR_FINALIZER, next_step};
 use jiff::Timestamp;
 use kube::{
@@ -55,7 +55,7 @@ pub(crate) async fn check_rights(client: &Client, scope: &WatchScope) -> Result<
     match api.list(&ListParams::default().limit(1)).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if status.code == 403 => Err(Failure {
-            reason: "Kubernetes",
+            reason: ConditionReason::Kubernetes,
             ..Failure::settings(
                 format!("Kubernetes refused: {}", status.message),
                 "install it with that right: deploy/operator/coreos-compat, or coreosCompat: true in the chart",
@@ -90,15 +90,20 @@ async fn reconcile(
             Ok(Action::await_change())
         }
         CoreosStep::Reject(failure) => reject_object(&context, &object, &failure, now).await,
-        CoreosStep::StartAttempt(order, attempt) => {
-            Attempt { context: &context, object: &object, order }.begin(attempt).await
+        CoreosStep::StartAttempt(plan, number) => {
+            let attempt = PlainFileAttempt { context: &context, object: &object, plan, number };
+            run_attempt(&attempt, object.status.clone().unwrap_or_default()).await
         }
     }
 }
 
 /// A failure that only a change of the spec can resolve.
 fn invalid_spec(message: impl Into<String>, remedy: impl Into<String>) -> Failure {
-    Failure { reason: "Invalid", retryable: false, ..Failure::settings(message, remedy) }
+    Failure {
+        reason: ConditionReason::Invalid,
+        retryable: false,
+        ..Failure::settings(message, remedy)
+    }
 }
 
 /// Puts the name of a field in front of a failure's message.
@@ -118,7 +123,7 @@ async fn reject_object(
         object,
         &mut status,
         ConditionStatus::False,
-        failure.reason,
+        failure.reason.as_str(),
         &failure.text(),
         now,
     );

@@ -2,6 +2,7 @@
 
 use crate::{context::OperatorContext, failure::Failure, metrics::KindLabels};
 use futures::StreamExt;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::NamespaceResourceScope;
 use kube::{
     Api, Client, Resource, ResourceExt,
@@ -95,7 +96,7 @@ pub(crate) async fn drive_controller<K, F, R>(
             kind,
             namespace = object.namespace().unwrap_or_default(),
             name = object.name_any(),
-            reason = failure.reason,
+            reason = failure.reason.as_str(),
             error = failure.message,
             remedy = failure.remedy,
             again_in_s = wait.as_secs(),
@@ -143,4 +144,11 @@ impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.0.send_modify(|count| *count -= 1);
     }
+}
+
+/// Asks for the next reconcile of an object at that time.
+pub(crate) fn requeue_at(now: Timestamp, until: Timestamp) -> Action {
+    let wait = until.duration_since(now).max(SignedDuration::ZERO);
+    // The decision compares whole seconds, so do not come back a moment early.
+    Action::requeue(Duration::try_from(wait).unwrap_or_default() + Duration::from_millis(50))
 }

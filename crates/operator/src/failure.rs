@@ -6,12 +6,16 @@ use backup::TargetError;
 use daemon::jobs::FailureReason;
 use etcd_live::one_line;
 
+mod reason;
+
+pub use reason::ConditionReason;
+
 /// Why something cannot be done. Without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// One word, for a condition's reason: `StoreUnreachable`.
-    pub reason: &'static str,
+    /// What kind of failure it is.
+    pub reason: ConditionReason,
     /// What happened, with its causes, on one line.
     pub message: String,
     /// One imperative sentence: what to do about it.
@@ -21,10 +25,10 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Something that another setting mends; looked at again later, as Secrets come and go.
+    /// A failure that another setting resolves. It is retried, as a missing Secret may still be created.
     pub fn settings(message: impl Into<String>, remedy: impl Into<String>) -> Self {
         let (message, remedy) = (message.into(), remedy.into());
-        Self { reason: "Settings", message, remedy, retryable: true }
+        Self { reason: ConditionReason::Settings, message, remedy, retryable: true }
     }
 
     /// The same for an error of a setting.
@@ -46,7 +50,7 @@ impl Failure {
         daemon::jobs::Failure::of_target(error).into()
     }
 
-    /// The same with what the Secrets are called that `files` keeps.
+    /// Replaces the paths of temporary files in the message by the names of their Secrets.
     pub fn with_names_of(mut self, files: &SecretFiles) -> Self {
         self.message = files.replace_paths(&self.message);
         self
@@ -64,7 +68,12 @@ impl Failure {
 impl From<daemon::jobs::Failure> for Failure {
     fn from(failure: daemon::jobs::Failure) -> Self {
         let daemon::jobs::Failure { reason, error, advice, retryable } = failure;
-        Self { reason: word(reason), message: error, remedy: in_objects(&advice), retryable }
+        Self {
+            reason: to_condition_reason(reason),
+            message: error,
+            remedy: in_objects(&advice),
+            retryable,
+        }
     }
 }
 
@@ -84,23 +93,28 @@ impl From<kube::Error> for Failure {
             kube::Error::Api(status) => format!("Kubernetes refused: {}", status.message),
             _ => format!("Kubernetes did not answer: {}", one_line(&error)),
         };
-        Self { reason: "Kubernetes", message, remedy: remedy.to_owned(), retryable: true }
+        Self {
+            reason: ConditionReason::Kubernetes,
+            message,
+            remedy: remedy.to_owned(),
+            retryable: true,
+        }
     }
 }
 
-fn word(reason: FailureReason) -> &'static str {
+fn to_condition_reason(reason: FailureReason) -> ConditionReason {
     match reason {
-        FailureReason::Cluster => "Cluster",
-        FailureReason::Verification => "Verification",
-        FailureReason::HashMismatch => "HashMismatch",
-        FailureReason::StoreUnreachable => "StoreUnreachable",
-        FailureReason::StoreDenied => "StoreDenied",
-        FailureReason::StoreFull => "StoreFull",
-        FailureReason::Store => "Store",
-        FailureReason::Lease => "Lease",
-        FailureReason::Spool => "Spool",
-        FailureReason::Settings => "Settings",
-        FailureReason::Stopped => "Stopped",
-        FailureReason::Internal => "Internal",
+        FailureReason::Cluster => ConditionReason::Cluster,
+        FailureReason::Verification => ConditionReason::Verification,
+        FailureReason::HashMismatch => ConditionReason::HashMismatch,
+        FailureReason::StoreUnreachable => ConditionReason::StoreUnreachable,
+        FailureReason::StoreDenied => ConditionReason::StoreDenied,
+        FailureReason::StoreFull => ConditionReason::StoreFull,
+        FailureReason::Store => ConditionReason::Store,
+        FailureReason::Lease => ConditionReason::Lease,
+        FailureReason::Spool => ConditionReason::Spool,
+        FailureReason::Settings => ConditionReason::Settings,
+        FailureReason::Stopped => ConditionReason::Stopped,
+        FailureReason::Internal => ConditionReason::Internal,
     }
 }

@@ -13,6 +13,7 @@
 pub mod api;
 pub mod crds;
 
+mod attempt;
 pub mod backup;
 mod client;
 pub mod cluster;

@@ -6,7 +6,10 @@
 //! | a store of `file://` | below a folder given with `--file-stores` |
 //! | a store without credentials | unless `--no-ambient-credentials` is given |
 
-use crate::{api::BackupStoreSpec, failure::Failure};
+use crate::{
+    api::BackupStoreSpec,
+    failure::{ConditionReason, Failure},
+};
 use std::path::{Path, PathBuf};
 
 /// What the operator's flags allow objects to use.
@@ -75,7 +78,7 @@ fn is_plain(path: &Path) -> bool {
 }
 
 fn not_allowed(text: impl Into<String>, remedy: impl Into<String>) -> Failure {
-    Failure { reason: "NotAllowed", ..Failure::settings(text, remedy) }
+    Failure { reason: ConditionReason::NotAllowed, ..Failure::settings(text, remedy) }
 }
 
 #[cfg(test)]

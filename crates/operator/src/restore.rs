@@ -33,7 +33,7 @@ use crate::{
     conditions,
     context::OperatorContext,
     controller::WatchScope,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
 };
 use decide::{
     FINALIZER, JobProgress, ObservedState, RestoreAction, RestoreDecision, SPEC_CHANGED,
@@ -274,8 +274,11 @@ async fn build_job(
     step: decide::VolumeStep,
     index: usize,
 ) -> Result<Job, Failure> {
-    let wrong =
-        |text: String| Failure { reason: "Job", retryable: false, ..Failure::settings(text, "") };
+    let wrong = |text: String| Failure {
+        reason: ConditionReason::Job,
+        retryable: false,
+        ..Failure::settings(text, "")
+    };
     let members = i32::try_from(status.volumes.len()).unwrap_or(i32::MAX);
     let target = restore.spec.target.stateful_set.as_ref().zip(seen.set.as_ref());
     let layout = target.map(|(target, set)| Layout::read(set, target, members)).transpose();

@@ -18,7 +18,7 @@ use crate::{
     conditions::{self, whole_seconds},
     context::OperatorContext,
     controller::WatchScope,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     metrics,
     names::short_hash,
 };
@@ -188,7 +188,7 @@ fn parse_schedule(schedule: &EtcdBackupSchedule) -> Result<Schedule, Failure> {
                 "write minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly",
             ),
         };
-        Failure { reason: "Invalid", ..Failure::of_setting(field, &error, remedy) }
+        Failure { reason: ConditionReason::Invalid, ..Failure::of_setting(field, &error, remedy) }
     })?;
     times.jitter = Duration::from_secs(u64::try_from(spec.jitter_seconds).unwrap_or(0));
     Ok(times)
@@ -317,13 +317,21 @@ async fn reject_schedule(
     status.observed_generation = generation;
     status.next_schedule_time = None;
     let text = failure.text();
-    conditions::set(&mut status.conditions, "Ready", false, failure.reason, &text, generation, now);
+    conditions::set(
+        &mut status.conditions,
+        "Ready",
+        false,
+        failure.reason.as_str(),
+        &text,
+        generation,
+        now,
+    );
     if schedule.status.as_ref() != Some(&status) {
         context.write_status(schedule, &status).await?;
         let (name, namespace) = (schedule.name_any(), schedule.namespace().unwrap_or_default());
         let (error, remedy) = (&failure.message, &failure.remedy);
         tracing::warn!(namespace, schedule = name, error, remedy, "a schedule cannot be followed");
-        context.publish_warning(schedule, failure.reason, &text).await;
+        context.publish_warning(schedule, failure.reason.as_str(), &text).await;
     }
     show_metrics(context, schedule, &status);
     // Only a change of the spec helps.

@@ -5,7 +5,7 @@
 use crate::{
     api::{BackupStore, BackupStoreSpec, ClusterAccess, ClusterTls, SecretKey, StoreCredentials},
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     files::SecretFiles,
     help::in_objects,
 };
@@ -162,7 +162,7 @@ pub(crate) async fn get_store_by_client(
 ) -> Result<BackupStore, Failure> {
     let stores: Api<BackupStore> = Api::namespaced(client.clone(), namespace);
     stores.get_opt(store).await?.ok_or_else(|| Failure {
-        reason: "StoreMissing",
+        reason: ConditionReason::StoreMissing,
         ..Failure::settings(
             format!("there is no BackupStore {store:?} in namespace {namespace:?}"),
             "create it, or correct the name of the store in the object's spec",
@@ -440,7 +440,7 @@ fn store_as_file(
     let Some((key, content)) = secret.first_value(keys) else { return Ok(None) };
     let origin = format!("{key:?} in Secret {:?}", secret.name);
     let path = files.add_file(content, &origin).map_err(|error| Failure {
-        reason: "Internal",
+        reason: ConditionReason::Internal,
         ..Failure::of_setting(
             &format!("{origin} cannot be kept in memory"),
             &error,

@@ -123,7 +123,7 @@ async fn reconcile(
         // The store was checked a moment ago: this reconcile was triggered by our own status, or another operator has
         // checked.
         show_metrics(&context, &cached, &status);
-        return Ok(crate::backup::requeue_at(now, until));
+        return Ok(crate::controller::requeue_at(now, until));
     }
     // The cache may be older than the last status, and the repository's id must not get lost.
     let api = context.api_beside::<BackupStore, _>(&*cached);
@@ -425,7 +425,7 @@ fn build_status(
         Err(failure) => {
             status.repository_id = KnownRepository::recorded_in(store).map(|known| known.id);
             let text = format!("{}; looked at again every minute", failure.text());
-            set("Ready", ConditionStatus::False, failure.reason, &text);
+            set("Ready", ConditionStatus::False, failure.reason.as_str(), &text);
         }
     }
     match look.keys.describe_condition() {
@@ -468,7 +468,7 @@ fn describe_lock(lock: &Result<ObjectLock, Failure>) -> (ConditionStatus, &'stat
             "this kind of store does not tell; what it keeps from being deleted stays, and is told of then".to_owned(),
         ),
         Err(failure) => {
-            (ConditionStatus::Unknown, failure.reason, format!("{}; looked at again every minute", failure.text()))
+            (ConditionStatus::Unknown, failure.reason.as_str(), format!("{}; looked at again every minute", failure.text()))
         }
     }
 }

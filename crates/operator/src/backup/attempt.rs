@@ -1,112 +1,73 @@
-//! One attempt: begun, ended, and what the object says of it.
-//!
-//! ```text
-//!   begin ─▶ is it there already? ─▶ a turn ─▶ Secrets, store, endpoints ─▶ Running ─▶ succeeded, or failed
-//!                                     │ Queued       │ Pending: what is missing is waited for
-//! ```
+//! An attempt of an `EtcdBackup`, whose backup goes to a repository, and what the object's status says of it.
 
 use super::{
-    cluster_name, deletion, explain_missing_store, find_backup_of, job, live, live::FinishedBackup,
-    requeue_at, retry_delay, stored,
+    cluster_name, deletion, explain_missing_store, find_backup_of, job,
+    live::{self, BackupTask, FinishedBackup},
+    stored,
 };
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdBackupStatus, RunAs},
+    attempt::{
+        AfterFailure, BackupAttempt, BackupSummary, RetryPolicy, count_failure, end_with_failure,
+        end_with_success, interrupted_failure, run_attempt,
+    },
     conditions::{self, ConditionStatus, whole_seconds},
     context::OperatorContext,
+    controller::requeue_at,
     failure::Failure,
-    metrics, secrets,
+    metrics::BackupLabels,
+    secrets,
     store::known::{self, KnownRepository},
 };
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Resource, ResourceExt, runtime::controller::Action};
 use repository::Manifest;
-use tokio::sync::SemaphorePermit;
+use std::ops::ControlFlow;
 
 /// The condition that says what became of the backup.
 const SUCCEEDED: &str = "Succeeded";
 
-/// The condition that says that a name goes to another cluster.
+/// The condition that says that earlier backups under this name are of another cluster.
 const CLUSTER_CHANGED: &str = "ClusterChanged";
 
-/// How long what is missing in Kubernetes is waited for.
+/// How long a backup waits for a missing Secret, store or Service.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 
-/// The waits between two looks for it: as long as it has been missing, within these.
-const LOOKS: [SignedDuration; 2] = [SignedDuration::from_secs(5), SignedDuration::from_mins(2)];
+/// The shortest and the longest delay between two checks for it. In between, the delay is as long as the backup has waited so far.
+const RECHECK_DELAYS: [SignedDuration; 2] =
+    [SignedDuration::from_secs(5), SignedDuration::from_mins(2)];
 
-/// One attempt.
-pub(super) struct Attempt<'a> {
+/// The current attempt of an `EtcdBackup`.
+pub(super) struct RepositoryAttempt<'a> {
     pub(super) context: &'a OperatorContext,
     pub(super) backup: &'a EtcdBackup,
 }
 
-impl Attempt<'_> {
-    /// Begins one; `None`: only looks whether one before it was cut after the commit.
-    pub(super) async fn begin(&self, attempt: Option<u32>) -> Result<Action, Failure> {
+impl RepositoryAttempt<'_> {
+    /// Starts the attempt of that number, here or in a Job, unless an earlier one has stored the backup after all. `None` means that no
+    /// attempt is left.
+    pub(super) async fn start(&self, number: Option<u32>) -> Result<Action, Failure> {
         let Self { context, backup } = *self;
-        let mut status = backup.status.clone().unwrap_or_default();
-        if status.attempts.unwrap_or(0) > 0
-            && let Some(manifest) = self.made_before().await
+        let status = backup.status.clone().unwrap_or_default();
+        if Self::count_attempts(&status) > 0
+            && let Ok(Some(manifest)) = self.find_stored_backup().await
         {
-            return self.succeeded(status, manifest.into()).await;
+            return end_with_success(self, status, manifest.into()).await;
         }
-        let Some(attempt) = attempt else {
-            let ended = Failure {
-                reason: "Interrupted",
-                message: "the operator ended during the last attempt".to_owned(),
-                remedy: "see the operator's memory limit and its logs".to_owned(),
-                retryable: false,
-            };
-            return self.failed(status, ended).await;
-        };
-        if backup.spec_in_force().run_as == RunAs::Job {
-            return job::start_attempt(context, backup, status, attempt).await;
-        }
-        let Some(_permit) = self.turn(&mut status).await? else {
-            return Ok(Action::await_change());
-        };
-        let task = match live::prepare_task(context, backup).await {
-            Ok(task) => task,
-            Err(failure) => return self.missing(status, failure).await,
-        };
-        self.running(&mut status, attempt, "the backup is being made").await?;
-        context.metrics.running.inc();
-        let made = live::run_until_removed(context, backup, task).await;
-        context.metrics.running.dec();
-        match made {
-            Ok(made) => self.succeeded(status, made).await,
-            Err(failure) if failure.reason == "Stopped" && !*context.interrupt.borrow() => {
-                let (namespace, name) = (backup.namespace().unwrap_or_default(), backup.name_any());
-                tracing::info!(namespace, backup = name, "removed while its backup was being made");
-                Ok(Action::await_change())
+        match number {
+            None => {
+                let failure = interrupted_failure("see the operator's memory limit and its logs");
+                end_with_failure(self, status, failure).await
             }
-            Err(failure) => self.failed(status, failure).await,
+            Some(number) if backup.spec_in_force().run_as == RunAs::Job => {
+                job::start_attempt(context, backup, status, number).await
+            }
+            Some(_) => run_attempt(self, status).await,
         }
     }
 
-    /// A permit, and word of it if that has to be waited for. None if the operator is about to stop.
-    async fn turn(
-        &self,
-        status: &mut EtcdBackupStatus,
-    ) -> Result<Option<SemaphorePermit<'_>>, Failure> {
-        let context = self.context;
-        if let Ok(permit) = context.backups.try_acquire() {
-            return Ok(Some(permit));
-        }
-        let others = context.settings.parallel_backups.max(1);
-        let text = format!(
-            "waits for its turn: {others} others run, which is as many as the operator makes at once (--parallel-backups)"
-        );
-        status.phase = Some(BackupPhase::Pending);
-        status.observed_generation = self.backup.meta().generation;
-        self.set(status, ConditionStatus::False, "Queued", &text, Timestamp::now());
-        self.write(status).await?;
-        Ok(context.acquire_backup_permit().await)
-    }
-
-    /// Says that an attempt has begun. From now on the spec is what it is.
-    pub(super) async fn running(
+    /// Writes to the status that an attempt has begun. From now on, changes of the spec are ignored.
+    pub(super) async fn record_running(
         &self,
         status: &mut EtcdBackupStatus,
         attempt: u32,
@@ -119,12 +80,12 @@ impl Attempt<'_> {
         status.started_at = Some(whole_seconds(now));
         status.retry_at = None;
         status.observed_generation = self.backup.meta().generation;
-        self.set(status, ConditionStatus::False, "Running", message, now);
-        self.write(status).await
+        self.set_succeeded(status, ConditionStatus::False, "Running", message, now);
+        self.write_status(status).await
     }
 
     /// The backup that this object has made, if it is in the store.
-    pub(super) async fn found(&self) -> Result<Option<Manifest>, Failure> {
+    pub(super) async fn find_stored_backup(&self) -> Result<Option<Manifest>, Failure> {
         let namespace = self.backup.namespace().unwrap_or_default();
         let cluster = cluster_name(self.backup)?;
         let store = &self.backup.spec_in_force().store_name;
@@ -132,12 +93,8 @@ impl Attempt<'_> {
         find_backup_of(self.backup, &repository, &cluster).await
     }
 
-    /// What an attempt before this one has made, if it was cut after the commit and the store can be asked.
-    pub(super) async fn made_before(&self) -> Option<Manifest> {
-        self.found().await.ok()?
-    }
-
-    pub(super) fn set(
+    /// Sets the condition `Succeeded`.
+    pub(super) fn set_succeeded(
         &self,
         status: &mut EtcdBackupStatus,
         is: ConditionStatus,
@@ -150,61 +107,15 @@ impl Attempt<'_> {
     }
 
     /// Writes the status, with where the backup is or will be.
-    pub(super) async fn write(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
+    pub(super) async fn write_status(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
         let spec = self.backup.spec_in_force();
         status.cluster = Some(spec.cluster.name.clone());
         status.store_name = Some(spec.store_name.clone());
         self.context.write_status(self.backup, status).await
     }
 
-    pub(super) async fn succeeded(
-        &self,
-        mut status: EtcdBackupStatus,
-        made: FinishedBackup,
-    ) -> Result<Action, Failure> {
-        let Self { context, backup } = *self;
-        let FinishedBackup { manifest, noted } = &made;
-        let namespace = backup.namespace().unwrap_or_default();
-        let spec = backup.spec_in_force();
-        let url = self.url_of_store().await.unwrap_or_default();
-        let (generation, now) = (backup.meta().generation, Timestamp::now());
-        live::fill_status(&mut status, manifest, &url);
-        status.observed_generation = status.observed_generation.or(generation);
-        self.set(&mut status, ConditionStatus::True, "Stored", "stored and verified", now);
-        ended(&mut status, generation, now);
-        stored::set_stored_condition(&mut status.conditions, None, generation, now);
-        let other = noted.other_cluster.as_ref().map(|other| other.describe(&spec.cluster.name));
-        if let Some(text) = &other {
-            let conditions = &mut status.conditions;
-            conditions::set(conditions, CLUSTER_CHANGED, true, "OtherId", text, generation, now);
-        }
-        self.write(&mut status).await?;
-        self.count(manifest);
-        let size = status.size.as_deref().unwrap_or_default();
-        let text = format!("{} of revision {}, {size}", manifest.id, manifest.etcd.revision);
-        context.publish_normal(backup, "BackupSucceeded", &text).await;
-        if let Some(text) = &other {
-            context.publish_warning(backup, CLUSTER_CHANGED, text).await;
-        }
-        if let Some(room) = &noted.made_room {
-            // Who shows a backup that went is told by the look at the store.
-            context.doubts.request_check(&namespace, &spec.store_name);
-            context.metrics.pruned.get_or_create(&self.place()).inc_by(room.removed);
-            context.publish_normal(backup, "MadeRoom", &room.describe()).await;
-        }
-        let differed = &manifest.etcd.hash_kv.differed;
-        if !differed.is_empty() {
-            let text = format!(
-                "the data of {} differ from the backup's; find out which member is right",
-                differed.join(", ")
-            );
-            context.publish_warning(backup, "MembersDiffer", &text).await;
-        }
-        Ok(Action::await_change())
-    }
-
-    /// Where the backup's store is. One whose repository is not known yet has one now, and is looked at.
-    async fn url_of_store(&self) -> Result<String, Failure> {
+    /// Returns the URL of the backup's store. After its first backup the store is checked, so that it records its new repository.
+    async fn resolve_store_url(&self) -> Result<String, Failure> {
         let (context, spec) = (self.context, self.backup.spec_in_force());
         let namespace = self.backup.namespace().unwrap_or_default();
         let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
@@ -215,8 +126,8 @@ impl Attempt<'_> {
         Ok(place.store.url().to_owned())
     }
 
-    /// What is missing in Kubernetes may come: it is waited for, and that is no attempt.
-    pub(super) async fn missing(
+    /// Waits for a Secret, a store or a Service that may still be created. That does not count as an attempt.
+    pub(super) async fn wait_for_missing(
         &self,
         mut status: EtcdBackupStatus,
         failure: Failure,
@@ -227,120 +138,226 @@ impl Attempt<'_> {
         let since = before.as_ref().map_or(now, |before| before.last_transition_time.0);
         let waited = now.duration_since(since);
         if waited >= PATIENCE {
-            return self.failed(status, Failure { retryable: false, ..failure }).await;
+            return end_with_failure(self, status, Failure { retryable: false, ..failure }).await;
         }
         if status.phase == Some(BackupPhase::Running) {
-            // It was about to begin.
+            // The attempt was counted, but has not begun.
             status.attempts = status.attempts.map(|attempts| attempts.saturating_sub(1));
         }
-        let [soon, late] = LOOKS;
+        let [soon, late] = RECHECK_DELAYS;
         let again = now.saturating_add(waited.clamp(soon, late)).unwrap_or(now);
         let text = failure.text();
         let is_new = before.is_none_or(|before| before.message != text);
         status.phase = Some(BackupPhase::Pending);
         status.retry_at = Some(whole_seconds(again));
         status.observed_generation = self.backup.meta().generation;
-        self.set(&mut status, ConditionStatus::False, failure.reason, &text, now);
-        self.write(&mut status).await?;
+        self.set_succeeded(
+            &mut status,
+            ConditionStatus::False,
+            failure.reason.as_str(),
+            &text,
+            now,
+        );
+        self.write_status(&mut status).await?;
         if is_new {
-            self.count_failure(&failure, "a backup waits for what is missing");
+            self.request_store_check(&failure);
+            count_failure(
+                self,
+                Self::count_attempts(&status),
+                &failure,
+                "a backup waits for what is missing",
+            );
             let text = format!("waits for up to an hour: {text}");
             self.context.publish_warning(self.backup, "BackupWaits", &text).await;
         }
         Ok(requeue_at(now, again))
     }
 
-    pub(super) async fn failed(
-        &self,
-        mut status: EtcdBackupStatus,
-        failure: Failure,
-    ) -> Result<Action, Failure> {
-        let Self { context, backup } = *self;
-        let now = Timestamp::now();
-        let (attempts, of) = (status.attempts.unwrap_or(0), backup.spec_in_force().attempts);
-        status.observed_generation = backup.meta().generation;
-        if failure.reason == "Stopped" && *context.interrupt.borrow() {
-            // The operator that comes next begins anew; this one does not count.
-            status.phase = Some(BackupPhase::Pending);
-            status.attempts = Some(attempts.saturating_sub(1));
-            let text = "the operator was stopped during the attempt, which has left nothing; the next operator makes it anew";
-            self.set(&mut status, ConditionStatus::False, "HandedOver", text, now);
-            self.write(&mut status).await?;
-            return Ok(Action::await_change());
-        }
-        if deletion::leaves_nothing_stored(failure.reason) && attempts > 0 {
-            status.left_nothing = Some(status.left_nothing.unwrap_or(0) + 1);
-        }
-        let end = if failure.retryable && attempts < of {
-            let again = now.saturating_add(retry_delay(attempts)).unwrap_or(now);
-            status.phase = Some(BackupPhase::Pending);
-            status.retry_at = Some(whole_seconds(again));
-            format!("attempt {attempts} of {of}; it is tried again at {}", whole_seconds(again).0)
-        } else {
-            status.phase = Some(BackupPhase::Failed);
-            status.retry_at = None;
-            status.finished_at = Some(whole_seconds(now));
-            given_up(attempts, of)
-        };
-        let text = format!("{} ({end})", failure.text());
-        self.set(&mut status, ConditionStatus::False, failure.reason, &text, now);
-        ended(&mut status, backup.meta().generation, now);
-        self.write(&mut status).await?;
-        self.count_failure(&failure, "a backup failed");
-        context.publish_warning(backup, "BackupFailed", &text).await;
-        Ok(match status.retry_at {
-            Some(Time(at)) => requeue_at(now, at),
-            None => Action::await_change(),
-        })
+    /// Has the store checked soon if the failure may be its fault.
+    fn request_store_check(&self, failure: &Failure) {
+        let BackupLabels { namespace, store, .. } = self.metric_labels();
+        self.context.doubts.request_after_failure(failure.reason, &namespace, &store);
+    }
+}
+
+impl BackupAttempt for RepositoryAttempt<'_> {
+    type Object = EtcdBackup;
+    type Status = EtcdBackupStatus;
+    type Task = BackupTask;
+    type Stored = FinishedBackup;
+
+    fn context(&self) -> &OperatorContext {
+        self.context
     }
 
-    fn count_failure(&self, failure: &Failure, what: &str) {
-        let metrics::BackupLabels { namespace, cluster, store } = self.place();
-        let name = self.backup.name_any();
-        let (reason, error) = (failure.reason, failure.text());
-        tracing::warn!(namespace, backup = name, cluster, reason, error, "{what}");
-        self.context.doubts.request_after_failure(reason, &namespace, &store);
-        let failed = metrics::FailureLabels { namespace, cluster, store, reason };
-        self.context.metrics.failures.get_or_create(&failed).inc();
+    fn object(&self) -> &EtcdBackup {
+        self.backup
     }
 
-    fn place(&self) -> metrics::BackupLabels {
+    fn metric_labels(&self) -> BackupLabels {
         let spec = self.backup.spec_in_force();
-        metrics::BackupLabels {
+        BackupLabels {
             namespace: self.backup.namespace().unwrap_or_default(),
             cluster: spec.cluster.name.clone(),
             store: spec.store_name.clone(),
         }
     }
 
-    fn count(&self, manifest: &Manifest) {
-        let (metrics, place) = (&self.context.metrics, self.place());
+    fn retry_policy(&self) -> RetryPolicy {
+        RetryPolicy::AtMost(self.backup.spec_in_force().attempts)
+    }
+
+    fn count_attempts(status: &EtcdBackupStatus) -> u32 {
+        status.attempts.unwrap_or(0)
+    }
+
+    async fn record_queued(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
+        let others = self.context.settings.parallel_backups.max(1);
+        let text = format!(
+            "waits for its turn: {others} others run, which is as many as the operator makes at once (--parallel-backups)"
+        );
+        status.phase = Some(BackupPhase::Pending);
+        status.observed_generation = self.backup.meta().generation;
+        self.set_succeeded(status, ConditionStatus::False, "Queued", &text, Timestamp::now());
+        self.write_status(status).await
+    }
+
+    async fn begin(
+        &self,
+        status: &mut EtcdBackupStatus,
+    ) -> Result<ControlFlow<Action, BackupTask>, Failure> {
+        match live::prepare_task(self.context, self.backup).await {
+            Ok(task) => {
+                let number = Self::count_attempts(status) + 1;
+                self.record_running(status, number, "the backup is being made").await?;
+                Ok(ControlFlow::Continue(task))
+            }
+            Err(failure) => {
+                self.wait_for_missing(status.clone(), failure).await.map(ControlFlow::Break)
+            }
+        }
+    }
+
+    async fn make(
+        &self,
+        _: &mut EtcdBackupStatus,
+        task: BackupTask,
+    ) -> Result<FinishedBackup, Failure> {
+        live::run_until_removed(self.context, self.backup, task).await
+    }
+
+    async fn record_success(
+        &self,
+        mut status: EtcdBackupStatus,
+        FinishedBackup { manifest, noted }: &FinishedBackup,
+    ) -> Result<BackupSummary, Failure> {
+        let url = self.resolve_store_url().await.unwrap_or_default();
+        let (generation, now) = (self.backup.meta().generation, Timestamp::now());
+        live::fill_status(&mut status, manifest, &url);
+        status.observed_generation = status.observed_generation.or(generation);
+        self.set_succeeded(
+            &mut status,
+            ConditionStatus::True,
+            "Stored",
+            "stored and verified",
+            now,
+        );
+        set_ended(&mut status, generation, now);
+        stored::set_stored_condition(&mut status.conditions, None, generation, now);
+        if let Some(other) = &noted.other_cluster {
+            let text = other.describe(&self.backup.spec_in_force().cluster.name);
+            let conditions = &mut status.conditions;
+            conditions::set(conditions, CLUSTER_CHANGED, true, "OtherId", &text, generation, now);
+        }
+        self.write_status(&mut status).await?;
+        let size = status.size.unwrap_or_default();
+        Ok(BackupSummary {
+            note: format!("{} of revision {}, {size}", manifest.id, manifest.etcd.revision),
+            revision: manifest.etcd.revision,
+            database_bytes: manifest.db.bytes,
+            started: manifest.started,
+            finished: manifest.finished,
+            differing_members: manifest.etcd.hash_kv.differed.clone(),
+        })
+    }
+
+    async fn follow_success(&self, FinishedBackup { manifest, noted }: &FinishedBackup) -> Action {
+        let Self { context, backup } = *self;
+        let labels = self.metric_labels();
         let took = manifest.finished.duration_since(manifest.started);
         tracing::info!(
-            namespace = place.namespace,
-            backup = self.backup.name_any(),
-            cluster = place.cluster,
+            namespace = labels.namespace,
+            backup = backup.name_any(),
+            cluster = labels.cluster,
             id = %manifest.id,
             revision = manifest.etcd.revision.0,
             bytes = manifest.db.bytes,
             took_ms = i64::try_from(took.as_millis()).unwrap_or(i64::MAX),
             "a backup is stored"
         );
-        metrics.backups.get_or_create(&place).inc();
-        #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
-        let finished = manifest.finished.as_second() as f64;
-        metrics.last_success.get_or_create(&place).set(finished);
-        metrics.last_revision.get_or_create(&place).set(manifest.etcd.revision.0);
-        metrics
-            .size
-            .get_or_create(&place)
-            .set(i64::try_from(manifest.db.bytes).unwrap_or(i64::MAX));
-        metrics.duration.get_or_create(&place).set(took.as_secs_f64());
+        if let Some(other) = &noted.other_cluster {
+            context
+                .publish_warning(backup, CLUSTER_CHANGED, &other.describe(&labels.cluster))
+                .await;
+        }
+        if let Some(room) = &noted.made_room {
+            // The check of the store updates the objects whose backups were deleted.
+            context.doubts.request_check(&labels.namespace, &labels.store);
+            context.metrics.pruned.get_or_create(&labels).inc_by(room.removed);
+            context.publish_normal(backup, "MadeRoom", &room.describe()).await;
+        }
+        Action::await_change()
+    }
+
+    async fn record_failure(
+        &self,
+        mut status: EtcdBackupStatus,
+        failure: &Failure,
+        next: AfterFailure,
+    ) -> Result<String, Failure> {
+        let (generation, now) = (self.backup.meta().generation, Timestamp::now());
+        let (attempts, of) = (Self::count_attempts(&status), self.backup.spec_in_force().attempts);
+        status.observed_generation = generation;
+        status.phase = Some(BackupPhase::Pending);
+        let outlook = match next {
+            AfterFailure::HandOver => {
+                status.attempts = Some(attempts.saturating_sub(1));
+                let text = "the operator was stopped during the attempt, which has left nothing; the next operator makes it anew";
+                self.set_succeeded(&mut status, ConditionStatus::False, "HandedOver", text, now);
+                self.write_status(&mut status).await?;
+                return Ok(text.to_owned());
+            }
+            AfterFailure::RetryAt(time) => {
+                let time = status.retry_at.insert(whole_seconds(time)).0;
+                format!("attempt {attempts} of {of}; it is tried again at {time}")
+            }
+            AfterFailure::GiveUp => {
+                status.phase = Some(BackupPhase::Failed);
+                status.retry_at = None;
+                status.finished_at = Some(whole_seconds(now));
+                explain_giving_up(attempts, of)
+            }
+        };
+        if deletion::leaves_nothing_stored(failure.reason) && attempts > 0 {
+            status.left_nothing = Some(status.left_nothing.unwrap_or(0) + 1);
+        }
+        let text = format!("{} ({outlook})", failure.text());
+        self.set_succeeded(
+            &mut status,
+            ConditionStatus::False,
+            failure.reason.as_str(),
+            &text,
+            now,
+        );
+        set_ended(&mut status, generation, now);
+        self.write_status(&mut status).await?;
+        self.request_store_check(failure);
+        Ok(text)
     }
 }
 
 /// Why no further attempt follows.
-fn given_up(attempts: u32, of: u32) -> String {
+fn explain_giving_up(attempts: u32, of: u32) -> String {
     match attempts {
         0 => "given up before the first attempt; make another EtcdBackup".to_owned(),
         _ if attempts >= of => {
@@ -352,8 +369,8 @@ fn given_up(attempts: u32, of: u32) -> String {
     }
 }
 
-/// Says that it has ended, if it has: something that can be waited for, whichever way it ends.
-fn ended(status: &mut EtcdBackupStatus, generation: Option<i64>, now: Timestamp) {
+/// Sets the condition `Ended` once the backup has succeeded or failed, so that `kubectl wait` returns in both cases.
+fn set_ended(status: &mut EtcdBackupStatus, generation: Option<i64>, now: Timestamp) {
     let (reason, text) = match status.phase {
         Some(BackupPhase::Succeeded) => ("Succeeded", "the backup is made"),
         Some(BackupPhase::Failed) => ("Failed", "the condition Succeeded says why"),

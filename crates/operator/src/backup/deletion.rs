@@ -12,9 +12,8 @@ use crate::{
     api::{EtcdBackup, EtcdBackupStatus, RunAs},
     conditions::{self, whole_seconds},
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     secrets,
-    store::known::{GONE, REPLACED},
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -29,21 +28,21 @@ pub(super) const DELETED: &str = "Deleted";
 const LOCK_RECHECK: SignedDuration = SignedDuration::from_hours(24);
 
 /// Reasons of failures that come before anything of a backup's manifest is sent to the store.
-const LEFT_NOTHING: [&str; 10] = [
-    "Settings",
-    "StoreMissing",
-    "StoreDenied",
-    "Cluster",
-    "Verification",
-    "HashMismatch",
-    "Spool",
-    job::NOT_STARTED,
-    GONE,
-    REPLACED,
+const LEFT_NOTHING: [ConditionReason; 10] = [
+    ConditionReason::Settings,
+    ConditionReason::StoreMissing,
+    ConditionReason::StoreDenied,
+    ConditionReason::Cluster,
+    ConditionReason::Verification,
+    ConditionReason::HashMismatch,
+    ConditionReason::Spool,
+    ConditionReason::JobNotStarted,
+    ConditionReason::RepositoryGone,
+    ConditionReason::RepositoryReplaced,
 ];
 
 /// Whether an attempt that failed for this reason certainly left nothing in the store.
-pub(super) fn leaves_nothing_stored(reason: &str) -> bool {
+pub(super) fn leaves_nothing_stored(reason: ConditionReason) -> bool {
     LEFT_NOTHING.contains(&reason)
 }
 
@@ -81,7 +80,7 @@ pub(super) async fn delete_with_backup(
         Err(failure) => {
             let failure = explain_missing_store(backup, failure);
             let text = format!("{}; {}", failure.text(), retain_hint(backup));
-            report_blocked_deletion(context, backup, failure.reason, &text, None).await?;
+            report_blocked_deletion(context, backup, failure.reason.as_str(), &text, None).await?;
             return Err(failure);
         }
     };

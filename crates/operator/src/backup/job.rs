@@ -15,12 +15,13 @@ mod obey;
 mod order;
 mod told;
 
-use super::{Attempt, live::FinishedBackup, requeue_at};
+use super::{RepositoryAttempt, live::FinishedBackup, requeue_at};
 use crate::{
     api::{EtcdBackup, EtcdBackupStatus},
+    attempt::{end_with_failure, end_with_success},
     conditions::{self, ConditionStatus},
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
     secrets::SecretContent,
 };
@@ -52,9 +53,6 @@ const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
 /// How often a pod with sidecars is checked.
 const SIDECAR_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
-/// The reason of an attempt whose pod never started.
-pub(super) const NOT_STARTED: &str = "JobNotStarted";
-
 /// Starts an attempt: writes its status, then creates its Job.
 pub(super) async fn start_attempt(
     context: &OperatorContext,
@@ -62,11 +60,11 @@ pub(super) async fn start_attempt(
     mut status: EtcdBackupStatus,
     attempt: u32,
 ) -> Result<Action, Failure> {
-    let attempting = Attempt { context, backup };
+    let attempting = RepositoryAttempt { context, backup };
     if let Err(failure) = prepare_job(context, backup, &job_name(backup, attempt)).await {
-        return attempting.missing(status, failure).await;
+        return attempting.wait_for_missing(status, failure).await;
     }
-    attempting.running(&mut status, attempt, "a Job makes the backup").await?;
+    attempting.record_running(&mut status, attempt, "a Job makes the backup").await?;
     check_attempt(context, backup, status, attempt).await
 }
 
@@ -92,12 +90,12 @@ pub(super) async fn check_attempt(
     attempt: u32,
 ) -> Result<Action, Failure> {
     let jobs: Api<Job> = context.api_beside(backup);
-    let attempting = Attempt { context, backup };
+    let attempting = RepositoryAttempt { context, backup };
     let name = job_name(backup, attempt);
     let Some(job) = jobs.get_opt(&name).await? else {
         // Kubernetes deletes Jobs some time after their end.
-        if let Some(manifest) = attempting.made_before().await {
-            return attempting.succeeded(status, manifest.into()).await;
+        if let Ok(Some(manifest)) = attempting.find_stored_backup().await {
+            return end_with_success(&attempting, status, manifest.into()).await;
         }
         return match prepare_job(context, backup, &name).await {
             Ok(job) => match jobs.create(&PostParams::default(), &job).await {
@@ -107,7 +105,7 @@ pub(super) async fn check_attempt(
                 Err(error) => Err(error.into()),
                 Ok(_) => Ok(Action::await_change()),
             },
-            Err(failure) => attempting.missing(status, failure).await,
+            Err(failure) => attempting.wait_for_missing(status, failure).await,
         };
     };
     let pods = list_pods(context, backup, &name).await?;
@@ -121,22 +119,22 @@ pub(super) async fn check_attempt(
     }
     if !is_good {
         let failure = pod_failure(&pods, &name);
-        return attempting.failed(status, failure).await;
+        return end_with_failure(&attempting, status, failure).await;
     }
-    match attempting.found().await? {
+    match attempting.find_stored_backup().await? {
         Some(manifest) => {
             let told = pods.iter().find_map(termination_message);
             let noted = told.and_then(|told| serde_json::from_str(&told).ok()).unwrap_or_default();
-            attempting.succeeded(status, FinishedBackup { manifest, noted }).await
+            end_with_success(&attempting, status, FinishedBackup { manifest, noted }).await
         }
         None => {
             let failure = Failure {
-                reason: "Store",
+                reason: ConditionReason::Store,
                 message: format!("Job {name} has ended well, but its backup is not in the store"),
                 remedy: "see whether the BackupStore was changed meanwhile".to_owned(),
                 retryable: true,
             };
-            attempting.failed(status, failure).await
+            end_with_failure(&attempting, status, failure).await
         }
     }
 }
@@ -159,12 +157,12 @@ async fn delete_job(jobs: &Api<Job>, name: &str) -> Result<(), Failure> {
 
 /// Checks whether the pod of a running Job has started, and reports it if not.
 async fn check_pod_start(
-    attempting: &Attempt<'_>,
+    attempting: &RepositoryAttempt<'_>,
     mut status: EtcdBackupStatus,
     job: &Job,
     pods: &[Pod],
 ) -> Result<Action, Failure> {
-    let Attempt { context, backup } = *attempting;
+    let RepositoryAttempt { context, backup } = *attempting;
     let (name, now) = (job.name_any(), Timestamp::now());
     if job.meta().deletion_timestamp.is_some() {
         return Ok(Action::await_change());
@@ -176,14 +174,14 @@ async fn check_pod_start(
     };
     let Some(why) = waits else {
         if current_condition(&status).is_some_and(|(reason, _)| reason == POD_WAITS) {
-            attempting.set(
+            attempting.set_succeeded(
                 &mut status,
                 ConditionStatus::False,
                 "Running",
                 "a Job makes the backup",
                 now,
             );
-            attempting.write(&mut status).await?;
+            attempting.write_status(&mut status).await?;
         }
         // No event comes when our container ends beside a running sidecar.
         return Ok(match newest.is_some_and(has_sidecars) {
@@ -195,7 +193,7 @@ async fn check_pod_start(
         job.creation_timestamp().map_or(SignedDuration::ZERO, |since| now.duration_since(since.0));
     if waited >= START_TIMEOUT {
         delete_job(&context.api_beside(backup), &name).await?;
-        return attempting.failed(status, not_started_failure(&name, &why)).await;
+        return end_with_failure(attempting, status, not_started_failure(&name, &why)).await;
     }
     let [soon, late] = REPORT_DELAYS;
     if waited < soon {
@@ -203,8 +201,8 @@ async fn check_pod_start(
     }
     let text = format!("Job {name} has not begun: {why}; it is given up after 10 minutes");
     if current_condition(&status) != Some((POD_WAITS, &text)) {
-        attempting.set(&mut status, ConditionStatus::False, POD_WAITS, &text, now);
-        attempting.write(&mut status).await?;
+        attempting.set_succeeded(&mut status, ConditionStatus::False, POD_WAITS, &text, now);
+        attempting.write_status(&mut status).await?;
     }
     if waited >= late && waited < late + POLL_INTERVAL {
         context.publish_warning(backup, POD_WAITS, &text).await;
@@ -223,7 +221,7 @@ fn current_condition(status: &EtcdBackupStatus) -> Option<(&str, &str)> {
 
 fn not_started_failure(job: &str, why: &str) -> Failure {
     Failure {
-        reason: NOT_STARTED,
+        reason: ConditionReason::JobNotStarted,
         message: format!("Job {job} did not begin within 10 minutes: {why}"),
         remedy: "see that its image can be pulled (spec.job.image, or the operator's --image) and that a node takes it".to_owned(),
         retryable: true,
@@ -277,7 +275,7 @@ async fn list_pods(
 /// Why the pod of a failed Job has failed.
 fn pod_failure(pods: &[Pod], job: &str) -> Failure {
     pods.iter().find_map(read_failure).unwrap_or_else(|| Failure {
-        reason: "Job",
+        reason: ConditionReason::Job,
         message: format!("Job {job} failed, and its pod says nothing"),
         remedy: format!("see `kubectl describe job {job}`"),
         retryable: true,

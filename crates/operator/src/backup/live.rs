@@ -5,7 +5,7 @@ use crate::{
     cluster,
     conditions::whole_seconds,
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     schedule::RetentionRules,
     secrets,
     store::KnownRepository,
@@ -103,7 +103,7 @@ impl BackupNotes {
     /// Adds to a failure for lack of space what was deleted to make room.
     fn explain_failure(&self, failure: Failure) -> Failure {
         match &self.made_room {
-            Some(room) if failure.reason == "StoreFull" => {
+            Some(room) if failure.reason == ConditionReason::StoreFull => {
                 Failure { message: format!("{}; {}", failure.message, room.describe()), ..failure }
             }
             _ => failure,

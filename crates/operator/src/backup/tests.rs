@@ -177,7 +177,10 @@ fn only_an_attempt_that_may_have_left_something_makes_the_store_be_asked() {
     assert!(may_have_backup(&status(2, Some(1), None)));
     assert!(may_have_backup(&status(1, None, None)), "an operator ended in it");
     assert!(may_have_backup(&status(1, Some(1), Some("a"))));
-    assert!(leaves_nothing_stored("StoreDenied") && !leaves_nothing_stored("StoreUnreachable"));
+    assert!(
+        leaves_nothing_stored(ConditionReason::StoreDenied)
+            && !leaves_nothing_stored(ConditionReason::StoreUnreachable)
+    );
 }
 
 #[test]
@@ -189,7 +192,9 @@ fn what_a_status_keeps_of_a_spec_has_no_empty_texts() {
 
 #[test]
 fn waits_between_attempts_double_and_are_bounded() {
-    let waits: Vec<_> = [1, 2, 3, 19].map(|attempts| retry_delay(attempts).as_secs()).to_vec();
+    let waits: Vec<_> = [1, 2, 3, 19]
+        .map(|attempts| crate::attempt::RetryPolicy::AtMost(20).delay_after(attempts).as_secs())
+        .to_vec();
     assert_eq!(waits, [10, 20, 40, 600]);
 }
 
@@ -219,7 +224,8 @@ fn an_object_whose_backup_the_store_keeps_waits_for_that_and_no_longer() {
 
 #[test]
 fn of_a_store_that_is_missing_is_told_what_helps() {
-    let failure = Failure { reason: "StoreMissing", ..Failure::settings("gone", "storeName") };
+    let failure =
+        Failure { reason: ConditionReason::StoreMissing, ..Failure::settings("gone", "storeName") };
     let mut begun = backup(json!({}));
     assert_eq!(explain_missing_store(&begun, failure.clone()), failure);
     begun.status =

@@ -1,7 +1,7 @@
-//! One attempt: the file made or found, what is too much deleted, and what the status then says.
+//! An attempt of a CoreOS `EtcdBackup`, whose backup is one plain file, and what the object's status says of it.
 
 use super::{
-    decide::{ATTEMPTS, CoreosBackupPlan, has_spec_changed},
+    decide::{CoreosBackupPlan, has_spec_changed},
     files, prefix_field, set_succeeded,
 };
 use crate::{
@@ -9,12 +9,14 @@ use crate::{
         ClusterTls,
         coreos::{CoreosBackup, CoreosBackupStatus},
     },
-    backup::requeue_at,
+    attempt::{AfterFailure, BackupAttempt, BackupSummary, RetryPolicy, interrupted_failure},
     conditions::{self, ConditionStatus, whole_seconds},
     context::OperatorContext,
-    failure::Failure,
+    controller::requeue_at,
+    failure::{ConditionReason, Failure},
     help::in_objects,
-    metrics, secrets,
+    metrics::BackupLabels,
+    secrets,
 };
 use advice::{Explain, FailureKind};
 use backup::{
@@ -23,113 +25,212 @@ use backup::{
 };
 use etcd_live::{ConnectOptions, Connector, TlsOptions};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Resource, ResourceExt, runtime::controller::Action};
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 use stores::{Store, StoreError};
 
-/// The reason why nothing is written where something is.
-const EXISTS: &str = "Exists";
-
-/// One attempt.
-pub(super) struct Attempt<'a> {
+/// The current attempt of a CoreOS `EtcdBackup`.
+pub(super) struct PlainFileAttempt<'a> {
     pub(super) context: &'a OperatorContext,
     pub(super) object: &'a CoreosBackup,
-    pub(super) order: CoreosBackupPlan,
+    pub(super) plan: CoreosBackupPlan,
+    /// `None` if no attempt is left, so that only the file of an earlier one is looked for.
+    pub(super) number: Option<u32>,
 }
 
-impl Attempt<'_> {
-    pub(super) async fn begin(&self, attempt: Option<u32>) -> Result<Action, Failure> {
-        let Self { context, object, .. } = *self;
-        let Some(_permit) = context.acquire_backup_permit().await else {
-            return Ok(Action::await_change());
-        };
-        let mut status = object.status.clone().unwrap_or_default();
-        if has_spec_changed(object, &status) {
-            status.reason.clear();
-        }
-        let begun = Timestamp::now();
-        if let Some(attempt) = attempt {
-            status.attempts = Some(attempt);
-            status.retry_at = None;
-            status.last_execution_date = Some(whole_seconds(begun));
-            set_succeeded(
-                object,
-                &mut status,
-                ConditionStatus::Unknown,
-                "Running",
-                "the backup is being made",
-                begun,
-            );
-            context.write_status(object, &status).await?;
-        }
-        context.metrics.running.inc();
-        let made = self.work(&mut status, attempt.is_some(), begun).await;
-        context.metrics.running.dec();
-        match made {
-            Ok((file, facts)) => self.succeeded(status, &file, &facts, begun).await,
-            Err(failure) => self.failed(status, failure).await,
+/// A plain snapshot that is in its store.
+pub(super) struct StoredFile {
+    name: String,
+    facts: Facts,
+    begun: Timestamp,
+}
+
+impl BackupAttempt for PlainFileAttempt<'_> {
+    type Object = CoreosBackup;
+    type Status = CoreosBackupStatus;
+    /// The time at which the attempt began, which is part of the file's name.
+    type Task = Timestamp;
+    type Stored = StoredFile;
+
+    fn context(&self) -> &OperatorContext {
+        self.context
+    }
+
+    fn object(&self) -> &CoreosBackup {
+        self.object
+    }
+
+    fn metric_labels(&self) -> BackupLabels {
+        BackupLabels {
+            namespace: self.namespace(),
+            cluster: self.object.name_any(),
+            store: self.object.spec.storage_type.clone(),
         }
     }
 
-    /// Makes the file, or finds it: its name, and what is in it.
-    async fn work(
+    fn retry_policy(&self) -> RetryPolicy {
+        self.plan.retry_policy()
+    }
+
+    fn count_attempts(status: &CoreosBackupStatus) -> u32 {
+        status.attempts.unwrap_or(1)
+    }
+
+    async fn begin(
         &self,
         status: &mut CoreosBackupStatus,
-        may_make: bool,
+    ) -> Result<ControlFlow<Action, Timestamp>, Failure> {
+        if has_spec_changed(self.object, status) {
+            status.reason.clear();
+        }
+        let begun = Timestamp::now();
+        if self.number.is_some() {
+            status.attempts = self.number;
+            status.retry_at = None;
+            status.last_execution_date = Some(whole_seconds(begun));
+            let text = "the backup is being made";
+            set_succeeded(self.object, status, ConditionStatus::Unknown, "Running", text, begun);
+            self.context.write_status(self.object, status).await?;
+        }
+        Ok(ControlFlow::Continue(begun))
+    }
+
+    async fn make(
+        &self,
+        status: &mut CoreosBackupStatus,
         begun: Timestamp,
-    ) -> Result<(String, Facts), Failure> {
-        let Self { context, object, order } = self;
-        let place = &order.place;
-        let store = place.open_store(context, &self.namespace()).await?;
-        if order.interval.is_none() {
+    ) -> Result<StoredFile, Failure> {
+        let place = &self.plan.place;
+        let store = place.open_store(self.context, &self.namespace()).await?;
+        if self.plan.interval.is_none() {
             let was_begun = status.writing.as_ref() == Some(&place.path);
-            if let Some(facts) = self.there(&store, was_begun).await? {
-                return Ok((place.file.clone(), facts));
+            if let Some(facts) = self.find_own_file(&store, was_begun).await? {
+                return Ok(StoredFile { name: place.file.clone(), facts, begun });
             }
-            if !may_make {
-                return Err(interrupted());
+            if self.number.is_none() {
+                return Err(interrupted_failure(
+                    "see the operator's memory limit and its logs, then make another EtcdBackup",
+                ));
             }
             status.writing = Some(place.path.clone());
-            context.write_status(*object, status).await?;
+            self.context.write_status(self.object, status).await?;
         }
-        let made = self.make(store, begun).await;
-        if matches!(&made, Err(failure) if failure.reason == EXISTS) {
-            // Another's.
+        let made = self.write_file(store, begun).await;
+        if matches!(&made, Err(failure) if failure.reason == ConditionReason::Exists) {
+            // Somebody else has written the file, so no later attempt may take it for its own.
             status.writing = None;
         }
         made
     }
 
-    /// What is at the path already: ours from an attempt before, if that had begun to write there.
-    async fn there(&self, store: &Store, was_begun: bool) -> Result<Option<Facts>, Failure> {
-        let file = &self.order.place.file;
+    async fn record_success(
+        &self,
+        mut status: CoreosBackupStatus,
+        StoredFile { name, facts, begun }: &StoredFile,
+    ) -> Result<BackupSummary, Failure> {
+        let (path, now) = (self.plan.place.sibling_path(name), Timestamp::now());
+        status.succeeded = true;
+        status.reason.clear();
+        status.etcd_version.clone_from(&facts.etcd.version);
+        status.etcd_revision = Some(facts.etcd.revision);
+        status.last_success_date =
+            status.last_execution_date.clone().or_else(|| Some(whole_seconds(*begun)));
+        status.sha256 = Some(facts.content.sha256.clone());
+        status.size_bytes = Some(facts.content.bytes);
+        status.path = Some(path.clone());
+        (status.writing, status.attempts, status.retry_at) = (None, None, None);
+        let text = "stored and verified";
+        set_succeeded(self.object, &mut status, ConditionStatus::True, "Stored", text, now);
+        if let (Some(_), Some(keep)) = (self.plan.interval, self.plan.keep) {
+            self.prune_files(&mut status, name, keep).await;
+        }
+        self.context.write_status(self.object, &status).await?;
+        Ok(BackupSummary {
+            note: format!("{path} of revision {}", facts.etcd.revision),
+            revision: facts.etcd.revision,
+            database_bytes: facts.content.bytes,
+            started: *begun,
+            finished: now,
+            differing_members: facts.etcd.hash_kv.differed.clone(),
+        })
+    }
+
+    async fn follow_success(&self, StoredFile { facts, begun, .. }: &StoredFile) -> Action {
+        let now = Timestamp::now();
+        tracing::info!(
+            namespace = self.namespace(),
+            backup = self.object.name_any(),
+            file = self.plan.place.path,
+            revision = facts.etcd.revision.0,
+            bytes = facts.content.bytes,
+            took_s = now.duration_since(*begun).as_secs_f64(),
+            "a backup is stored as a plain file"
+        );
+        self.plan.interval.map_or_else(Action::await_change, |interval| {
+            requeue_at(now, begun.saturating_add(interval).unwrap_or(Timestamp::MAX))
+        })
+    }
+
+    async fn record_failure(
+        &self,
+        mut status: CoreosBackupStatus,
+        failure: &Failure,
+        next: AfterFailure,
+    ) -> Result<String, Failure> {
+        let (attempts, now) = (Self::count_attempts(&status), Timestamp::now());
+        let (reason, text) = (failure.reason.as_str(), failure.text());
+        set_succeeded(self.object, &mut status, ConditionStatus::False, reason, &text, now);
+        status.retry_at = match next {
+            AfterFailure::HandOver => Some(whole_seconds(now)),
+            AfterFailure::RetryAt(time) => Some(whole_seconds(time)),
+            AfterFailure::GiveUp => None,
+        };
+        if next == AfterFailure::HandOver {
+            status.attempts = Some(attempts.saturating_sub(1)).filter(|attempts| *attempts > 0);
+        } else if next == AfterFailure::GiveUp || self.plan.interval.is_some() {
+            // Scripts take a `Reason` for the end of a single backup, so that has none while it is retried.
+            status.succeeded = false;
+            status.reason.clone_from(&text);
+        }
+        self.context.write_status(self.object, &status).await?;
+        Ok(format!("attempt {attempts}: {text}"))
+    }
+}
+
+impl PlainFileAttempt<'_> {
+    /// Verifies the file at the path if an earlier attempt had begun to write it. Any other file there is a failure.
+    async fn find_own_file(
+        &self,
+        store: &Store,
+        was_begun: bool,
+    ) -> Result<Option<Facts>, Failure> {
+        let file = &self.plan.place.file;
         match store.size(file).await {
             Err(error) if error.is_not_found() => return Ok(None),
             Err(error) => return Err(Failure::caused_by(&error)),
-            Ok(_) if !was_begun => return Err(self.exists()),
+            Ok(_) if !was_begun => return Err(self.path_taken_failure()),
             Ok(_) => {}
         }
-        match found(store, file, &self.options()).await {
+        match found(store, file, &self.backup_options()).await {
             Ok(facts) => Ok(Some(facts)),
             Err(FoundError::Fetch(error)) if error.kind() == FailureKind::StoreUnreachable => {
                 Err(Failure {
-                    reason: "StoreUnreachable",
+                    reason: ConditionReason::StoreUnreachable,
                     ..Failure::settings(etcd_live::one_line(&error), in_objects(&error.advice()))
                 })
             }
             Err(error) => {
                 let error = etcd_live::one_line(&error);
                 tracing::warn!(error, file, "what is at the path is no sound snapshot");
-                Err(self.exists())
+                Err(self.path_taken_failure())
             }
         }
     }
 
-    fn exists(&self) -> Failure {
-        let place = &self.order.place;
+    fn path_taken_failure(&self) -> Failure {
+        let place = &self.plan.place;
         Failure {
-            reason: EXISTS,
+            reason: ConditionReason::Exists,
             retryable: false,
             ..Failure::settings(
                 format!("{}.path: there is an object at {}", place.field, place.path),
@@ -138,17 +239,17 @@ impl Attempt<'_> {
         }
     }
 
-    async fn make(&self, store: Store, begun: Timestamp) -> Result<(String, Facts), Failure> {
-        let source = self.source().await?;
-        let job = PlainJob { source, store, options: self.options() };
-        let (file, is_repeated) = (self.order.place.file.clone(), self.order.interval.is_some());
+    async fn write_file(&self, store: Store, begun: Timestamp) -> Result<StoredFile, Failure> {
+        let source = self.resolve_source().await?;
+        let job = PlainJob { source, store, options: self.backup_options() };
+        let (file, is_repeated) = (self.plan.place.file.clone(), self.plan.interval.is_some());
         let name = move |facts: &Facts| match is_repeated {
             true => files::file_name(&file, facts.etcd.revision, begun),
             false => file,
         };
         let mut interrupt = self.context.interrupt.clone();
         let interrupted = async move {
-            // Whoever could tell being gone means the same.
+            // If the sender is gone, the operator has ended.
             let _ = interrupt.wait_for(|interrupted| *interrupted).await;
         };
         let work = async move |interrupted| {
@@ -157,21 +258,29 @@ impl Attempt<'_> {
                 made = name(facts);
                 made.clone()
             };
-            plain(&job, name, &Watcher::none(), interrupted).await.map(|facts| (made, facts))
+            plain(&job, name, &Watcher::none(), interrupted).await.map(|facts| StoredFile {
+                name: made,
+                facts,
+                begun,
+            })
         };
         let work = daemon::jobs::apart(interrupted, work);
-        let timeout = self.order.timeout.unwrap_or(Duration::MAX);
-        let made = tokio::time::timeout(timeout, work).await.map_err(|_| too_late(timeout))?;
-        made.ok_or_else(interrupted_work)?.map_err(|error| match &error {
-            PlainError::Target(TargetError::Store(StoreError::Exists { .. })) => self.exists(),
+        let timeout = self.plan.timeout.unwrap_or(Duration::MAX);
+        let made =
+            tokio::time::timeout(timeout, work).await.map_err(|_| timeout_failure(timeout))?;
+        let made = made.ok_or_else(|| Failure::caused_by(&BackupError::Interrupted))?;
+        made.map_err(|error| match &error {
+            PlainError::Target(TargetError::Store(StoreError::Exists { .. })) => {
+                self.path_taken_failure()
+            }
             PlainError::Target(error) => Failure::of_target(error),
             PlainError::Backup(error) => Failure::caused_by(error),
             _ => Failure::settings(etcd_live::one_line(&error), ""),
         })
     }
 
-    async fn source(&self) -> Result<Source, Failure> {
-        let tls = match &self.order.tls_secret {
+    async fn resolve_source(&self) -> Result<Source, Failure> {
+        let tls = match &self.plan.tls_secret {
             None => TlsOptions::default(),
             Some(name) => {
                 let tls = ClusterTls {
@@ -187,10 +296,10 @@ impl Attempt<'_> {
         let connector = connector.map_err(|error| {
             Failure::of_setting("spec.clientTLSSecret", &error, in_objects(&error.advice()))
         })?;
-        Ok(Source::Live { connector, endpoints: self.order.endpoints.clone() })
+        Ok(Source::Live { connector, endpoints: self.plan.endpoints.clone() })
     }
 
-    fn options(&self) -> Options {
+    fn backup_options(&self) -> Options {
         Options { spool_dir: self.context.settings.spool.clone(), ..Options::default() }
     }
 
@@ -198,70 +307,22 @@ impl Attempt<'_> {
         self.object.namespace().unwrap_or_default()
     }
 
-    async fn succeeded(
-        &self,
-        mut status: CoreosBackupStatus,
-        file: &str,
-        facts: &Facts,
-        begun: Timestamp,
-    ) -> Result<Action, Failure> {
-        let Self { context, object, order } = self;
-        let path = order.place.sibling_path(file);
-        status.succeeded = true;
-        status.reason.clear();
-        status.etcd_version.clone_from(&facts.etcd.version);
-        status.etcd_revision = Some(facts.etcd.revision);
-        status.last_success_date =
-            status.last_execution_date.clone().or_else(|| Some(whole_seconds(begun)));
-        status.sha256 = Some(facts.content.sha256.clone());
-        status.size_bytes = Some(facts.content.bytes);
-        status.path = Some(path.clone());
-        (status.writing, status.attempts, status.retry_at) = (None, None, None);
-        let now = Timestamp::now();
-        set_succeeded(
-            object,
-            &mut status,
-            ConditionStatus::True,
-            "Stored",
-            "stored and verified",
-            now,
-        );
-        if let (Some(_), Some(keep)) = (order.interval, order.keep) {
-            self.prune(&mut status, file, keep).await;
-        }
-        context.write_status(*object, &status).await?;
-        self.count(facts, now.duration_since(begun).as_secs_f64(), now);
-        let text = format!("{path} of revision {}", facts.etcd.revision);
-        context.publish_normal(*object, "BackupSucceeded", &text).await;
-        let differed = &facts.etcd.hash_kv.differed;
-        if !differed.is_empty() {
-            let text = format!(
-                "the data of {} differ from the backup's; find out which member is right",
-                differed.join(", ")
-            );
-            context.publish_warning(*object, "MembersDiffer", &text).await;
-        }
-        Ok(order.interval.map_or_else(Action::await_change, |interval| {
-            requeue_at(now, begun.saturating_add(interval).unwrap_or(Timestamp::MAX))
-        }))
-    }
-
-    /// Deletes what is more than `maxBackups`. A backup that is made is made, also if that fails.
-    async fn prune(&self, status: &mut CoreosBackupStatus, made: &str, keep: usize) {
+    /// Deletes the files beyond `maxBackups`. If that fails, the backup has succeeded all the same.
+    async fn prune_files(&self, status: &mut CoreosBackupStatus, made: &str, keep: usize) {
         let Self { context, object, .. } = *self;
         let pruned = self.delete_surplus(made, keep).await;
         let (is, reason, text) = match &pruned {
             Ok(_) => {
                 (true, "Pruned", "files beyond spec.backupPolicy.maxBackups are deleted".into())
             }
-            Err(failure) => (false, failure.reason, failure.text()),
+            Err(failure) => (false, failure.reason.as_str(), failure.text()),
         };
         let (generation, now) = (object.meta().generation, Timestamp::now());
         conditions::set(&mut status.conditions, "Pruned", is, reason, &text, generation, now);
         match pruned {
             Ok(0) => {}
             Ok(files) => {
-                context.metrics.pruned.get_or_create(&self.place()).inc_by(files);
+                context.metrics.pruned.get_or_create(&self.metric_labels()).inc_by(files);
                 context
                     .publish_normal(object, "Pruned", &format!("{files} files were deleted"))
                     .await;
@@ -271,7 +332,7 @@ impl Attempt<'_> {
     }
 
     async fn delete_surplus(&self, made: &str, keep: usize) -> Result<u64, Failure> {
-        let place = &self.order.place;
+        let place = &self.plan.place;
         let store = place.open_store(self.context, &self.namespace()).await?;
         let entries = store.list("").await.map_err(|error| Failure::caused_by(&error))?;
         let paths: Vec<_> = entries.into_iter().map(|entry| entry.path).collect();
@@ -282,111 +343,15 @@ impl Attempt<'_> {
         }
         Ok(deleted)
     }
-
-    async fn failed(
-        &self,
-        mut status: CoreosBackupStatus,
-        failure: Failure,
-    ) -> Result<Action, Failure> {
-        let Self { context, object, order } = self;
-        let now = Timestamp::now();
-        let attempts = status.attempts.unwrap_or(1);
-        let text = failure.text();
-        set_succeeded(object, &mut status, ConditionStatus::False, failure.reason, &text, now);
-        if failure.reason == "Stopped" && *context.interrupt.borrow() {
-            // The operator that comes next begins anew; this one does not count.
-            status.attempts = Some(attempts.saturating_sub(1)).filter(|attempts| *attempts > 0);
-            status.retry_at = Some(whole_seconds(now));
-            context.write_status(*object, &status).await?;
-            return Ok(Action::await_change());
-        }
-        let is_over = order.interval.is_none() && (!failure.retryable || attempts >= ATTEMPTS);
-        status.retry_at = match is_over {
-            true => None,
-            false => now.saturating_add(order.retry_delay(attempts)).ok().map(whole_seconds),
-        };
-        // Scripts take a reason for the end of a backup without an interval.
-        if is_over || order.interval.is_some() {
-            status.succeeded = false;
-            status.reason.clone_from(&text);
-        }
-        context.write_status(*object, &status).await?;
-        self.count_failure(&failure, attempts);
-        context
-            .publish_warning(*object, "BackupFailed", &format!("attempt {attempts}: {text}"))
-            .await;
-        Ok(match status.retry_at {
-            Some(Time(at)) => requeue_at(now, at),
-            None => Action::await_change(),
-        })
-    }
-
-    fn place(&self) -> metrics::BackupLabels {
-        metrics::BackupLabels {
-            namespace: self.namespace(),
-            cluster: self.object.name_any(),
-            store: self.object.spec.storage_type.clone(),
-        }
-    }
-
-    fn count(&self, facts: &Facts, took_s: f64, now: Timestamp) {
-        let (metrics, place) = (&self.context.metrics, self.place());
-        tracing::info!(
-            namespace = place.namespace,
-            backup = place.cluster,
-            file = self.order.place.path,
-            revision = facts.etcd.revision.0,
-            bytes = facts.content.bytes,
-            took_s,
-            "a backup is stored as a plain file"
-        );
-        metrics.backups.get_or_create(&place).inc();
-        #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
-        metrics.last_success.get_or_create(&place).set(now.as_second() as f64);
-        metrics.last_revision.get_or_create(&place).set(facts.etcd.revision.0);
-        let bytes = i64::try_from(facts.content.bytes).unwrap_or(i64::MAX);
-        metrics.size.get_or_create(&place).set(bytes);
-        metrics.duration.get_or_create(&place).set(took_s);
-    }
-
-    fn count_failure(&self, failure: &Failure, attempt: u32) {
-        let metrics::BackupLabels { namespace, cluster, store } = self.place();
-        tracing::warn!(
-            namespace,
-            backup = cluster,
-            attempt,
-            reason = failure.reason,
-            error = failure.message,
-            "a backup failed"
-        );
-        let failed = metrics::FailureLabels { namespace, cluster, store, reason: failure.reason };
-        self.context.metrics.failures.get_or_create(&failed).inc();
-    }
 }
 
-fn too_late(timeout: Duration) -> Failure {
+fn timeout_failure(timeout: Duration) -> Failure {
     let limit = timeout.as_secs();
     Failure {
-        reason: "TimedOut",
+        reason: ConditionReason::TimedOut,
         ..Failure::settings(
             format!("it took longer than spec.backupPolicy.timeoutInSecond, {limit} s"),
             "raise that, or leave it out: then it takes as long as it goes on",
         )
     }
-}
-
-fn interrupted() -> Failure {
-    Failure {
-        reason: "Interrupted",
-        retryable: false,
-        ..Failure::settings(
-            "the operator ended during the last attempt",
-            "see the operator's memory limit and its logs, then make another EtcdBackup",
-        )
-    }
-}
-
-/// The process ends.
-fn interrupted_work() -> Failure {
-    Failure::caused_by(&BackupError::Interrupted)
 }

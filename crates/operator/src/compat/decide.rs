@@ -8,7 +8,8 @@
 use super::{invalid_spec, place::BackupDestination};
 use crate::{
     api::coreos::{CoreosBackup, CoreosBackupSpec, CoreosBackupStatus},
-    failure::Failure,
+    attempt::RetryPolicy,
+    failure::{ConditionReason, Failure},
     help::in_objects,
 };
 use etcd_live::Endpoint;
@@ -90,7 +91,7 @@ impl CoreosBackupPlan {
         }
         let endpoints = spec.etcd_endpoints.iter().map(|url| {
             url.parse().map_err(|error: etcd_live::EndpointError| Failure {
-                reason: "Invalid",
+                reason: ConditionReason::Invalid,
                 retryable: false,
                 ..Failure::of_setting("spec.etcdEndpoints", &error, in_objects(&error.advice()))
             })
@@ -106,10 +107,8 @@ impl CoreosBackupPlan {
         })
     }
 
-    /// How long to wait after this many failed attempts: never longer than the interval.
-    pub(super) fn retry_delay(&self, attempts: u32) -> SignedDuration {
-        let wait = crate::backup::retry_delay(attempts);
-        self.interval.map_or(wait, |interval| wait.min(interval))
+    pub(super) fn retry_policy(&self) -> RetryPolicy {
+        self.interval.map_or(RetryPolicy::AtMost(ATTEMPTS), RetryPolicy::Periodic)
     }
 }
 
@@ -130,8 +129,8 @@ pub(super) fn next_step(object: &CoreosBackup, now: Timestamp) -> CoreosStep {
     if is_one && (status.succeeded || !status.reason.is_empty()) {
         return CoreosStep::AwaitChange;
     }
-    let order = match CoreosBackupPlan::from_spec(&object.spec) {
-        Ok(order) => order,
+    let plan = match CoreosBackupPlan::from_spec(&object.spec) {
+        Ok(plan) => plan,
         Err(failure) => return CoreosStep::Reject(failure),
     };
     if let Some(Time(at)) = status.retry_at
@@ -139,9 +138,9 @@ pub(super) fn next_step(object: &CoreosBackup, now: Timestamp) -> CoreosStep {
     {
         return CoreosStep::WaitUntil(at);
     }
-    match order.interval {
-        None => step_without_interval(order, &status),
-        Some(interval) => step_with_interval(order, interval, &status, now),
+    match plan.interval {
+        None => step_without_interval(plan, &status),
+        Some(interval) => step_with_interval(plan, interval, &status, now),
     }
 }
 
@@ -150,25 +149,28 @@ pub(super) fn has_spec_changed(object: &CoreosBackup, status: &CoreosBackupStatu
     status.observed_generation.is_some() && status.observed_generation != object.meta().generation
 }
 
-fn step_without_interval(order: CoreosBackupPlan, status: &CoreosBackupStatus) -> CoreosStep {
+fn step_without_interval(plan: CoreosBackupPlan, status: &CoreosBackupStatus) -> CoreosStep {
     match status.attempts.unwrap_or(0) {
         // The operator ended during the last attempt.
-        ATTEMPTS.. => CoreosStep::StartAttempt(order, None),
-        attempts => CoreosStep::StartAttempt(order, Some(attempts + 1)),
+        ATTEMPTS.. => CoreosStep::StartAttempt(plan, None),
+        attempts => CoreosStep::StartAttempt(plan, Some(attempts + 1)),
     }
 }
 
 fn step_with_interval(
-    order: CoreosBackupPlan,
+    plan: CoreosBackupPlan,
     interval: SignedDuration,
     status: &CoreosBackupStatus,
     now: Timestamp,
 ) -> CoreosStep {
     let attempts = status.attempts.unwrap_or(0);
-    let last = status.last_execution_date.as_ref().or(status.last_success_date.as_ref());
+    // An attempt of ours that has stored nothing does not put off the next one. The CoreOS operator wrote no generation.
+    let their_last =
+        status.last_execution_date.as_ref().filter(|_| status.observed_generation.is_none());
+    let last = their_last.or(status.last_success_date.as_ref());
     let due = last.map(|last| last.0.saturating_add(interval).unwrap_or(Timestamp::MAX));
     match due {
         Some(due) if attempts == 0 && due > now => CoreosStep::WaitUntil(due),
-        _ => CoreosStep::StartAttempt(order, Some(attempts.saturating_add(1))),
+        _ => CoreosStep::StartAttempt(plan, Some(attempts.saturating_add(1))),
     }
 }

@@ -101,13 +101,24 @@ fn in_an_interval_a_failure_is_tried_again_and_no_number_of_them_ends_it() {
 }
 
 #[test]
+fn an_attempt_that_stored_nothing_does_not_put_off_the_next_by_an_interval() {
+    let every = |status: Value| object(json!({ "backupIntervalInSecond": 3600 }), status);
+    let handed_over = json!({ "lastExecutionDate": NOW, "retryAt": NOW, "observedGeneration": 2 });
+    assert_eq!(begun(&every(handed_over)), 1);
+    let corrected = json!({ "lastExecutionDate": NOW, "attempts": 2, "observedGeneration": 1 });
+    assert_eq!(begun(&every(corrected)), 1);
+    let made = json!({ "lastExecutionDate": NOW, "lastSuccessDate": NOW, "observedGeneration": 1 });
+    assert_eq!(next_step(&every(made), now()), at("2026-11-23T07:00:00Z"));
+}
+
+#[test]
 fn a_failure_is_never_waited_for_longer_than_the_interval() {
-    let order =
+    let plan =
         |policy: Value| CoreosBackupPlan::from_spec(&object(policy, json!(null)).spec).unwrap();
-    let short = order(json!({ "backupIntervalInSecond": 15 }));
-    assert_eq!(short.retry_delay(1), SignedDuration::from_secs(10));
-    assert_eq!(short.retry_delay(9), SignedDuration::from_secs(15));
-    assert!(order(json!(null)).retry_delay(9) > SignedDuration::from_secs(15));
+    let short = plan(json!({ "backupIntervalInSecond": 15 }));
+    assert_eq!(short.retry_policy().delay_after(1), SignedDuration::from_secs(10));
+    assert_eq!(short.retry_policy().delay_after(9), SignedDuration::from_secs(15));
+    assert!(plan(json!(null)).retry_policy().delay_after(9) > SignedDuration::from_secs(15));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::{
         RestoredMember, StorePoint,
     },
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     help::in_objects,
     pods::{self, pending_reason},
     secrets::{self, SecretContent},
@@ -90,7 +90,7 @@ pub(super) async fn observe_state(
         seen.source = Some(match super::pod_image(context, restore) {
             Some(_) => resolve_source(context, restore).await,
             None => Err(SourceError::Temporary(Failure {
-                reason: "NoImage",
+                reason: ConditionReason::NoImage,
                 ..Failure::settings(super::NO_IMAGE, "")
             })),
         });
@@ -255,7 +255,7 @@ fn check_decryptable(
     }
     let recipients = encryption.recipients.join(", ");
     Err(Failure {
-        reason: "KeyMissing",
+        reason: ConditionReason::KeyMissing,
         ..Failure::settings(
             format!(
                 "backup {} is encrypted to {recipients}, and no such key is known",
@@ -310,14 +310,14 @@ async fn resolve_backup_object(
             Ok(StorePoint { name: made.store_name, cluster: made.cluster.name, at })
         }
         (Some(BackupPhase::Failed), _) => Err(SourceError::Permanent(Failure {
-            reason: "BackupFailed",
+            reason: ConditionReason::BackupFailed,
             ..Failure::settings(
                 format!("EtcdBackup {name:?} has failed: there is no backup of it"),
                 "make an EtcdRestore that names another; `kubectl get etcdbackups.lifeboat.dev` shows them",
             )
         })),
         (phase, _) => Err(SourceError::Temporary(Failure {
-            reason: "BackupNotReady",
+            reason: ConditionReason::BackupNotReady,
             ..Failure::settings(
                 format!("EtcdBackup {name:?} is {:?}", phase.unwrap_or_default()),
                 "wait until it has succeeded, or name another in spec.source.backupName",
@@ -343,7 +343,7 @@ async fn find_backup(
     let found = listing.find(&at, Timestamp::now()).map_err(|error| {
         let remedy = "make an EtcdRestore of another; `lifeboat list` shows what is in the store";
         let failure = Failure::of_setting("spec.source", &error, remedy);
-        SourceError::Permanent(Failure { reason: "BackupMissing", ..failure })
+        SourceError::Permanent(Failure { reason: ConditionReason::BackupMissing, ..failure })
     })?;
     Ok((found.backup.manifest.clone(), found.fallen.clone()))
 }

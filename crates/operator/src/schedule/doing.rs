@@ -11,7 +11,7 @@ use crate::{
     backup::{self, LOCKED, RETAIN_ANNOTATION, delete_object, stored},
     conditions,
     context::{OperatorContext, is_gone},
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     help::in_objects,
     names::short_hash,
     secrets,
@@ -60,7 +60,15 @@ impl ScheduleActions<'_> {
         if let Err(failure) = secrets::get_store(context, &namespace, store).await {
             let (generation, text) = (schedule.meta().generation, failure.text());
             let conditions = &mut decision.status.conditions;
-            conditions::set(conditions, "Ready", false, failure.reason, &text, generation, now);
+            conditions::set(
+                conditions,
+                "Ready",
+                false,
+                failure.reason.as_str(),
+                &text,
+                generation,
+                now,
+            );
             decision.wake_in(RETRY_INTERVAL, now);
         }
         let mut gone = std::mem::take(&mut decision.remove);
@@ -94,7 +102,7 @@ impl ScheduleActions<'_> {
         }
         show_metrics(context, schedule, &decision.status);
         Ok(match decision.wake {
-            Some(wake) => backup::requeue_at(now, wake),
+            Some(wake) => crate::controller::requeue_at(now, wake),
             None => Action::await_change(),
         })
     }
@@ -109,7 +117,7 @@ impl ScheduleActions<'_> {
         let other = format!("{name}-{}", short_hash(&uid));
         if !self.create_or_find_own(&other).await? {
             return Err(Failure {
-                reason: "NameTaken",
+                reason: ConditionReason::NameTaken,
                 ..Failure::settings(
                     format!(
                         "there are EtcdBackups {name} and {other}, and neither is this schedule's"
@@ -172,7 +180,7 @@ impl ScheduleActions<'_> {
         let PruneSummary { removed, left, kept, keeps_all, ambiguity, .. } = match applied {
             Ok(pruned) => pruned,
             Err(failure) => {
-                let (reason, text) = (failure.reason, failure.text());
+                let (reason, text) = (failure.reason.as_str(), failure.text());
                 tracing::warn!(
                     schedule = schedule.name_any(),
                     reason,

@@ -5,7 +5,7 @@ use crate::{
     api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleSpec, EtcdBackupSpec, RetentionSpec},
     backup::earliest_unlock,
     context::OperatorContext,
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     metrics,
     store::known,
 };
@@ -82,7 +82,7 @@ fn owning_schedule(backup: &EtcdBackup) -> Option<&OwnerReference> {
 pub(super) fn to_policy(retention: &RetentionSpec, zone: &str) -> Result<Policy, Failure> {
     let wrong = |field: &'static str, remedy: &'static str| {
         move |error: repository::retention::AmountError| Failure {
-            reason: "Invalid",
+            reason: ConditionReason::Invalid,
             ..Failure::of_setting(&format!("spec.retention.{field}"), &error, remedy)
         }
     };

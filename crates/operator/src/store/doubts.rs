@@ -1,7 +1,6 @@
 //! Requests to check a store before its time, because a backup has just failed there.
 
-use super::known::{GONE, REPLACED};
-use crate::api::BackupStore;
+use crate::{api::BackupStore, failure::ConditionReason};
 use futures::{Stream, stream};
 use kube::ResourceExt;
 use std::{
@@ -19,10 +18,20 @@ pub struct StoreRechecks {
 
 impl StoreRechecks {
     /// Requests a check if the reason of a failure is about the store.
-    pub(crate) fn request_after_failure(&self, reason: &str, namespace: &str, store: &str) {
+    pub(crate) fn request_after_failure(
+        &self,
+        reason: ConditionReason,
+        namespace: &str,
+        store: &str,
+    ) {
         if matches!(
             reason,
-            "StoreUnreachable" | "StoreDenied" | "StoreFull" | "Store" | GONE | REPLACED
+            ConditionReason::StoreUnreachable
+                | ConditionReason::StoreDenied
+                | ConditionReason::StoreFull
+                | ConditionReason::Store
+                | ConditionReason::RepositoryGone
+                | ConditionReason::RepositoryReplaced
         ) {
             self.request_check(namespace, store);
         }
@@ -63,10 +72,10 @@ mod tests {
         let mut store = BackupStore::new("s", spec);
         store.metadata.namespace = Some("prod".to_owned());
         let mut heard = Box::pin(doubts.watch_requests());
-        doubts.request_after_failure("Cluster", "prod", "s");
-        doubts.request_after_failure("StoreUnreachable", "other", "s");
+        doubts.request_after_failure(ConditionReason::Cluster, "prod", "s");
+        doubts.request_after_failure(ConditionReason::StoreUnreachable, "other", "s");
         assert!(!doubts.take_request(&store));
-        doubts.request_after_failure("StoreUnreachable", "prod", "s");
+        doubts.request_after_failure(ConditionReason::StoreUnreachable, "prod", "s");
         assert_eq!(heard.next().await, Some(()));
         assert!(doubts.take_request(&store));
         assert!(!doubts.take_request(&store));

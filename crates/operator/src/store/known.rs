@@ -6,7 +6,12 @@
 //!
 //! The annotation holds the id to forget, so it has no further effect once there is another repository, and can stay in a manifest.
 
-use crate::{api::BackupStore, context::OperatorContext, failure::Failure, secrets};
+use crate::{
+    api::BackupStore,
+    context::OperatorContext,
+    failure::{ConditionReason, Failure},
+    secrets,
+};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use repository::{Repository, RepositoryError};
@@ -15,12 +20,6 @@ use stores::Store;
 
 /// The annotation with the id of the repository that a BackupStore should forget.
 pub const FORGET_ANNOTATION: &str = "lifeboat.dev/forget-repository";
-
-/// The reason if the repository does not exist any more.
-pub(crate) const GONE: &str = "RepositoryGone";
-
-/// The reason if there is another repository.
-pub(crate) const REPLACED: &str = "RepositoryReplaced";
 
 /// The repository that a BackupStore is known to have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +63,7 @@ impl KnownRepository {
     fn gone_failure(&self, url: &str) -> Failure {
         let Self { id, .. } = self;
         Failure {
-            reason: GONE,
+            reason: ConditionReason::RepositoryGone,
             message: format!(
                 "there is no repository at {url}, though this BackupStore had one ({id}); none is made in its place"
             ),
@@ -80,7 +79,7 @@ impl KnownRepository {
     fn replaced_failure(&self, url: &str, found: &str) -> Failure {
         let Self { id, .. } = self;
         Failure {
-            reason: REPLACED,
+            reason: ConditionReason::RepositoryReplaced,
             message: format!(
                 "the repository at {url} is another one: its id is {found}, and this BackupStore had {id}"
             ),
@@ -145,14 +144,17 @@ mod tests {
         let place = Store::local(folder.path());
         let known = |id: &str| KnownRepository::recorded_in(&store(json!({}), Some(id))).unwrap();
         let gone = known("a").open(place.clone()).await.unwrap_err();
-        assert_eq!((gone.reason, gone.retryable), (GONE, true));
+        assert_eq!((gone.reason, gone.retryable), (ConditionReason::RepositoryGone, true));
         let forget = "kubectl -n prod annotate backupstores.lifeboat.dev disk lifeboat.dev/forget-repository=a --overwrite";
         assert!(gone.remedy.ends_with(forget), "{}", gone.remedy);
         assert_eq!(place.list("").await.unwrap(), [], "none is made in its place");
 
         let made = Repository::open_or_create(place.clone(), Timestamp::now()).await.unwrap();
         let replaced = known("a").open(place.clone()).await.unwrap_err();
-        assert_eq!((replaced.reason, replaced.retryable), (REPLACED, false));
+        assert_eq!(
+            (replaced.reason, replaced.retryable),
+            (ConditionReason::RepositoryReplaced, false)
+        );
         assert!(replaced.text().contains(made.id()) && replaced.text().ends_with(forget));
         assert_eq!(known(made.id()).open(place).await.unwrap().id(), made.id());
     }

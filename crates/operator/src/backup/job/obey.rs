@@ -32,7 +32,7 @@ pub async fn run_in_pod(
         Err(failure) => {
             let Failure { reason, message, remedy, retryable } = failure.clone();
             serde_json::to_vec(&FailureReport {
-                reason: reason.to_owned(),
+                reason: reason.as_str().to_owned(),
                 message,
                 remedy,
                 retryable,

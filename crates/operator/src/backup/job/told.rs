@@ -1,30 +1,11 @@
 //! The termination message: how a pod tells the operator why it failed.
 
 use crate::{
-    failure::Failure,
+    failure::{ConditionReason, Failure},
     pods::own_termination,
-    store::known::{GONE, REPLACED},
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
-
-/// Reasons that a pod can give. Metrics use them as labels, so the list is closed.
-const REASONS: [&str; 14] = [
-    "Cluster",
-    "Verification",
-    "HashMismatch",
-    "StoreUnreachable",
-    "StoreDenied",
-    "StoreFull",
-    "Store",
-    "Lease",
-    "Spool",
-    "Settings",
-    "Stopped",
-    "Internal",
-    GONE,
-    REPLACED,
-];
 
 /// Why a pod failed, as JSON in its termination message.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,13 +27,13 @@ pub(super) fn read_failure(pod: &Pod) -> Option<Failure> {
     let text = ended.message.as_deref().unwrap_or_default().trim();
     if let Ok(told) = serde_json::from_str::<FailureReport>(text) {
         let FailureReport { reason, message, remedy, retryable } = told;
-        let reason = REASONS.into_iter().find(|known| *known == reason).unwrap_or("Job");
+        let reason = reason.parse().unwrap_or(ConditionReason::Job);
         return Some(Failure { reason, message, remedy, retryable });
     }
     let reason = ended.reason.as_deref().unwrap_or("Error");
     let last = text.lines().last().unwrap_or_default();
     Some(Failure {
-        reason: "Job",
+        reason: ConditionReason::Job,
         message: format!("the pod ended with code {} ({reason}) {last}", ended.exit_code)
             .trim_end()
             .to_owned(),
@@ -81,11 +62,18 @@ mod tests {
     fn what_a_pod_says_of_its_failure_is_taken_as_it_stands() {
         let told = r#"{"reason":"StoreDenied","message":"no","remedy":"ask","retryable":true}"#;
         let failure = read_failure(&pod(json!({ "exitCode": 1, "message": told }))).unwrap();
-        assert_eq!((failure.reason, failure.text().as_str()), ("StoreDenied", "no; ask"));
+        assert_eq!(
+            (failure.reason, failure.text().as_str()),
+            (ConditionReason::StoreDenied, "no; ask")
+        );
         let killed = read_failure(&pod(json!({ "exitCode": 137, "reason": "OOMKilled" }))).unwrap();
         assert!(killed.retryable && killed.text().contains("more memory"), "{killed:?}");
         let strange = r#"{"reason":"Weather","message":"no","remedy":"","retryable":false}"#;
         let failure = read_failure(&pod(json!({ "exitCode": 1, "message": strange }))).unwrap();
-        assert_eq!(failure.reason, "Job", "reasons are a closed list: metrics have them as labels");
+        assert_eq!(
+            failure.reason,
+            ConditionReason::Job,
+            "reasons are a closed list: metrics have them as labels"
+        );
     }
 }

@@ -117,7 +117,7 @@ impl DecisionBuilder<'_> {
         let found = match &self.seen.source {
             Some(Ok(found)) => found.clone(),
             Some(Err(SourceError::Permanent(failure))) => {
-                return Ok(PhaseOutcome::Refuse(failure.reason, failure.text()));
+                return Ok(PhaseOutcome::Refuse(failure.reason.as_str(), failure.text()));
             }
             Some(Err(SourceError::Temporary(failure))) => {
                 let text = format!(
@@ -125,7 +125,7 @@ impl DecisionBuilder<'_> {
                     failure.text(),
                     SLOW_POLL_INTERVAL.as_secs()
                 );
-                return Ok(stay_in_phase(failure.reason, &text, Some(SLOW_POLL_INTERVAL)));
+                return Ok(stay_in_phase(failure.reason.as_str(), &text, Some(SLOW_POLL_INTERVAL)));
             }
             None => {
                 return Ok(stay_in_phase(

@@ -4,6 +4,7 @@ use super::{
     tests::{RUNS, World, members, set_of, waits},
     *,
 };
+use crate::failure::ConditionReason;
 use crate::{
     api::{JobOptions, VolumePhase, VolumeStatus},
     restore::samples,
@@ -100,7 +101,10 @@ fn who_finds_another_at_work_while_it_looks_stops_nothing() {
 #[test]
 fn a_source_that_can_never_be_is_refused() {
     let mut world = World::of_set();
-    let failure = Failure { reason: "BackupMissing", ..Failure::settings("no such", "name one") };
+    let failure = Failure {
+        reason: ConditionReason::BackupMissing,
+        ..Failure::settings("no such", "name one")
+    };
     world.seen.source = Some(Err(SourceError::Permanent(failure)));
     world.run();
     assert_eq!(world.message(), "BackupMissing: no such; name one; nothing was changed");

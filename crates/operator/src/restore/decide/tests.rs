@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::api::{VolumePhase, VolumeStatus};
-use crate::{restore::samples, volume::BuiltData};
+use crate::{failure::ConditionReason, restore::samples, volume::BuiltData};
 use data_swap::SwapState;
 use units::Revision;
 
@@ -342,7 +342,11 @@ fn nothing_begins_before_it_is_confirmed_by_name() {
         assert_eq!((world.phase(), world.set_replicas()), (Pending, 3));
         assert!(world.message().contains(told), "{}", world.message());
         let shown = world.restore.status.as_ref().and_then(|status| status.revision);
-        assert_eq!(shown, confirm.is_none().then_some(7), "who confirms sees what is taken");
+        assert_eq!(
+            shown,
+            confirm.is_none().then_some(Revision(7)),
+            "who confirms sees what is taken"
+        );
         assert_eq!(world.message().contains(", revision 7"), confirm.is_none());
         assert_eq!(world.restore.metadata.finalizers, None);
         world.restore.spec.confirm = Some("etcd".to_owned());
@@ -434,7 +438,8 @@ fn what_cannot_be_restored_is_refused_before_anything_is_changed() {
 #[test]
 fn a_store_that_does_not_answer_is_asked_again() {
     let mut world = World::of_set();
-    let failure = Failure { reason: "StoreUnreachable", ..Failure::settings("no answer", "") };
+    let failure =
+        Failure { reason: ConditionReason::StoreUnreachable, ..Failure::settings("no answer", "") };
     let source = world.seen.source.replace(Err(SourceError::Temporary(failure)));
     (0..5).for_each(|number| world.turn(number));
     assert_eq!(world.phase(), Checking);

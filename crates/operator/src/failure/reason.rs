@@ -1,0 +1,71 @@
+//! The reasons that a failure can have.
+
+/// What kind of failure something is. The names are part of the API: conditions have them as reasons, and metrics as labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+pub enum ConditionReason {
+    /// The cluster cannot be found or reached, or it refuses.
+    Cluster,
+    /// The snapshot is damaged.
+    Verification,
+    /// The members' data differ.
+    HashMismatch,
+    /// The store does not answer.
+    StoreUnreachable,
+    /// The store refuses the credentials.
+    StoreDenied,
+    /// The store has no space left.
+    StoreFull,
+    /// The store has failed in another way.
+    Store,
+    /// The BackupStore does not exist.
+    StoreMissing,
+    /// The store no longer has the repository that it had.
+    RepositoryGone,
+    /// The store has another repository than it had.
+    RepositoryReplaced,
+    /// Another file is at the path of a plain backup.
+    Exists,
+    /// Another writer holds the repository.
+    Lease,
+    /// The temporary file cannot be written.
+    Spool,
+    /// A setting or a Secret is wrong or missing.
+    Settings,
+    /// Only a change of the spec helps.
+    Invalid,
+    /// The operator's flags forbid what the object asks for.
+    NotAllowed,
+    /// The API server does not answer, or refuses.
+    Kubernetes,
+    /// Another object has the name of a scheduled backup.
+    NameTaken,
+    /// No image is known for the pods of a restore.
+    NoImage,
+    /// A Job has failed without giving one of the other reasons.
+    Job,
+    /// The pod of a Job did not start in time.
+    JobNotStarted,
+    /// No identity decrypts the backup to restore.
+    KeyMissing,
+    /// The backup to restore does not exist.
+    BackupMissing,
+    /// The backup to restore is still being made.
+    BackupNotReady,
+    /// The backup to restore has failed.
+    BackupFailed,
+    /// The backup took longer than its spec allows.
+    TimedOut,
+    /// The work was told to stop.
+    Stopped,
+    /// The operator ended during the last attempt.
+    Interrupted,
+    /// The operator itself is at fault.
+    Internal,
+}
+
+impl ConditionReason {
+    /// The reason as conditions and metrics spell it.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
