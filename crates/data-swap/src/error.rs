@@ -21,6 +21,9 @@ pub enum SwapError {
     /// A rename would have replaced something.
     #[error("{} exists", .0.display())]
     Exists(PathBuf),
+    /// New files would be mixed with files that no step of the run has put there.
+    #[error("{} has files of somebody else", .0.display())]
+    ForeignFiles(PathBuf),
     /// The file system refused.
     #[error("cannot {action} {}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },

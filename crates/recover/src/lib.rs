@@ -17,7 +17,6 @@ mod comparison;
 pub mod discover;
 mod facts;
 mod guard;
-mod host_dirs;
 mod journal;
 mod lineage;
 mod plan;

@@ -3,13 +3,13 @@
 use crate::{
     claim::{self, RunHolder, RunOwnership, UnreachedHosts},
     facts::{EtcdDirectory, HostFacts},
-    host_dirs::{HostDirs, MovedFiles, SwapScope, SwappedDir},
     lineage::DataLineage,
     replace::MemberReplacement,
     rescue::{RescueSource, SurvivingData},
     shell::ScriptFrame,
     spec::{ClusterSpec, ResolvedHost},
 };
+use data_swap::{HostDirs, MovedFiles, SwapScope, SwappedDir};
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -213,7 +213,7 @@ impl DataDirContents {
     /// The greatest revision that the data can have, if every counted entry is a write.
     pub(crate) fn greatest_revision(&self) -> Option<Revision> {
         let counted = self.log.filter(|_| self.counted_only).map_or(0, |log| log.entries);
-        Some(self.revision?.saturating_add(counted))
+        Some(self.revision?.saturating_add(counted as u64))
     }
 }
 
@@ -299,10 +299,7 @@ pub fn most_recent_data(survivors: &[SurvivingData]) -> Option<&SurvivingData> {
 }
 
 /// The path of the snapshot on the host, until it is fetched.
-pub(crate) fn snapshot_path_on_host(
-    plan: &RecoveryPlan,
-    dirs: &crate::host_dirs::HostDirs,
-) -> PathBuf {
+pub(crate) fn snapshot_path_on_host(plan: &RecoveryPlan, dirs: &data_swap::HostDirs) -> PathBuf {
     let name = dirs.data.current.file_name().unwrap_or_default().to_string_lossy().into_owned();
     dirs.data.current.with_file_name(format!("{name}.lifeboat-{}.snapshot", plan.run))
 }

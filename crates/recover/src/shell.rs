@@ -13,6 +13,10 @@
 
 use std::path::Path;
 
+mod actions;
+
+pub(crate) use actions::{render_actions, render_condition};
+
 /// What a script prints last if its step was done before.
 pub(crate) const ALREADY_DONE: &str = "lifeboat:already";
 /// What a script prints last if it has done its step.

@@ -17,11 +17,11 @@
 
 use crate::{
     claim,
-    host_dirs::HostDirs,
     plan::RecoveryPlan,
     shell::{CLAIM_STEP, quote_path},
     spec::ResolvedHost,
 };
+use data_swap::HostDirs;
 use services::start_client_steps;
 use std::path::{Path, PathBuf};
 

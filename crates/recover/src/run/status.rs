@@ -7,7 +7,7 @@ use crate::{
     journal::JournalLineKind,
     plan::RecoveryPlan,
     service::ServiceScript,
-    shell::{quote, quote_path},
+    shell::{quote, quote_path, render_condition},
     spec::{ResolvedHost, Service},
     ssh::HostError,
 };
@@ -76,7 +76,8 @@ impl HostStatus {
 fn status_script(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     let (dirs, frame) = (plan.host_dirs(host), plan.script_frame(host));
     let run_dir = frame.run_dir();
-    let (has_data, mark) = (dirs.test_has_data(), quote_path(&dirs.mark_file(&dirs.data.current)));
+    let (has_data, mark) =
+        (render_condition(&dirs.has_data()), quote_path(&dirs.mark_file(&dirs.data.current)));
     let mut text = format!(
         "if [ -e {mark} ]; then echo data new; elif {has_data}; then echo data old; else echo data none; fi\n"
     );

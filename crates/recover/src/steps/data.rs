@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{
     facts::EtcdDirectory,
-    host_dirs::SwapScope,
     plan::PullSettings,
     shell::{quote, quote_path},
 };
+use data_swap::SwapScope;
 use std::path::{Path, PathBuf};
 
 impl StepBuilder<'_> {
@@ -59,7 +59,7 @@ impl StepBuilder<'_> {
     }
 
     /// What was found about each swapped directory, in the order of
-    /// [`HostDirs::swapped_dirs`](crate::host_dirs::HostDirs::swapped_dirs).
+    /// [`HostDirs::swapped_dirs`](data_swap::HostDirs::swapped_dirs).
     fn found_directories(&self) -> [Option<&EtcdDirectory>; 2] {
         let facts = self.plan.host_facts(self.host);
         [facts.snap.as_ref().or(facts.data.as_ref()), facts.wal.as_ref()]

@@ -59,7 +59,7 @@ impl StepBuilder<'_> {
         let run = format!("{}\n{}", etcd.stop(), self.wait_until_db_unlocked());
         let undo = format!(
             "if {}; then\n{}\nelse {}; fi",
-            self.dirs.test_has_log(),
+            self.test_has_log(),
             etcd.start(),
             etcd.allow_start()
         );
@@ -103,7 +103,7 @@ impl StepBuilder<'_> {
             "if ! {{ {} && {}; }}; then echo 'the new data are not in place any more' >&2; return 1; fi\n\
              touch {mark}\n{}\n{}",
             self.test_swapped(),
-            self.dirs.test_has_log(),
+            self.test_has_log(),
             sync_file(&mark),
             etcd.start()
         );

@@ -3,11 +3,11 @@
 use super::*;
 use crate::{
     facts::{EtcdDirectory, HostFacts},
-    host_dirs::SwappedDir,
     plan::{PullSettings, tests::example_plan},
-    shell::{ALREADY_DONE, DONE},
+    shell::{ALREADY_DONE, DONE, render_actions},
     spec::ClusterSpec,
 };
+use data_swap::SwappedDir;
 use std::{fs, path::Path, process::Command};
 
 /// A host that is a folder on this machine.
@@ -560,4 +560,50 @@ fn what_a_proxy_has_left_goes_aside_and_comes_back() {
         assert!(scene.undo(step).0);
     }
     assert!(proxy.exists());
+}
+
+/// Goal: shell text does what `data_swap` itself does. Method: two equal hosts go forth and back, one in each way, and are compared after
+/// every action.
+#[test]
+fn actions_as_shell_text_leave_the_same_files_as_actions_that_are_applied() {
+    for layout in [Layout::MemberAndLog, Layout::BothOnDisks] {
+        let [(by_shell, of_shell), (applied, of_applied)] = [(); 2].map(|()| {
+            let scene = Scene::new(layout);
+            scene.steps()[..2].iter().for_each(|step| assert!(scene.run(step).0));
+            let dirs = scene.plan.host_dirs(&scene.plan.hosts()[0]);
+            fs::create_dir(&dirs.data.undone).unwrap();
+            let (first, second) = (dirs.set_aside(), dirs.swap_in());
+            (scene, [first.run, second.run, second.undo, first.undo].concat())
+        });
+        let list = "find */my* | sort; grep -r . */my* | sort";
+        for (rendered, action) in of_shell.chunks(1).zip(of_applied) {
+            let text = render_actions(rendered);
+            assert!(by_shell.sh(&format!("set -eu\nrun() {{\n{text}\n}}\nrun")).0, "{text}");
+            action.apply().unwrap();
+            assert_eq!(by_shell.sh(list), applied.sh(list), "{text}");
+        }
+        assert_eq!((applied.db().as_str(), applied.undone(".2")), ("old", 1));
+    }
+}
+
+/// The tools of SELinux are shell functions here, which note how they are called.
+#[test]
+fn new_data_get_the_selinux_label_of_the_old_or_else_that_of_the_policy() {
+    let tools = "selinuxenabled() { :; }\n\
+        stat() { [ -e \"$3\" ] && case $3 in *.new) echo var_lib_t ;; *) echo container_file_t:s0:c1 ;; esac; }\n\
+        chcon() { echo chcon \"$1\" \"$2\" \"${3##*.}\"; }\n\
+        restorecon() { echo restorecon \"$1\" \"${2##*/}\"; }\n";
+    for (has_old, called) in
+        [(true, "chcon -R container_file_t:s0:c1 new\n"), (false, "restorecon -R member\n")]
+    {
+        let scene = Scene::new(Layout::Member);
+        if !has_old {
+            fs::remove_dir_all(scene.root().join("my etcd/member")).unwrap();
+        }
+        let steps = scene.steps();
+        let swap = steps.iter().position(|step| step.id == "swap-in").unwrap();
+        steps[..swap].iter().for_each(|step| assert!(scene.run(step).0));
+        let text = format!("set -eu\n{tools}run() {{\n{}\n}}\nrun", steps[swap].hosts[0].run);
+        assert_eq!(scene.sh(&text), (true, called.to_owned()));
+    }
 }

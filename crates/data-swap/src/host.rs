@@ -13,42 +13,21 @@
 //! Runs that version 0.1 has begun rename DIR itself to `DIR.lifeboat-RUN`, unless it is a mount point. They are continued and rolled back
 //! in the same way.
 //!
-//! The names and the states between them are those of the crate `data_swap`, but a rollback keeps new data as `.undone`. There, the names
-//! alone tell the state. On a host, somebody may start etcd in the middle of a run, which then creates `member` again, so a mark decides.
+//! In a volume the names alone tell the state. On a host, somebody may start etcd in the middle of a run, which then creates `member`
+//! again, so a mark decides.
 //!
 //! The mark is a file `lifeboat-RUN` beside `snap`, or beside the database if that is swapped separately. It is written last, and says that
 //! the data are complete and which run they belong to. All checks go by it, as it moves with the data. etcd ignores it.
 
-use data_swap::path_for_run;
+use crate::{
+    action::{PathCondition, SwapAction},
+    directory::SwappedDir,
+};
 use std::path::{Path, PathBuf};
-
-/// A directory whose contents are swapped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SwappedDir {
-    /// The path that etcd uses.
-    pub(crate) current: PathBuf,
-    /// The path at which the old data are kept.
-    pub(crate) old: PathBuf,
-    /// The path at which the new data are put together.
-    pub(crate) new: PathBuf,
-    /// The path at which a rollback keeps new data that etcd has written to.
-    pub(crate) undone: PathBuf,
-    /// Which files are moved one by one, if the directory cannot be renamed or holds other files too.
-    pub(crate) files: Option<MovedFiles>,
-}
-
-/// The files of a directory that are moved. Folders are never moved, as etcd creates none there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MovedFiles {
-    /// All files.
-    OfDatabase,
-    /// Only the files of a write-ahead log.
-    OfLog,
-}
 
 /// Which directory holds the swapped data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SwapScope {
+pub enum SwapScope {
     /// The data directory itself, as version 0.1 swaps it.
     DataDir,
     /// The folder `member` in the data directory.
@@ -59,48 +38,33 @@ pub(crate) enum SwapScope {
 
 /// All directories of a host that a run swaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HostDirs {
+pub struct HostDirs {
     /// The directory with the database.
-    pub(crate) data: SwappedDir,
+    pub data: SwappedDir,
     /// The directory of the write-ahead log, if it does not move with the database.
-    pub(crate) wal: Option<SwappedDir>,
+    pub wal: Option<SwappedDir>,
     /// Which directory `data` is.
-    pub(crate) exchanged: SwapScope,
+    pub exchanged: SwapScope,
     /// Other directories of etcd that are only set aside.
-    pub(crate) obsolete: Vec<SwappedDir>,
+    pub obsolete: Vec<SwappedDir>,
     data_dir: PathBuf,
     run: String,
 }
 
-impl SwappedDir {
-    /// Swaps a directory by renaming it.
-    pub(crate) fn by_renaming(current: PathBuf, run: &str) -> Self {
-        let beside = |suffix: &str| path_for_run(&current, run, suffix);
-        let (old, new, undone) = (beside(""), beside(".new"), beside(".undone"));
-        Self { old, new, undone, files: None, current }
-    }
-
-    /// Swaps a directory by moving its files, while the directory itself stays.
-    pub(crate) fn by_moving_files(current: PathBuf, files: MovedFiles, run: &str) -> Self {
-        let inside = |suffix: &str| current.join(format!("lifeboat-{run}.{suffix}"));
-        // An etcd that finds no name with `.wal` in the folder of its log considers itself new, and deletes the folder with
-        // everything in it.
-        let old = match files {
-            MovedFiles::OfLog => "wal",
-            MovedFiles::OfDatabase => "old",
-        };
-        Self {
-            old: inside(old),
-            new: inside("new"),
-            undone: inside("undone"),
-            files: Some(files),
-            current,
-        }
-    }
+/// One half of the swap on a host. Both lists of actions can be run again after any interruption.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SwapStep {
+    /// Holds once the step is complete.
+    pub is_done: PathCondition,
+    /// The actions that do the step.
+    pub run: Vec<SwapAction>,
+    /// The actions that undo it. They change nothing if it was not begun.
+    pub undo: Vec<SwapAction>,
 }
 
 impl HostDirs {
-    pub(crate) fn new(
+    /// Names the directories of a host for one run. Reads nothing.
+    pub fn new(
         data_dir: PathBuf,
         (exchanged, data): (SwapScope, SwappedDir),
         wal: Option<SwappedDir>,
@@ -110,30 +74,30 @@ impl HostDirs {
     }
 
     /// The data directory, with links resolved.
-    pub(crate) fn data_dir(&self) -> &Path {
+    pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
     /// The folder of the database within `dir`, which is one of the paths of `data`.
-    pub(crate) fn snap_dir(&self, place: &Path) -> PathBuf {
+    pub fn snap_dir(&self, dir: &Path) -> PathBuf {
         match self.exchanged {
-            SwapScope::DataDir => place.join("member/snap"),
-            SwapScope::Member => place.join("snap"),
-            SwapScope::Database => place.to_owned(),
+            SwapScope::DataDir => dir.join("member/snap"),
+            SwapScope::Member => dir.join("snap"),
+            SwapScope::Database => dir.to_owned(),
         }
     }
 
     /// The mark within `dir`, which is one of the paths of `data`.
-    pub(crate) fn mark_file(&self, place: &Path) -> PathBuf {
+    pub fn mark_file(&self, dir: &Path) -> PathBuf {
         let name = format!("lifeboat-{}", self.run);
         match self.exchanged {
-            SwapScope::DataDir => place.join("member").join(name),
-            SwapScope::Member | SwapScope::Database => place.join(name),
+            SwapScope::DataDir => dir.join("member").join(name),
+            SwapScope::Member | SwapScope::Database => dir.join(name),
         }
     }
 
     /// The folder of the log that etcd uses.
-    pub(crate) fn current_wal_dir(&self) -> PathBuf {
+    pub fn current_wal_dir(&self) -> PathBuf {
         match &self.wal {
             Some(wal) => wal.current.clone(),
             None => self.snap_dir(&self.data.current).with_file_name("wal"),
@@ -141,7 +105,7 @@ impl HostDirs {
     }
 
     /// The folder into which the new log is put.
-    pub(crate) fn new_wal_dir(&self) -> PathBuf {
+    pub fn new_wal_dir(&self) -> PathBuf {
         match &self.wal {
             Some(wal) => wal.new.clone(),
             None => self.new_snap_dir().with_file_name("wal"),
@@ -149,12 +113,12 @@ impl HostDirs {
     }
 
     /// The folder into which the new database is put.
-    pub(crate) fn new_snap_dir(&self) -> PathBuf {
+    pub fn new_snap_dir(&self) -> PathBuf {
         self.snap_dir(&self.data.new)
     }
 
     /// A temporary folder for tools that create whole data directories, and the part of it that becomes the new data.
-    pub(crate) fn restore_dir(&self) -> Option<(PathBuf, &'static str)> {
+    pub fn restore_dir(&self) -> Option<(PathBuf, &'static str)> {
         let folder = self.data.new.with_extension("tmp");
         match self.exchanged {
             SwapScope::DataDir => None,
@@ -164,14 +128,81 @@ impl HostDirs {
     }
 
     /// The directories with the database and the log.
-    pub(crate) fn swapped_dirs(&self) -> impl Iterator<Item = &SwappedDir> {
+    pub fn swapped_dirs(&self) -> impl Iterator<Item = &SwappedDir> {
         std::iter::once(&self.data).chain(&self.wal)
+    }
+
+    /// Holds if the host has data of etcd in place, old or new.
+    pub fn has_data(&self) -> PathCondition {
+        match self.exchanged {
+            SwapScope::DataDir => PathCondition::Exists(self.data.current.join("member")),
+            SwapScope::Member | SwapScope::Database => self.data.is_filled(),
+        }
+    }
+
+    /// Holds if the database in place is the new one.
+    pub fn is_swapped(&self) -> PathCondition {
+        PathCondition::Exists(self.mark_file(&self.data.current))
+    }
+
+    fn has_new_log(&self, wal: &SwappedDir) -> PathCondition {
+        match wal.files {
+            None => self.is_swapped().and(!wal.has_new_data()),
+            // Some new files may not have been moved yet, but all old ones have been set aside before.
+            Some(_) => self.is_swapped(),
+        }
+    }
+
+    /// The first half of the swap: all old data are set aside.
+    pub fn set_aside(&self) -> SwapStep {
+        let mut is_done = self.is_swapped().or(!self.data.is_filled());
+        let mut run = vec![(!self.is_swapped()).then(self.data.set_aside())];
+        let mut undo = Vec::new();
+        if let Some(wal) = &self.wal {
+            is_done = is_done.and(self.has_new_log(wal).or(!wal.is_filled()));
+            run.push((!self.has_new_log(wal)).then(wal.set_aside()));
+            undo.extend(wal.put_back());
+        }
+        for obsolete in &self.obsolete {
+            is_done = is_done.and(!obsolete.is_filled());
+            run.extend(obsolete.set_aside());
+            undo.extend(obsolete.put_back());
+        }
+        undo.extend(self.data.put_back());
+        SwapStep { is_done, run, undo }
+    }
+
+    /// The second half of the swap: the new data are put in place.
+    pub fn swap_in(&self) -> SwapStep {
+        let data = &self.data;
+        let mut is_done = self.is_swapped();
+        let (from, to) = (self.mark_file(&data.new), self.mark_file(&data.current));
+        let mut run = match data.files {
+            None => vec![(!self.is_swapped()).then(data.put_in())],
+            // The mark is moved first: from then on, the files in this directory belong to the run.
+            Some(_) => {
+                is_done = is_done.and(!data.has_new_data());
+                let refuse = SwapAction::RefuseForeignFiles(data.current.clone());
+                let claim = [data.is_filled().then([refuse]), SwapAction::Rename { from, to }];
+                vec![(!self.is_swapped()).then(claim), data.has_new_data().then(data.put_in())]
+            }
+        };
+        let mut undo = Vec::new();
+        if let Some(wal) = &self.wal {
+            is_done = is_done.and(!wal.has_new_data()).and(wal.is_filled());
+            // The mark is among the data, so the log is put in after them and taken out before them.
+            run.push(wal.has_new_data().then(wal.put_in()));
+            undo.extend(wal.take_out(self.has_new_log(wal).and(wal.is_filled())));
+        }
+        undo.extend(data.take_out(self.is_swapped()));
+        SwapStep { is_done, run, undo }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::MovedFiles;
 
     fn dirs(exchanged: SwapScope, data: SwappedDir, wal: Option<SwappedDir>) -> HostDirs {
         HostDirs::new("/var/lib/etcd".into(), (exchanged, data), wal, "r1")
