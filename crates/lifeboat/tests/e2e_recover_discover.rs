@@ -67,6 +67,7 @@ fn every_style_of_unit_is_found_while_etcd_runs_and_when_it_is_dead() {
             assert_has(&yaml, &[&name, &peer, &data_dir]);
         }
         if security == Security::Tls {
+            assert!(yaml.contains("server-certificate: /etc/etcd/pki/"), "{yaml}");
             assert_has(
                 &yaml,
                 &[
@@ -271,4 +272,63 @@ fn a_cluster_that_began_anew_is_recovered_and_none_is_replaced_from_it() {
     let client = cluster.client();
     assert_eq!(client.etcdctl(["get", "kept", "--print-value-only"]).stdout, "19\n");
     assert_eq!(client.etcdctl(["get", "since", "--print-value-only"]).stdout, "");
+}
+
+/// Goal: the host gathers all files that say how etcd is started, wherever they are, and runs none of them. Method: one host has each
+/// form in turn, with its data in `/srv/data` and a member of the expected name.
+#[test]
+fn etcd_is_found_by_what_is_started_whatever_its_files_are_called() {
+    const UNIT: &str = "/etc/systemd/system/store.service";
+    let hosts = Hosts::start(1);
+    let host = &hosts[0];
+    host.ssh("mkdir -p /srv/data/member");
+    let machine_id = host.ssh("cat /etc/machine-id").stdout;
+    let snapshot = testbed::fixtures::fixture("3.5.16/final.db").display().to_string();
+    let check = |name: &str, unit: &str, service: &str, files: &[(&str, &str)]| {
+        host.write(unit, format!("[Service]\n{service}\n"));
+        files.iter().for_each(|(path, text)| host.write_script(path, text));
+        host.ssh("systemctl daemon-reload");
+        let file = hosts.folder().join(format!("{name}.yaml"));
+        let more = ["--backup", &snapshot, "--discover", &addresses(&hosts)[0]];
+        let yaml = found(&plan(&hosts, &file, &more), &file).replace('"', "");
+        assert_has(&yaml, &[&format!("name: {name}"), "data-dir: /srv/data"]);
+        host.ssh(&format!("rm {unit}"));
+    };
+    check(
+        machine_id.trim(),
+        UNIT,
+        "Environment=ETCD_NAME=%m\nEnvironmentFile=/srv/*.conf\nExecStart=/usr/bin/etcd",
+        &[("/srv/a.conf", "ETCD_CORS=\"http://a,\nhttp://b\"\nETCD_DATA_DIR=/srv/data\n")],
+    );
+    check(
+        "twice",
+        UNIT,
+        "EnvironmentFile=/srv/a.yml\nExecStart=/usr/bin/etcd --config-file /srv/a.yml",
+        &[("/srv/a.yml", "name: twice\ndata-dir: /srv/data\n")],
+    );
+    check(
+        "container",
+        UNIT,
+        "ExecStart=/usr/bin/docker run --name etcd --env-file /srv/env -v /srv/data:/d x/etcd:v3.5.16",
+        &[("/srv/env", "ETCD_NAME=container\nETCD_DATA_DIR=/d\n")],
+    );
+    let script =
+        "#!/bin/sh\ntouch /srv/was-run\nexec /usr/bin/etcd -name script -data-dir /srv/data\n";
+    check("script", UNIT, "ExecStart=/srv/start", &[("/srv/start", script)]);
+    assert!(!host.path("/srv/was-run").exists());
+    let pod = "spec:
+  containers:
+  - name: main
+    image: x/etcd:3.5.16
+    command: [etcd, '--name=$(MEMBER)', --data-dir=/d]
+    env: [{name: MEMBER, value: pod}]
+    volumeMounts: [{mountPath: /d, name: data}]
+  volumes: [{name: data, hostPath: {path: /srv/data}}]
+";
+    check(
+        "pod",
+        "/etc/systemd/system/kubelet.service",
+        "ExecStart=/usr/bin/kubelet --pod-manifest-path=/srv/pods",
+        &[("/srv/pods/store.manifest", pod)],
+    );
 }

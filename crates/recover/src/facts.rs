@@ -216,7 +216,7 @@ fn inspect_files(text: &mut String, host: &ResolvedHost) {
         let _ = writeln!(
             text,
             "ends=$(openssl x509 -enddate -noout -in {} 2>/dev/null | sed -n 's/^notAfter=//p')\n\
-             [ -z \"$ends\" ] || say {key}certificate-ends \"$(date -d \"$ends\" +%s 2>/dev/null)\"",
+             [ -z \"$ends\" ] || say {key}certificate-ends \"$ends\"",
             quote_path(cert)
         );
     }
@@ -256,9 +256,7 @@ pub(crate) fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts
             "uid" => facts.root = value == "0",
             "machine" => facts.machine = value.to_owned(),
             "clock" => {
-                facts.clock_ahead = value
-                    .parse::<f64>()
-                    .map_or(0.0, |clock| (clock - asked).min(0.0) + (clock - answered).max(0.0));
+                facts.clock_ahead = parse_clock_offset(value, asked, answered).unwrap_or(0.0);
             }
             "missing-command" => facts.missing_commands.push(value.to_owned()),
             "data-elsewhere" => facts.data_elsewhere = Some(value.into()),
@@ -281,9 +279,9 @@ pub(crate) fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts
                     placed.old = Some(value.to_owned());
                 }
             }
-            "server-certificate-ends" => facts.server_certificate_ends = value.parse().ok(),
+            "server-certificate-ends" => facts.server_certificate_ends = parse_openssl_time(value),
             "name-not-in-certificate" => facts.names_not_in_certificate.push(value.to_owned()),
-            "certificate-ends" => facts.certificate_ends = value.parse().ok(),
+            "certificate-ends" => facts.certificate_ends = parse_openssl_time(value),
             _ => {
                 if let Some(key) = key.strip_prefix("data-") {
                     facts.data.get_or_insert_default().apply_answer(key, value);
@@ -303,6 +301,23 @@ pub(crate) fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts
     (facts.service_known, facts.service_running) = service.unwrap_or_default();
     facts.clients = clients;
     facts
+}
+
+/// By how many seconds a clock lies outside of the time between question and answer.
+fn parse_clock_offset(clock: &str, asked: f64, answered: f64) -> Option<f64> {
+    // Busybox' `date` has no fractions of a second: it prints `%N` as it is, or nothing.
+    let (clock, asked) = match clock.trim_end_matches("%N").strip_suffix('.') {
+        Some(seconds) => (seconds, asked.floor()),
+        None => (clock, asked),
+    };
+    let clock: f64 = clock.parse().ok()?;
+    Some((clock - asked).min(0.0) + (clock - answered).max(0.0))
+}
+
+/// Reads `Jan  3 00:00:00 2027 GMT` as seconds since 1970. Busybox' `date` cannot.
+fn parse_openssl_time(text: &str) -> Option<i64> {
+    let time = jiff::civil::DateTime::strptime("%b %e %H:%M:%S %Y GMT", text).ok()?;
+    Some(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_second())
 }
 
 /// Reads whether a service is known, and whether it runs: `yes yes` or, for a static pod, `yes MANIFEST`.
@@ -536,6 +551,13 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['https://m1:2380', 'https://m2:
         assert_eq!(unknown("54321:54321"), [""; 0]);
         assert_eq!(unknown("no-such-one:root"), ["user no-such-one"]);
         assert_eq!(unknown("root:no-such-one"), ["group no-such-one"]);
+    }
+
+    #[test]
+    fn times_are_read_without_gnu_date() {
+        let ahead = |clock: &str| parse_answer(&format!("clock {clock}"), 100.5, 101.0).clock_ahead;
+        assert_eq!((ahead("100.%N"), ahead("100."), ahead("121.%N")), (0.0, 0.0, 20.0));
+        assert_eq!(parse_openssl_time("Jan  2 00:00:01 1970 GMT"), Some(86_401));
     }
 
     #[test]

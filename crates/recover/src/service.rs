@@ -7,17 +7,16 @@
 //! | commands | the command `stop` | (as the commands have it) | the command `start` |
 
 mod pod;
-mod wait;
+mod ready;
 
 use crate::{
-    shell::{quote, quote_path},
+    shell::{UPTIME, quote, quote_path, wait_until},
     spec::{ClientService, Service},
 };
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub use pod::PodContainers;
-use wait::UPTIME;
-pub(crate) use wait::{POD_SECONDS, wait_until};
+pub(crate) use ready::POD_SECONDS;
 
 /// How many seconds a service may take to stop: longer than systemd's own limit, after which it kills.
 const STOP_SECONDS: u32 = 150;
@@ -200,11 +199,11 @@ impl<'a> ServiceScript<'a> {
     /// Waits until the service is ready, if it has a URL that says so, or else until it runs.
     pub(crate) fn wait_until_up(&self, client: &ClientService) -> String {
         let (expression, what) = match &client.ready {
-            Some(url) => (wait::test_url_answers(url), "be ready"),
+            Some(url) => (ready::test_url_answers(url), "be ready"),
             None => (self.test_is_up(), "run"),
         };
         let what = format!("{} to {what}", self.service.name());
-        wait_until(&expression, wait::start_seconds(self.service), &what)
+        wait_until(&expression, ready::start_seconds(self.service), &what)
     }
 
     /// Whether the service runs, and is not only about to.
@@ -500,7 +499,7 @@ cd "$(dirname "$0")/.." || exit
                 .unwrap();
             }
         });
-        let ask = wait::test_url_answers(&url);
+        let ask = ready::test_url_answers(&url);
         for (code, is_ready) in codes {
             assert_eq!(sh(&ask), is_ready, "{code} by curl");
             let without_curl = ask.replace("command -v curl", "command -v no-such-curl");

@@ -14,8 +14,10 @@
 use std::path::Path;
 
 mod actions;
+mod wait;
 
 pub(crate) use actions::{render_actions, render_condition};
+pub(crate) use wait::{UPTIME, wait_until, wait_while_doing};
 
 /// What a script prints last if its step was done before.
 pub(crate) const ALREADY_DONE: &str = "lifeboat:already";
@@ -29,6 +31,9 @@ pub(crate) const CLAIM_STEP: &str = "lock";
 
 /// How many seconds a script waits for another one of the same member: longer than any step takes.
 const LOCK_SECONDS: u32 = 600;
+
+/// The first line of every script. sudo's `secure_path` often lacks the folders in which `etcdutl`, `crictl` and `docker` are installed.
+pub(crate) const EXTEND_PATH: &str = "export PATH=\"$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:/snap/bin\"\n";
 
 /// Quotes a text, so that the shell takes it as one word.
 pub fn quote(text: &str) -> String {
@@ -96,6 +101,8 @@ impl ScriptFrame<'_> {
         let lock = quote_path(
             &self.state_dir.join("recover").join(format!("{}.flock", folder_name(self.label))),
         );
+        // Busybox' `flock` cannot wait for a limited time by itself.
+        let take_lock = wait_until("flock -n 9", LOCK_SECONDS, "another script of lifeboat to end");
         // Somebody else may have taken the run over, while this script waited for its turn.
         let claim = if id.ends_with(CLAIM_STEP) { String::new() } else { self.check_claim() };
         format!(
@@ -109,7 +116,7 @@ impl ScriptFrame<'_> {
              main() {{\n  \
                umask 077\n  \
                mkdir -p {run_dir}\n  \
-               if command -v flock >/dev/null; then exec 9>>{lock}; flock -w {LOCK_SECONDS} 9 || {{ echo 'another script of lifeboat still works here' >&2; return 1; }}; fi\n\
+               if command -v flock >/dev/null; then exec 9>>{lock}\n{take_lock}\n  fi\n\
              {claim}  \
                if check; then note already; echo {ALREADY_DONE}; return 0; fi\n  \
                note begin\n  \

@@ -7,7 +7,7 @@
 //! * A script travels on standard input, so that no list of processes shows it; the commands that receive files name only their paths.
 
 use crate::{
-    shell::{WAITING, quote},
+    shell::{EXTEND_PATH, WAITING, quote},
     spec::ResolvedHost,
 };
 use rustix::{
@@ -204,7 +204,7 @@ impl RemoteHost {
         let line = with_root_rights("exec sh -s", "exec sudo -n sh -s", self.sudo);
         let mut child = self.spawn_ssh(&line, Stdio::piped(), Stdio::piped())?;
         let mut stdin = child.stdin.take().expect("it was asked for");
-        let text = text.to_owned();
+        let text = format!("{EXTEND_PATH}{text}");
         let sending = tokio::spawn(async move {
             // If it cannot be sent, ssh fails and says why.
             let _ = stdin.write_all(text.as_bytes()).await;
@@ -303,6 +303,9 @@ impl RemoteHost {
             (Some(SSH_FAILED), _) => {
                 let (destination, line) = (self.destination.clone(), self.line.clone());
                 Err(HostError::Unreachable { label, destination, line, said })
+            }
+            (Some(_), _) if self.sudo && said.contains(error::SUDO_NEEDS_TTY) => {
+                Err(HostError::SudoNeedsTty { label, destination: self.destination.clone() })
             }
             (Some(_), _) if self.sudo && error::is_not_root(&said) => {
                 Err(HostError::NoRoot { label, destination: self.destination.clone(), said })

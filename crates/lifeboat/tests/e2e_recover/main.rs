@@ -18,6 +18,7 @@ mod replace;
 mod rescue;
 mod secrets;
 mod sizes;
+mod unusual_hosts;
 mod wal_dir;
 mod whole;
 

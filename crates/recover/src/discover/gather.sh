@@ -5,8 +5,7 @@
 # "program PATH", "directory PATH".
 #
 # What it prints: lines "@KIND NAME", each followed by lines of text behind a bar. The last line is "@end".
-LC_ALL=C PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-export LC_ALL PATH
+export LC_ALL=C
 
 # Passwords in URLs; values of whatever is called a password or a secret; the same of pairs in manifests.
 redact() {

@@ -4,7 +4,8 @@ use super::finding::Finding;
 use super::gather::{ANSWER_BYTES_MAX, HostInventory, gather_script};
 use super::host::{HostReport, examine_host};
 use crate::spec::{ClusterName, ClusterSpec, HostSpec, SshSettings};
-use crate::ssh::{RemoteHost, SshConnections};
+use crate::ssh::{HostError, RemoteHost, SshConnections};
+use advice::Explain;
 use std::io;
 use tokio::task::JoinSet;
 
@@ -68,7 +69,10 @@ async fn run_script(
     more: &[String],
 ) -> Result<HostReport, String> {
     let text = gather_script(more.iter().map(String::as_str));
-    let answer = remote.run_script(&text).await.map_err(|error| error.to_string())?;
+    let answer = remote.run_script(&text).await.map_err(|error| match error {
+        HostError::SudoNeedsTty { .. } => format!("{error}; {}", error.advice().text(|_| None)),
+        _ => error.to_string(),
+    })?;
     if u64::try_from(answer.len()).unwrap_or(u64::MAX) > ANSWER_BYTES_MAX {
         return Err("its answer is too long".to_owned());
     }

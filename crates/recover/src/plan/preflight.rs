@@ -5,12 +5,14 @@ use super::{
     other_runs::{HeldHosts, find_other_runs},
 };
 use crate::{
+    discover::host_of_url,
     facts::{self, EtcdDirectory, HostFacts},
     replace::minor_version,
     shell::quote_path,
     spec::{ResolvedHost, Service},
 };
 use restore::TargetVersion;
+use std::collections::BTreeSet;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
@@ -163,12 +165,7 @@ impl RecoveryPlan {
             let text = format!("{label}: its clock is {:+.1} s from ours", facts.clock_ahead);
             findings.warnings.push(text);
         }
-        if !facts.names_not_in_certificate.is_empty() {
-            findings.problems.push(format!(
-                "{label}: the member's certificate is not for {}",
-                facts.names_not_in_certificate.join(", ")
-            ));
-        }
+        check_certificate_names(host, facts, findings);
         self.check_certificate_expiry(host, facts, findings);
         for (client, (known, _)) in host.clients.iter().zip(&facts.clients) {
             if !known {
@@ -321,6 +318,23 @@ fn check_rival_manifests(facts: &HostFacts, problem: &mut dyn FnMut(String)) {
     }
 }
 
+/// A client URL that the member's certificate is not for stops the run. A peer URL does not, as etcd may have another certificate for peers.
+fn check_certificate_names(
+    host: &ResolvedHost,
+    facts: &HostFacts,
+    findings: &mut PreflightFindings,
+) {
+    let urls = host.member.iter().flat_map(|member| &member.client_urls);
+    let for_clients: Vec<_> = urls.filter_map(|url| host_of_url(url)).collect();
+    for name in facts.names_not_in_certificate.iter().collect::<BTreeSet<_>>() {
+        let text = format!("{}: the member's certificate is not for {name}", host.label);
+        match for_clients.contains(name) {
+            true => findings.problems.push(text),
+            false => findings.warnings.push(text + ", so etcd needs another one for its peers"),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -423,6 +437,18 @@ mod tests {
         };
         let told = "m2: nothing is mounted on /data/etcd/m2/member/wal, though wal.mount names it: mount it, as a part of /data/etcd/m2 lies there";
         assert!(problems(log)[0].starts_with(told));
+    }
+
+    #[test]
+    fn a_certificate_for_clients_need_not_have_the_name_of_the_peer_network() {
+        let mut host = example_plan().hosts().remove(0);
+        host.member.as_mut().unwrap().client_urls = vec!["https://public:2379".to_owned()];
+        let names = ["private", "public"].map(str::to_owned).to_vec();
+        let facts = HostFacts { names_not_in_certificate: names, ..HostFacts::default() };
+        let mut findings = PreflightFindings::default();
+        check_certificate_names(&host, &facts, &mut findings);
+        assert_eq!(findings.problems, ["m1: the member's certificate is not for public"]);
+        assert!(findings.warnings[0].contains("is not for private"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::render_summary;
 use crate::{
     claim::{self, RunOutcome},
     plan::RecoveryPlan,
-    shell::quote,
+    shell::{EXTEND_PATH, quote},
     spec::ResolvedHost,
     ssh::{ssh_command_line, with_root_rights},
     steps::{HostCommands, RunStep, StepKind, list_steps},
@@ -104,5 +104,9 @@ fn ssh_step(
 
 fn ssh_script(host: &ResolvedHost, script: &str) -> String {
     let line = with_root_rights("exec sh -s", "exec sudo -n sh -s", host.ssh.sudo.unwrap_or(true));
-    format!("{} {} <<'LIFEBOAT' &\n{script}LIFEBOAT\n", ssh_command_line(host), quote(&line))
+    format!(
+        "{} {} <<'LIFEBOAT' &\n{EXTEND_PATH}{script}LIFEBOAT\n",
+        ssh_command_line(host),
+        quote(&line)
+    )
 }

@@ -9,11 +9,8 @@
 //! cannot tell yet which pods it is to run. When the manifest is back, it takes the new pod for the old one, and waits with it for
 //! minutes. One that is restarted then knows nothing of the old pod, nor that this one has failed before.
 
-use super::{
-    ServiceScript,
-    wait::{UPTIME, wait_while_doing},
-};
-use crate::shell::{quote, quote_path};
+use super::ServiceScript;
+use crate::shell::{UPTIME, quote, quote_path, wait_while_doing};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 

@@ -24,10 +24,13 @@ const NO_SUDO: [&str; 8] = [
     "sudo: command not found",
     "must be owned by uid 0",
 ];
+/// What sudo says if sudoers has `requiretty`.
+pub(super) const SUDO_NEEDS_TTY: &str = "you must have a tty to run sudo";
 
 /// Why something on a host failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[expect(missing_docs, reason = "the message of each variant says what its other fields are")]
 pub enum HostError {
     /// `ssh` cannot be started on this machine.
     #[error("cannot run ssh")]
@@ -35,9 +38,7 @@ pub enum HostError {
     /// ssh did not reach the host, or the connection broke.
     #[error("{label}: {destination} cannot be reached by ssh{}", and_said(said))]
     Unreachable {
-        /// The member, or the host.
         label: String,
-        /// The host, with the user if one is named.
         destination: String,
         /// The command line by which the user would reach the host.
         line: String,
@@ -47,7 +48,6 @@ pub enum HostError {
     /// A command failed on the host.
     #[error("{label}: it failed ({status}){}", and_said(said))]
     Failed {
-        /// The member, or the host.
         label: String,
         /// How the command ended: its exit code or signal, in words.
         status: String,
@@ -61,43 +61,31 @@ pub enum HostError {
         "{label}: {destination} is not root there, and may not use sudo without a password: {said}"
     )]
     NoRoot {
-        /// The member, or the host.
         label: String,
-        /// The host, with the user if one is named.
         destination: String,
         /// The message of sudo, or of the shell if there is no sudo.
         said: String,
     },
+    /// sudo wants a terminal. That would echo scripts with their secrets, and change the bytes of files.
+    #[error("{label}: sudo refuses {destination} without a terminal, as sudoers has `requiretty`")]
+    SudoNeedsTty { label: String, destination: String },
     /// The host did not answer in time, or a transfer stopped.
     #[error("{label}: no answer for {seconds} s")]
     Silent {
-        /// The member, or the host.
         label: String,
         /// For how many seconds nothing came.
         seconds: u64,
     },
     /// A file that is to be sent cannot be read.
     #[error("cannot read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// A file that is fetched cannot be written.
     #[error("cannot write {}", path.display())]
-    Write {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
+    Write { path: PathBuf, source: io::Error },
     /// A file was damaged on its way.
     #[error("{label}: what arrived of {file} has SHA-256 {arrived}, but {sent} was sent")]
     Damaged {
-        /// The member, or the host.
         label: String,
-        /// The file.
         file: String,
         /// The SHA-256 that the host has computed.
         arrived: String,
@@ -107,7 +95,6 @@ pub enum HostError {
     /// A script's answer cannot be understood.
     #[error("{label}: the answer {answer:?} cannot be understood")]
     AgentAnswer {
-        /// The member, or the host.
         label: String,
         /// The beginning of the answer.
         answer: String,
@@ -153,6 +140,9 @@ impl Explain for HostError {
             .about(line),
             Self::NoRoot { .. } => advise!(
                 "let that user use sudo without a password (NOPASSWD in sudoers), or name one who can: `ssh.user: root`, or another with `ssh.sudo: true`"
+            ),
+            Self::SudoNeedsTty { .. } => advise!(
+                "add `Defaults:USER !requiretty` for that user with `visudo`, or log in as root: `ssh.user: root`"
             ),
             Self::Failed { .. } => advise!(
                 "put right what the host says, then run the same command again: it goes on from there"

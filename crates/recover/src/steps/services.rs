@@ -2,8 +2,8 @@
 
 use super::{HostCommands, RunStep, StepBuilder, StepKind, new_step};
 use crate::{
-    service::{ServiceScript, wait_until},
-    shell::{quote, quote_path, sync_file},
+    service::ServiceScript,
+    shell::{quote, quote_path, sync_file, wait_until},
     spec::ClientService,
 };
 

@@ -1,26 +1,11 @@
 //! Shell loops that wait until an expression succeeds, for a limited time.
 
-use crate::{
-    shell::{WAITING, quote},
-    spec::Service,
-};
+use super::{WAITING, quote};
 
-/// How many seconds a unit or a command may take until it is ready.
-const READY_SECONDS: u32 = 180;
-/// How many seconds a static pod may take: after several failures, kubelet waits for up to five minutes before it tries again.
-pub(crate) const POD_SECONDS: u32 = 360;
 /// After how many seconds a script says again what it waits for.
 const WORD_SECONDS: u32 = 10;
 /// Shell expression: the seconds since the host has booted. The time of day may jump, most of all after a power cut.
-pub(super) const UPTIME: &str = "$(cut -d. -f1 /proc/uptime)";
-
-/// How many seconds a service may take from its start until it is ready.
-pub(super) fn start_seconds(service: &Service) -> u32 {
-    match service {
-        Service::StaticPod(_) => POD_SECONDS,
-        Service::Systemd(_) | Service::Command(_) => READY_SECONDS,
-    }
-}
+pub(crate) const UPTIME: &str = "$(cut -d. -f1 /proc/uptime)";
 
 /// Waits until `expression` succeeds, and fails after so many seconds. `what` ends the sentence "waiting for …".
 pub(crate) fn wait_until(expression: &str, seconds: u32, what: &str) -> String {
@@ -28,7 +13,7 @@ pub(crate) fn wait_until(expression: &str, seconds: u32, what: &str) -> String {
 }
 
 /// Waits in the same way, and runs `meanwhile` before each further try. `$waited` has the seconds so far.
-pub(super) fn wait_while_doing(
+pub(crate) fn wait_while_doing(
     expression: &str,
     seconds: u32,
     what: &str,
@@ -45,16 +30,5 @@ pub(super) fn wait_while_doing(
          {meanwhile}  \
            sleep 0.2\n\
          done"
-    )
-}
-
-/// Shell expression: exit 0 if the server at `url` is ready. 401 and 403 count too: an API server with `--anonymous-auth=false` serves, but
-/// tells strangers no more. Its certificate is not checked.
-pub(super) fn test_url_answers(url: &str) -> String {
-    let url = quote(url);
-    format!(
-        "if command -v curl >/dev/null; \
-         then case \"$(curl -sk -m 5 -o /dev/null -w '%{{http_code}}' {url})\" in 2??|3??|401|403) true ;; *) false ;; esac; \
-         else wget -S --no-check-certificate -t 1 -T 5 -O /dev/null {url} 2>&1 | grep -Eq '^ *HTTP/[0-9.]+ (2..|3..|401|403)'; fi"
     )
 }
