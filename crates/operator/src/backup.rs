@@ -135,11 +135,13 @@ fn has_spec_changed(backup: &EtcdBackup) -> bool {
 /// Whether the condition about an ignored change is out of date.
 fn is_spec_change_unreported(backup: &EtcdBackup) -> bool {
     let conditions = backup.status.as_ref().map(|status| &status.conditions[..]);
-    let told = conditions::get(conditions.unwrap_or_default(), SPEC_CHANGED);
-    let told = told.filter(|told| told.status == ConditionStatus::True.as_str());
+    let condition = conditions::get(conditions.unwrap_or_default(), SPEC_CHANGED);
+    let condition =
+        condition.filter(|condition| condition.status == ConditionStatus::True.as_str());
     match has_spec_changed(backup) {
-        true => told.is_none_or(|told| told.observed_generation != backup.meta().generation),
-        false => told.is_some(),
+        true => condition
+            .is_none_or(|condition| condition.observed_generation != backup.meta().generation),
+        false => condition.is_some(),
     }
 }
 

@@ -15,8 +15,8 @@
 
 mod attempt;
 mod decide;
+mod destination;
 mod files;
-mod place;
 
 use crate::{
     api::coreos::{CoreosBackup, CoreosBackupStatus},
@@ -91,7 +91,8 @@ async fn reconcile(
         }
         CoreosStep::Reject(failure) => reject_object(&context, &object, &failure, now).await,
         CoreosStep::StartAttempt(plan, number) => {
-            let attempt = PlainFileAttempt { context: &context, object: &object, plan, number };
+            let attempt =
+                PlainFileAttempt { context: &context, object: &object, plan: *plan, number };
             run_attempt(&attempt, object.status.clone().unwrap_or_default()).await
         }
     }

@@ -68,7 +68,7 @@ pub struct OperatorContext {
     /// Watches that fail at the moment.
     pub watches: WatchFailures,
     /// Stores to check again soon, because a backup failed there.
-    pub doubts: StoreRechecks,
+    pub store_rechecks: StoreRechecks,
     /// One permit for each backup that may run in the operator.
     pub backups: Semaphore,
     /// The listings of stores, which need not be read anew each time.
@@ -102,7 +102,7 @@ impl OperatorContext {
             metrics: Metrics::new(),
             files: SecretFiles::default(),
             watches: WatchFailures::default(),
-            doubts: StoreRechecks::default(),
+            store_rechecks: StoreRechecks::default(),
             backups: Semaphore::new(settings.parallel_backups.max(1)),
             listings: StoreListings::default(),
             bandwidths: Mutex::default(),

@@ -10,7 +10,7 @@
 //! Each definition has a version in the annotation [`SCHEMA_ANNOTATION`]. An operator that finds an older definition asks for an
 //! update ([`check_crd`]), as the API server would silently drop the fields that it lacks.
 
-mod lacks;
+mod missing_fields;
 mod reference;
 mod tidy;
 
@@ -119,7 +119,7 @@ pub fn check_crd(name: &str, found: Option<&CustomResourceDefinition>) -> Result
         }
     };
     let theirs = serde_json::to_value(definition).expect("a definition can be written as JSON");
-    match ours.and_then(|ours| lacks::first_missing_field(&ours, &theirs)) {
+    match ours.and_then(|ours| missing_fields::first_missing_field(&ours, &theirs)) {
         Some(field) => Err(CrdProblem::Lacks { name: name.to_owned(), field }),
         None => Ok(()),
     }

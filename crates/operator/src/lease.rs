@@ -78,13 +78,13 @@ impl LeaderLease {
     /// Waits until this operator leads. `waiting` is called with the name of each other leader.
     pub async fn acquire(&self, waiting: impl Fn(&str)) -> Result<(), Failure> {
         let mut seen = None;
-        let mut told = String::new();
+        let mut last_logged = String::new();
         loop {
             match self.try_acquire(&mut seen).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(holder)) if holder != told => {
+                Ok(Some(holder)) if holder != last_logged => {
                     waiting(&holder);
-                    told = holder;
+                    last_logged = holder;
                 }
                 Ok(Some(_)) => {}
                 // Waiting does not help against a missing right, so report it.
@@ -151,7 +151,7 @@ impl LeaderLease {
     }
 
     /// Renews the Lease until it is lost. Returns why.
-    pub async fn keep(&self) -> String {
+    pub async fn renew_until_lost(&self) -> String {
         let mut renewed = Instant::now();
         let mut pause = RENEW_INTERVAL;
         loop {

@@ -300,17 +300,17 @@ impl Metrics {
     /// which Prometheus would miss.
     pub(crate) fn show_known_backup(
         &self,
-        place: &BackupLabels,
+        backup_labels: &BackupLabels,
         success: Option<f64>,
         revision: Option<Revision>,
     ) {
-        drop(self.backups.get_or_create(place));
+        drop(self.backups.get_or_create(backup_labels));
         let Some(success) = success else { return };
-        let known = self.last_success.get_or_create(place).get();
+        let known = self.last_success.get_or_create(backup_labels).get();
         if known < success {
-            self.last_success.get_or_create(place).set(success);
+            self.last_success.get_or_create(backup_labels).set(success);
             if let Some(revision) = revision {
-                self.last_revision.get_or_create(place).set(revision.0);
+                self.last_revision.get_or_create(backup_labels).set(revision.0);
             }
         }
     }

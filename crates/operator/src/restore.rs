@@ -15,7 +15,6 @@
 //! * From then on it uses the spec that it started with, whatever happens to the object.
 //! * An object that is being restored has a finalizer. If it is deleted, the old data are put back first.
 
-mod begun;
 mod claims;
 pub mod decide;
 mod job;
@@ -24,6 +23,7 @@ mod members;
 mod observe;
 #[cfg(test)]
 mod samples;
+mod spec_in_force;
 mod startup;
 mod template_etcd;
 mod verify;
@@ -50,7 +50,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, PostParams},
     runtime::{Controller, controller, watcher},
 };
-use layout::Layout;
+use layout::StatefulSetLayout;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
@@ -96,7 +96,7 @@ async fn reconcile(
     // Everything uses the spec that the restore started with. Only the decision sees the current object, to report
     // ignored changes.
     let as_it_is = restore;
-    let restore = begun::with_started_spec(&as_it_is);
+    let restore = spec_in_force::with_started_spec(&as_it_is);
     let mut seen = observe::observe_state(&context, &restore).await?;
     let decision = decide_next(&as_it_is, &seen, Timestamp::now());
     let decision = record_decision(&context, &as_it_is, &before, &mut seen, decision).await?;
@@ -281,7 +281,8 @@ async fn build_job(
     };
     let members = i32::try_from(status.volumes.len()).unwrap_or(i32::MAX);
     let target = restore.spec.target.stateful_set.as_ref().zip(seen.set.as_ref());
-    let layout = target.map(|(target, set)| Layout::read(set, target, members)).transpose();
+    let layout =
+        target.map(|(target, set)| StatefulSetLayout::read(set, target, members)).transpose();
     let layout = layout.map_err(wrong)?;
     let store = match status.source.as_ref().and_then(|source| source.store.as_ref()) {
         Some(point) if matches!(step, decide::VolumeStep::Probe | decide::VolumeStep::Build) => {

@@ -83,7 +83,7 @@ pub async fn run_operator(
     let mut controllers = ControllerTasks::start(&context, &stopping);
     let kept = async {
         match &lease {
-            Some(lease) => lease.keep().await,
+            Some(lease) => lease.renew_until_lost().await,
             None => std::future::pending().await,
         }
     };

@@ -9,7 +9,7 @@
 //!   object has that name, a hash of the schedule's uid is appended.
 //! * If several scheduled times were missed, only the newest is made up for.
 
-mod doing;
+mod apply;
 mod ready;
 mod retention;
 
@@ -22,7 +22,7 @@ use crate::{
     metrics,
     names::short_hash,
 };
-use doing::ScheduleActions;
+use apply::ScheduleActions;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
@@ -360,12 +360,12 @@ fn show_metrics(
     let object = metrics::ObjectLabels { namespace: namespace.clone(), name: schedule.name_any() };
     context.metrics.show_schedule(&object, shown);
     let template = &schedule.spec.template.spec;
-    let place = metrics::BackupLabels {
+    let backup_labels = metrics::BackupLabels {
         namespace,
         cluster: template.cluster.name.clone(),
         store: template.store_name.clone(),
     };
-    context.metrics.show_known_backup(&place, success, status.last_success_revision);
+    context.metrics.show_known_backup(&backup_labels, success, status.last_success_revision);
 }
 
 #[cfg(test)]

@@ -6,13 +6,13 @@
 //! * Manifests are read only once: the listing is kept, and only new backups are read.
 //! * Deleting an object that `sync` has created deletes no backup. An object whose backup is gone is deleted.
 
-mod doubts;
 mod keys;
 pub mod known;
+mod rechecks;
 mod sync;
 
-pub use doubts::StoreRechecks;
 pub use known::KnownRepository;
+pub use rechecks::StoreRechecks;
 pub use sync::{BackupsInStore, SyncReport, show_once};
 
 use crate::{
@@ -101,7 +101,7 @@ pub async fn run_controller(
 ) {
     let api: Api<BackupStore> = scope.api(&context.client);
     let controller = Controller::new(api, watcher::Config::default().page_size(500))
-        .reconcile_all_on(context.doubts.watch_requests())
+        .reconcile_all_on(context.store_rechecks.watch_requests())
         .graceful_shutdown_on(stop);
     crate::controller::drive_controller(controller, context, "BackupStore", reconcile).await;
 }
@@ -118,7 +118,8 @@ async fn reconcile(
     let status = cached.status.clone().unwrap_or_default();
     let now = Timestamp::now();
     // A store with a known problem is checked every minute anyway.
-    let is_doubted = context.doubts.take_request(&cached) && is_ready(Some(&status)) == Some(true);
+    let is_doubted =
+        context.store_rechecks.take_request(&cached) && is_ready(Some(&status)) == Some(true);
     if let Some(until) = valid_until(&cached, &status, now).filter(|_| !is_doubted) {
         // The store was checked a moment ago: this reconcile was triggered by our own status, or another operator has
         // checked.
@@ -199,6 +200,7 @@ async fn report_changes(context: &OperatorContext, store: &BackupStore, look: &S
     match (&look.found, is_ready(status)) {
         (Err(failure), was_ready) if was_ready != Some(false) => {
             let Failure { reason, message, remedy, .. } = failure;
+            let reason = reason.as_str();
             tracing::warn!(
                 namespace,
                 store = name,
@@ -306,18 +308,18 @@ async fn check_store(
     now: Timestamp,
 ) -> Result<UsableStore, Failure> {
     let namespace = store.namespace().unwrap_or_default();
-    let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
-    let create_only = place.store.probe().await;
+    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+    let create_only = resolved.store.probe().await;
     let create_only = create_only.map_err(|error| Failure::caused_by(&error))?;
-    let url = place.store.url().to_owned();
+    let url = resolved.store.url().to_owned();
     let (listings, unlisted, lock) = (Vec::new(), Vec::new(), Ok(ObjectLock::Untold));
     let mut found = UsableStore { url, repository: None, create_only, lock, listings, unlisted };
     let repository = match KnownRepository::recorded_in(store) {
-        Some(known) => Some(known.open(place.store.clone()).await?),
-        None => open_repository(place.store.clone(), &store.spec.url, now).await?,
+        Some(known) => Some(known.open(resolved.store.clone()).await?),
+        None => open_repository(resolved.store.clone(), &store.spec.url, now).await?,
     };
     let Some(repository) = repository else {
-        found.lock = object_lock(&place.store, &[]).await;
+        found.lock = object_lock(&resolved.store, &[]).await;
         return Ok(found);
     };
     found.repository = Some(repository.id().to_owned());
@@ -332,7 +334,7 @@ async fn check_store(
             Err(error) => found.unlisted.push(Failure::caused_by(&error)),
         }
     }
-    found.lock = object_lock(&place.store, &found.listings).await;
+    found.lock = object_lock(&resolved.store, &found.listings).await;
     Ok(found)
 }
 
@@ -342,8 +344,8 @@ async fn object_lock(store: &Store, listings: &[Listing]) -> Result<ObjectLock, 
     let backups = listings.iter().flat_map(|listing| &listing.backups);
     let newest = backups.max_by_key(|backup| backup.manifest.started);
     let object = newest.and_then(|backup| backup.objects.first()).map(|entry| entry.path.as_str());
-    let told = store.object_lock(object).await;
-    told.map_err(|error| Failure::caused_by(&error))
+    let lock_answer = store.object_lock(object).await;
+    lock_answer.map_err(|error| Failure::caused_by(&error))
 }
 
 /// Opens the repository. None if a bucket has none yet: the first backup creates it. In a folder it is created at once,

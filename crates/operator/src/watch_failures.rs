@@ -27,7 +27,7 @@ pub struct WatchFailures(Mutex<HashMap<String, WatchFailure>>);
 
 #[derive(Debug)]
 struct WatchFailure {
-    told: Instant,
+    logged: Instant,
     last: Instant,
     is_refusal: bool,
 }
@@ -43,21 +43,22 @@ impl WatchFailures {
     }
 
     fn record_failure(&self, message: &str, is_refusal: bool, now: Instant) -> bool {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.retain(|_, heard| now.duration_since(heard.told) < LOG_INTERVAL);
-        let is_news = !heard.contains_key(message);
-        let kept = heard.entry(message.to_owned());
-        kept.or_insert(WatchFailure { told: now, last: now, is_refusal }).last = now;
-        is_news
+        let mut failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.retain(|_, failure| now.duration_since(failure.logged) < LOG_INTERVAL);
+        let is_new = !failures.contains_key(message);
+        let kept = failures.entry(message.to_owned());
+        kept.or_insert(WatchFailure { logged: now, last: now, is_refusal }).last = now;
+        is_new
     }
 
     /// The refusal by Kubernetes that keeps the operator from being ready, if there is one.
     pub fn current_refusal(&self, now: Instant) -> Option<String> {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_now = |heard: &WatchFailure| {
-            heard.is_refusal && now.duration_since(heard.last) < REFUSAL_LIFETIME
+        let failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_now = |failure: &WatchFailure| {
+            failure.is_refusal && now.duration_since(failure.last) < REFUSAL_LIFETIME
         };
-        let refused = heard.iter().filter(|(_, heard)| is_now(heard)).map(|(message, _)| message);
+        let refused =
+            failures.iter().filter(|(_, failure)| is_now(failure)).map(|(message, _)| message);
         refused.min().cloned()
     }
 }

@@ -262,18 +262,18 @@ impl RecoveryPlan {
         let facts = self.host_facts(host);
         let of_data = facts.data.as_ref();
         let data_dir = of_data.map_or_else(|| host.data_dir.clone(), |data| data.path.clone());
-        let place = |found: &EtcdDirectory, files: MovedFiles| match found.stays {
+        let swapped_dir = |found: &EtcdDirectory, files: MovedFiles| match found.stays {
             true => SwappedDir::by_moving_files(found.path.clone(), files, run),
             false => SwappedDir::by_renaming(found.path.clone(), run),
         };
         let data = match &facts.snap {
-            Some(snap) => (SwapScope::Database, place(snap, MovedFiles::OfDatabase)),
+            Some(snap) => (SwapScope::Database, swapped_dir(snap, MovedFiles::OfDatabase)),
             None if of_data.is_some_and(|data| data.stays) => {
                 (SwapScope::Member, SwappedDir::by_renaming(data_dir.join("member"), run))
             }
             None => (SwapScope::DataDir, SwappedDir::by_renaming(data_dir.clone(), run)),
         };
-        let wal = facts.wal.as_ref().map(|wal| place(wal, MovedFiles::OfLog));
+        let wal = facts.wal.as_ref().map(|wal| swapped_dir(wal, MovedFiles::OfLog));
         let wal = wal.or_else(|| Some(SwappedDir::by_renaming(host.wal_dir.clone()?, run)));
         let mut dirs = HostDirs::new(data_dir, data, wal, run);
         if of_data.is_some_and(|data| data.has_proxy) {
@@ -298,7 +298,7 @@ impl RecoveryPlan {
     /// The version of etcd that the data are built for: the one in the cluster's file, else the oldest on the hosts, else the
     /// backup's.
     pub fn target_version(&self) -> Option<String> {
-        let said = self.spec.etcd.version.clone().map(String::from);
+        let configured = self.spec.etcd.version.clone().map(String::from);
         let hosts = self.hosts();
         let found = hosts.iter().filter(|host| host.member.is_some());
         let oldest = found
@@ -306,7 +306,7 @@ impl RecoveryPlan {
             .min_by_key(|version| {
                 version.split('.').map(|part| part.parse::<u32>().unwrap_or(0)).collect::<Vec<_>>()
             });
-        said.or(oldest).or_else(|| self.backup.version.clone())
+        configured.or(oldest).or_else(|| self.backup.version.clone())
     }
 }
 

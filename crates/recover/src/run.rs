@@ -77,8 +77,9 @@ impl RecoveryRun<'_> {
             );
             let (remote, watcher) = (remote.clone(), self.fleet.watcher.clone());
             async move {
-                let said = retry_patiently(&remote, &watcher, || remote.run_script(&text)).await?;
-                Ok(said.contains(ALREADY_DONE))
+                let stdout =
+                    retry_patiently(&remote, &watcher, || remote.run_script(&text)).await?;
+                Ok(stdout.contains(ALREADY_DONE))
             }
         });
         let have = run_all_or_fail("look for data on the hosts", parts.collect()).await?;
@@ -245,9 +246,9 @@ impl RecoveryRun<'_> {
             };
             let script = || remote.run_script_within(&text, seconds, &on_wait);
             match retry_patiently(&remote, &watcher, script).await {
-                Ok(said) => {
-                    let already = said.trim_end().ends_with(ALREADY_DONE);
-                    debug_assert!(already || said.trim_end().ends_with(DONE), "{said}");
+                Ok(stdout) => {
+                    let already = stdout.trim_end().ends_with(ALREADY_DONE);
+                    debug_assert!(already || stdout.trim_end().ends_with(DONE), "{stdout}");
                     watcher(RunEvent::Done { label: label.clone(), already });
                     Ok((label, already))
                 }
@@ -269,11 +270,11 @@ impl RecoveryRun<'_> {
             None => built.member_files(&folder, name),
         };
         let files = files.into_iter();
-        let place = |file: &MemberFile| {
+        let path_on_host = |file: &MemberFile| {
             let folder = if file.folder == "wal" { &to.wal } else { &to.snap };
             quote_path(&folder.join(&file.name))
         };
-        files.map(|file| (file.clone(), place(&file))).collect()
+        files.map(|file| (file.clone(), path_on_host(&file))).collect()
     }
 }
 

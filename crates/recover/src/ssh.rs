@@ -296,27 +296,27 @@ impl RemoteHost {
     }
 
     fn check_status(&self, status: ExitStatus, stderr: &[u8]) -> Result<(), HostError> {
-        let said = String::from_utf8_lossy(stderr).trim().replace('\r', "");
+        let stderr = String::from_utf8_lossy(stderr).trim().replace('\r', "");
         let label = self.label.clone();
         match (status.code(), status.signal()) {
             (Some(0), _) => Ok(()),
             (Some(SSH_FAILED), _) => {
                 let (destination, line) = (self.destination.clone(), self.line.clone());
-                Err(HostError::Unreachable { label, destination, line, said })
+                Err(HostError::Unreachable { label, destination, line, stderr })
             }
-            (Some(_), _) if self.sudo && said.contains(error::SUDO_NEEDS_TTY) => {
+            (Some(_), _) if self.sudo && stderr.contains(error::SUDO_NEEDS_TTY) => {
                 Err(HostError::SudoNeedsTty { label, destination: self.destination.clone() })
             }
-            (Some(_), _) if self.sudo && error::is_not_root(&said) => {
-                Err(HostError::NoRoot { label, destination: self.destination.clone(), said })
+            (Some(_), _) if self.sudo && error::is_not_root(&stderr) => {
+                Err(HostError::NoRoot { label, destination: self.destination.clone(), stderr })
             }
             (Some(code), _) => {
                 let status = format!("exit code {code}");
-                Err(HostError::Failed { label, status, code: Some(code), said })
+                Err(HostError::Failed { label, status, code: Some(code), stderr })
             }
             (None, signal) => {
                 let status = format!("ended by signal {}", signal.unwrap_or_default());
-                Err(HostError::Failed { label, status, code: None, said })
+                Err(HostError::Failed { label, status, code: None, stderr })
             }
         }
     }
@@ -473,7 +473,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
         let host = &ClusterSpec::parse(spec).unwrap().resolve_hosts()[0];
         let remote = SshConnections::new().unwrap().remote_host(0, host);
         let failed =
-            |said: &str| remote.check_status(ExitStatus::from_raw(255 << 8), said.as_bytes());
+            |stderr: &str| remote.check_status(ExitStatus::from_raw(255 << 8), stderr.as_bytes());
         let refused = failed("ssh: connect to host h port 2222: Connection refused").unwrap_err();
         let command = "`ssh -F /etc/ssh/rescue -p 2222 -o ProxyJump=b admin@h true`";
         assert!(refused.advice().text(|_| None).contains(command), "{refused:?}");
@@ -490,11 +490,11 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
         let host = &ClusterSpec::parse(spec).unwrap().resolve_hosts()[0];
         let remote = SshConnections::new().unwrap().remote_host(0, host);
         let failed =
-            |said: &str| remote.check_status(ExitStatus::from_raw(1 << 8), said.as_bytes());
-        for said in ["sudo: a password is required", "sh: 1: exec: sudo: not found"] {
-            let error = failed(said).unwrap_err();
+            |stderr: &str| remote.check_status(ExitStatus::from_raw(1 << 8), stderr.as_bytes());
+        for stderr in ["sudo: a password is required", "sh: 1: exec: sudo: not found"] {
+            let error = failed(stderr).unwrap_err();
             assert!(error.to_string().starts_with("m1: admin@h is not root there"), "{error}");
-            assert!(error.to_string().ends_with(said) && !error.is_temporary(), "{error}");
+            assert!(error.to_string().ends_with(stderr) && !error.is_temporary(), "{error}");
             assert!(format!("{:?}", error.advice()).contains("`ssh.user: root`"), "{error:?}");
         }
         let other = failed("sudo: unable to resolve host h\nmv: cannot stat '/a'").unwrap_err();

@@ -55,7 +55,7 @@ impl ClusterSurvey {
             facts.etcd_name = own.map(|(_, name, _)| name.clone()).filter(|name| !name.is_empty());
         }
         if let Some(warning) = warn_too_many_learners(&facts, &answers) {
-            fleet.remark(format!("warning: {warning}"));
+            fleet.report_remark(format!("warning: {warning}"));
         }
         let mut survey = Self { run, facts, answers, surviving_data: Vec::new() };
         survey.update_surviving_data(spec);
@@ -110,7 +110,7 @@ impl ClusterSurvey {
             let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &own_fleet };
             run.refuse_if_elsewhere().await?;
             run.release_hosts(outcome).await?;
-            fleet.remark(format!(
+            fleet.report_remark(format!(
                 "run {} has ended, and held hosts still: they are free now",
                 plan.run
             ));
@@ -198,12 +198,12 @@ impl Fleet {
             answers = self.ask_members(agent, question).await?;
         }
         for line in AgentAnswer::disown_new_clusters(&mut answers, None) {
-            self.remark(line);
+            self.report_remark(line);
         }
         Ok(answers)
     }
 
-    fn remark(&self, text: String) {
+    fn report_remark(&self, text: String) {
         (self.watcher)(RunEvent::Remark { text });
     }
 }

@@ -120,10 +120,10 @@ impl RepositoryAttempt<'_> {
         let namespace = self.backup.namespace().unwrap_or_default();
         let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
         if KnownRepository::recorded_in(&store).is_none() {
-            context.doubts.request_check(&namespace, &spec.store_name);
+            context.store_rechecks.request_check(&namespace, &spec.store_name);
         }
-        let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
-        Ok(place.store.url().to_owned())
+        let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+        Ok(resolved.store.url().to_owned())
     }
 
     /// Waits for a Secret, a store or a Service that may still be created. That does not count as an attempt.
@@ -176,7 +176,7 @@ impl RepositoryAttempt<'_> {
     /// Has the store checked soon if the failure may be its fault.
     fn request_store_check(&self, failure: &Failure) {
         let BackupLabels { namespace, store, .. } = self.metric_labels();
-        self.context.doubts.request_after_failure(failure.reason, &namespace, &store);
+        self.context.store_rechecks.request_after_failure(failure.reason, &namespace, &store);
     }
 }
 
@@ -249,7 +249,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
     async fn record_success(
         &self,
         mut status: EtcdBackupStatus,
-        FinishedBackup { manifest, noted }: &FinishedBackup,
+        FinishedBackup { manifest, notes }: &FinishedBackup,
     ) -> Result<BackupSummary, Failure> {
         let url = self.resolve_store_url().await.unwrap_or_default();
         let (generation, now) = (self.backup.meta().generation, Timestamp::now());
@@ -264,7 +264,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         );
         set_ended(&mut status, generation, now);
         stored::set_stored_condition(&mut status.conditions, None, generation, now);
-        if let Some(other) = &noted.other_cluster {
+        if let Some(other) = &notes.other_cluster {
             let text = other.describe(&self.backup.spec_in_force().cluster.name);
             let conditions = &mut status.conditions;
             conditions::set(conditions, CLUSTER_CHANGED, true, "OtherId", &text, generation, now);
@@ -281,7 +281,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         })
     }
 
-    async fn follow_success(&self, FinishedBackup { manifest, noted }: &FinishedBackup) -> Action {
+    async fn follow_success(&self, FinishedBackup { manifest, notes }: &FinishedBackup) -> Action {
         let Self { context, backup } = *self;
         let labels = self.metric_labels();
         let took = manifest.finished.duration_since(manifest.started);
@@ -295,14 +295,14 @@ impl BackupAttempt for RepositoryAttempt<'_> {
             took_ms = i64::try_from(took.as_millis()).unwrap_or(i64::MAX),
             "a backup is stored"
         );
-        if let Some(other) = &noted.other_cluster {
+        if let Some(other) = &notes.other_cluster {
             context
                 .publish_warning(backup, CLUSTER_CHANGED, &other.describe(&labels.cluster))
                 .await;
         }
-        if let Some(room) = &noted.made_room {
+        if let Some(room) = &notes.made_room {
             // The check of the store updates the objects whose backups were deleted.
-            context.doubts.request_check(&labels.namespace, &labels.store);
+            context.store_rechecks.request_check(&labels.namespace, &labels.store);
             context.metrics.pruned.get_or_create(&labels).inc_by(room.removed);
             context.publish_normal(backup, "MadeRoom", &room.describe()).await;
         }

@@ -56,8 +56,8 @@ pub(super) fn may_have_backup(status: &EtcdBackupStatus) -> bool {
 pub(super) fn deletion_blocked_until(backup: &EtcdBackup, now: Timestamp) -> Option<Timestamp> {
     let status = backup.status.as_ref()?;
     let Time(until) = status.retry_at.clone()?;
-    let told = conditions::get(&status.conditions, DELETED)?;
-    (told.reason == LOCKED && until > now).then_some(until)
+    let condition = conditions::get(&status.conditions, DELETED)?;
+    (condition.reason == LOCKED && until > now).then_some(until)
 }
 
 /// Deletes the backup that this object has made and then lets the object go.
@@ -112,8 +112,8 @@ async fn report_blocked_deletion(
     again: Option<Timestamp>,
 ) -> Result<(), Failure> {
     let mut status = backup.status.clone().unwrap_or_default();
-    let told = conditions::get(&status.conditions, DELETED);
-    let is_new = told.is_none_or(|told| told.reason != reason);
+    let condition = conditions::get(&status.conditions, DELETED);
+    let is_new = condition.is_none_or(|condition| condition.reason != reason);
     let (generation, now) = (backup.meta().generation, Timestamp::now());
     conditions::set(&mut status.conditions, DELETED, false, reason, text, generation, now);
     status.retry_at = again.map(whole_seconds);
@@ -142,8 +142,8 @@ async fn delete_backup(
     let cluster = cluster_name(backup)?;
     let id = status.backup.as_deref().map(parse_backup_id).transpose()?;
     let store = &backup.spec_in_force().store_name;
-    let place = secrets::resolve_store(context, &namespace, store).await?;
-    let repository = match Repository::open(place.store.clone()).await {
+    let resolved = secrets::resolve_store(context, &namespace, store).await?;
+    let repository = match Repository::open(resolved.store.clone()).await {
         Ok(repository) => repository,
         Err(RepositoryError::NotARepository { .. }) => return Ok(None),
         Err(error) => return Err(Failure::caused_by(&error)),

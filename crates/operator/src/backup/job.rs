@@ -11,9 +11,9 @@
 //! * An attempt ends when our own container does. Sidecars may go on running; the Job is then deleted.
 //! * Kubernetes sends no event for a pod that cannot start. Pods are therefore polled, and given up after a while.
 
-mod obey;
-mod order;
-mod told;
+mod in_pod;
+mod request;
+mod termination;
 
 use super::{RepositoryAttempt, live::FinishedBackup, requeue_at};
 use crate::{
@@ -25,6 +25,7 @@ use crate::{
     pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
     secrets::SecretContent,
 };
+pub use in_pod::{TERMINATION_LOG, run_in_pod};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::{
@@ -32,10 +33,9 @@ use kube::{
     api::{DeleteParams, ListParams, PostParams},
     runtime::controller::Action,
 };
-pub use obey::{TERMINATION_LOG, run_in_pod};
-pub use order::BackupRequest;
-use order::{build_job, build_request, job_name};
-use told::{read_failure, termination_message};
+pub use request::BackupRequest;
+use request::{build_job, build_request, job_name};
+use termination::{read_failure, termination_message};
 
 /// The label that says what one of our Jobs is for.
 pub const JOB_LABEL: &str = "lifeboat.dev/job";
@@ -58,14 +58,14 @@ pub(super) async fn start_attempt(
     context: &OperatorContext,
     backup: &EtcdBackup,
     mut status: EtcdBackupStatus,
-    attempt: u32,
+    number: u32,
 ) -> Result<Action, Failure> {
-    let attempting = RepositoryAttempt { context, backup };
-    if let Err(failure) = prepare_job(context, backup, &job_name(backup, attempt)).await {
-        return attempting.wait_for_missing(status, failure).await;
+    let attempt = RepositoryAttempt { context, backup };
+    if let Err(failure) = prepare_job(context, backup, &job_name(backup, number)).await {
+        return attempt.wait_for_missing(status, failure).await;
     }
-    attempting.record_running(&mut status, attempt, "a Job makes the backup").await?;
-    check_attempt(context, backup, status, attempt).await
+    attempt.record_running(&mut status, number, "a Job makes the backup").await?;
+    check_attempt(context, backup, status, number).await
 }
 
 /// Builds the Job once everything that it needs exists. A pod with a missing Secret would wait without saying for what.
@@ -74,12 +74,12 @@ async fn prepare_job(
     backup: &EtcdBackup,
     name: &str,
 ) -> Result<Job, Failure> {
-    let order = build_request(context, backup).await?;
+    let request = build_request(context, backup).await?;
     let namespace = backup.namespace().unwrap_or_default();
-    for (_, secret) in &order.secrets {
+    for (_, secret) in &request.secrets {
         SecretContent::read(context, &namespace, secret).await?;
     }
-    build_job(context, backup, &order, name)
+    build_job(context, backup, &request, name)
 }
 
 /// Checks the Job of an attempt, and creates it if an earlier operator ended before it could.
@@ -87,15 +87,15 @@ pub(super) async fn check_attempt(
     context: &OperatorContext,
     backup: &EtcdBackup,
     status: EtcdBackupStatus,
-    attempt: u32,
+    number: u32,
 ) -> Result<Action, Failure> {
     let jobs: Api<Job> = context.api_beside(backup);
-    let attempting = RepositoryAttempt { context, backup };
-    let name = job_name(backup, attempt);
+    let attempt = RepositoryAttempt { context, backup };
+    let name = job_name(backup, number);
     let Some(job) = jobs.get_opt(&name).await? else {
         // Kubernetes deletes Jobs some time after their end.
-        if let Ok(Some(manifest)) = attempting.find_stored_backup().await {
-            return end_with_success(&attempting, status, manifest.into()).await;
+        if let Ok(Some(manifest)) = attempt.find_stored_backup().await {
+            return end_with_success(&attempt, status, manifest.into()).await;
         }
         return match prepare_job(context, backup, &name).await {
             Ok(job) => match jobs.create(&PostParams::default(), &job).await {
@@ -105,12 +105,12 @@ pub(super) async fn check_attempt(
                 Err(error) => Err(error.into()),
                 Ok(_) => Ok(Action::await_change()),
             },
-            Err(failure) => attempting.wait_for_missing(status, failure).await,
+            Err(failure) => attempt.wait_for_missing(status, failure).await,
         };
     };
     let pods = list_pods(context, backup, &name).await?;
     let is_good = match job_result(&job).or_else(|| result_despite_sidecars(&pods)) {
-        None => return check_pod_start(&attempting, status, &job, &pods).await,
+        None => return check_pod_start(&attempt, status, &job, &pods).await,
         Some(is_good) => is_good,
     };
     // If this operator is killed after this, the next one finds the backup in the store, or creates the Job again.
@@ -119,13 +119,14 @@ pub(super) async fn check_attempt(
     }
     if !is_good {
         let failure = pod_failure(&pods, &name);
-        return end_with_failure(&attempting, status, failure).await;
+        return end_with_failure(&attempt, status, failure).await;
     }
-    match attempting.find_stored_backup().await? {
+    match attempt.find_stored_backup().await? {
         Some(manifest) => {
-            let told = pods.iter().find_map(termination_message);
-            let noted = told.and_then(|told| serde_json::from_str(&told).ok()).unwrap_or_default();
-            end_with_success(&attempting, status, FinishedBackup { manifest, noted }).await
+            let message = pods.iter().find_map(termination_message);
+            let notes =
+                message.and_then(|message| serde_json::from_str(&message).ok()).unwrap_or_default();
+            end_with_success(&attempt, status, FinishedBackup { manifest, notes }).await
         }
         None => {
             let failure = Failure {
@@ -134,7 +135,7 @@ pub(super) async fn check_attempt(
                 remedy: "see whether the BackupStore was changed meanwhile".to_owned(),
                 retryable: true,
             };
-            end_with_failure(&attempting, status, failure).await
+            end_with_failure(&attempt, status, failure).await
         }
     }
 }
@@ -157,12 +158,12 @@ async fn delete_job(jobs: &Api<Job>, name: &str) -> Result<(), Failure> {
 
 /// Checks whether the pod of a running Job has started, and reports it if not.
 async fn check_pod_start(
-    attempting: &RepositoryAttempt<'_>,
+    attempt: &RepositoryAttempt<'_>,
     mut status: EtcdBackupStatus,
     job: &Job,
     pods: &[Pod],
 ) -> Result<Action, Failure> {
-    let RepositoryAttempt { context, backup } = *attempting;
+    let RepositoryAttempt { context, backup } = *attempt;
     let (name, now) = (job.name_any(), Timestamp::now());
     if job.meta().deletion_timestamp.is_some() {
         return Ok(Action::await_change());
@@ -174,14 +175,14 @@ async fn check_pod_start(
     };
     let Some(why) = waits else {
         if current_condition(&status).is_some_and(|(reason, _)| reason == POD_WAITS) {
-            attempting.set_succeeded(
+            attempt.set_succeeded(
                 &mut status,
                 ConditionStatus::False,
                 "Running",
                 "a Job makes the backup",
                 now,
             );
-            attempting.write_status(&mut status).await?;
+            attempt.write_status(&mut status).await?;
         }
         // No event comes when our container ends beside a running sidecar.
         return Ok(match newest.is_some_and(has_sidecars) {
@@ -193,7 +194,7 @@ async fn check_pod_start(
         job.creation_timestamp().map_or(SignedDuration::ZERO, |since| now.duration_since(since.0));
     if waited >= START_TIMEOUT {
         delete_job(&context.api_beside(backup), &name).await?;
-        return end_with_failure(attempting, status, not_started_failure(&name, &why)).await;
+        return end_with_failure(attempt, status, not_started_failure(&name, &why)).await;
     }
     let [soon, late] = REPORT_DELAYS;
     if waited < soon {
@@ -201,8 +202,8 @@ async fn check_pod_start(
     }
     let text = format!("Job {name} has not begun: {why}; it is given up after 10 minutes");
     if current_condition(&status) != Some((POD_WAITS, &text)) {
-        attempting.set_succeeded(&mut status, ConditionStatus::False, POD_WAITS, &text, now);
-        attempting.write_status(&mut status).await?;
+        attempt.set_succeeded(&mut status, ConditionStatus::False, POD_WAITS, &text, now);
+        attempt.write_status(&mut status).await?;
     }
     if waited >= late && waited < late + POLL_INTERVAL {
         context.publish_warning(backup, POD_WAITS, &text).await;
@@ -215,8 +216,8 @@ const POD_WAITS: &str = "PodWaits";
 
 /// Reason and message of the condition `Succeeded`.
 fn current_condition(status: &EtcdBackupStatus) -> Option<(&str, &str)> {
-    let told = conditions::get(&status.conditions, "Succeeded")?;
-    Some((&told.reason, &told.message))
+    let condition = conditions::get(&status.conditions, "Succeeded")?;
+    Some((&condition.reason, &condition.message))
 }
 
 fn not_started_failure(job: &str, why: &str) -> Failure {
@@ -232,10 +233,10 @@ fn not_started_failure(job: &str, why: &str) -> Failure {
 pub(super) async fn stop_attempt(
     context: &OperatorContext,
     backup: &EtcdBackup,
-    attempt: u32,
+    number: u32,
 ) -> Result<bool, Failure> {
     let jobs: Api<Job> = context.api_beside(backup);
-    let name = job_name(backup, attempt);
+    let name = job_name(backup, number);
     let Some(job) = jobs.get_opt(&name).await?.filter(|job| job_result(job).is_none()) else {
         return Ok(true);
     };

@@ -36,12 +36,12 @@ pub(super) struct FinishedBackup {
     /// The backup's manifest.
     pub(super) manifest: Manifest,
     /// What else to report about it.
-    pub(super) noted: BackupNotes,
+    pub(super) notes: BackupNotes,
 }
 
 impl From<Manifest> for FinishedBackup {
     fn from(manifest: Manifest) -> Self {
-        Self { manifest, noted: BackupNotes::default() }
+        Self { manifest, notes: BackupNotes::default() }
     }
 }
 
@@ -172,18 +172,18 @@ pub(super) async fn make_backup(
         // The repository may still disappear before the backup starts.
         job.options.known_repositories = [(target.name.clone(), known.id.clone())].into();
     }
-    let noted = Arc::new(Mutex::new(BackupNotes::default()));
+    let notes = Arc::new(Mutex::new(BackupNotes::default()));
     let watcher = Watcher::new({
-        let noted = noted.clone();
-        move |event| noted.lock().unwrap_or_else(PoisonError::into_inner).record_event(event)
+        let notes = notes.clone();
+        move |event| notes.lock().unwrap_or_else(PoisonError::into_inner).record_event(event)
     });
     let report = on_a_thread(job, watcher, interrupted).await;
     let report = report.map_err(|error: BackupError| Failure::caused_by(&error))?;
     let result = report.results.into_iter().next().expect("a result for the one target");
-    let noted = std::mem::take(&mut *noted.lock().unwrap_or_else(PoisonError::into_inner));
+    let notes = std::mem::take(&mut *notes.lock().unwrap_or_else(PoisonError::into_inner));
     match result.result {
-        Ok(manifest) => Ok(FinishedBackup { manifest, noted }),
-        Err(error) => Err(noted.explain_failure(match (&error, &known) {
+        Ok(manifest) => Ok(FinishedBackup { manifest, notes }),
+        Err(error) => Err(notes.explain_failure(match (&error, &known) {
             (TargetError::Repository(error), Some(known)) => known.explain_error(error),
             _ => Failure::of_target(&error),
         })),
@@ -216,7 +216,7 @@ pub(super) async fn prepare_task(
     let namespace = backup.namespace().unwrap_or_default();
     let spec = backup.spec_in_force();
     let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
-    let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
     let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
     let rules = RetentionRules::for_backup(context, backup).await?;
     let job = Job {
@@ -224,9 +224,9 @@ pub(super) async fn prepare_task(
         source: Source::Live { connector: reached.connector, endpoints: reached.endpoints },
         targets: vec![Target {
             name: spec.store_name.clone(),
-            store: place.store,
-            encoding: place.encoding,
-            may_expose: place.may_expose,
+            store: resolved.store,
+            encoding: resolved.encoding,
+            may_expose: resolved.may_expose,
         }],
         options: Options {
             spool_dir: context.settings.spool.clone(),

@@ -104,7 +104,7 @@ fn find_loss(
 pub(crate) async fn report_pruned_backups(
     context: &OperatorContext,
     beside: &impl ResourceExt,
-    place: (&str, &str),
+    store_and_cluster: (&str, &str),
     removed: &[String],
     but: &[String],
     by: &str,
@@ -112,7 +112,7 @@ pub(crate) async fn report_pruned_backups(
     if removed.is_empty() {
         return Ok(());
     }
-    let (store, cluster) = place;
+    let (store, cluster) = store_and_cluster;
     let all: Api<EtcdBackup> = context.api_beside(beside);
     for backup in all.list(&ListParams::default()).await?.items {
         let id = backup.status.as_ref().and_then(|status| status.backup.as_ref());
@@ -175,12 +175,12 @@ pub(crate) fn set_stored_condition(
 /// Whether the condition would change. A backup that was pruned is missing as well, which is no change.
 fn changes_stored_condition(backup: &EtcdBackup, lost: Option<&LostBackup>) -> bool {
     let conditions = backup.status.as_ref().map(|status| &status.conditions[..]);
-    let told = conditions::get(conditions.unwrap_or_default(), STORED);
-    match (told, lost) {
-        (Some(told), None) => told.status != ConditionStatus::True.as_str(),
-        (Some(told), Some(lost)) => {
-            told.status == ConditionStatus::True.as_str()
-                || (told.reason != lost.reason && lost.reason == "Damaged")
+    let condition = conditions::get(conditions.unwrap_or_default(), STORED);
+    match (condition, lost) {
+        (Some(condition), None) => condition.status != ConditionStatus::True.as_str(),
+        (Some(condition), Some(lost)) => {
+            condition.status == ConditionStatus::True.as_str()
+                || (condition.reason != lost.reason && lost.reason == "Damaged")
         }
         (None, _) => true,
     }
@@ -210,10 +210,10 @@ mod tests {
     #[test]
     fn a_loss_is_told_once_and_by_who_knew_it_first() {
         let lost = |reason| LostBackup { reason, text: String::new() };
-        let with = |told: Option<&LostBackup>| {
+        let with = |condition: Option<&LostBackup>| {
             let mut backup = backup();
             let status = backup.status.as_mut().unwrap();
-            set_stored_condition(&mut status.conditions, told, Some(1), Timestamp::UNIX_EPOCH);
+            set_stored_condition(&mut status.conditions, condition, Some(1), Timestamp::UNIX_EPOCH);
             backup
         };
         assert!(changes_stored_condition(&backup(), None));

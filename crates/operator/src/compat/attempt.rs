@@ -100,19 +100,19 @@ impl BackupAttempt for PlainFileAttempt<'_> {
         status: &mut CoreosBackupStatus,
         begun: Timestamp,
     ) -> Result<StoredFile, Failure> {
-        let place = &self.plan.place;
-        let store = place.open_store(self.context, &self.namespace()).await?;
+        let destination = &self.plan.destination;
+        let store = destination.open_store(self.context, &self.namespace()).await?;
         if self.plan.interval.is_none() {
-            let was_begun = status.writing.as_ref() == Some(&place.path);
+            let was_begun = status.writing.as_ref() == Some(&destination.path);
             if let Some(facts) = self.find_own_file(&store, was_begun).await? {
-                return Ok(StoredFile { name: place.file.clone(), facts, begun });
+                return Ok(StoredFile { name: destination.file.clone(), facts, begun });
             }
             if self.number.is_none() {
                 return Err(interrupted_failure(
                     "see the operator's memory limit and its logs, then make another EtcdBackup",
                 ));
             }
-            status.writing = Some(place.path.clone());
+            status.writing = Some(destination.path.clone());
             self.context.write_status(self.object, status).await?;
         }
         let made = self.write_file(store, begun).await;
@@ -128,7 +128,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
         mut status: CoreosBackupStatus,
         StoredFile { name, facts, begun }: &StoredFile,
     ) -> Result<BackupSummary, Failure> {
-        let (path, now) = (self.plan.place.sibling_path(name), Timestamp::now());
+        let (path, now) = (self.plan.destination.sibling_path(name), Timestamp::now());
         status.succeeded = true;
         status.reason.clear();
         status.etcd_version.clone_from(&facts.etcd.version);
@@ -160,7 +160,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
         tracing::info!(
             namespace = self.namespace(),
             backup = self.object.name_any(),
-            file = self.plan.place.path,
+            file = self.plan.destination.path,
             revision = facts.etcd.revision.0,
             bytes = facts.content.bytes,
             took_s = now.duration_since(*begun).as_secs_f64(),
@@ -204,7 +204,7 @@ impl PlainFileAttempt<'_> {
         store: &Store,
         was_begun: bool,
     ) -> Result<Option<Facts>, Failure> {
-        let file = &self.plan.place.file;
+        let file = &self.plan.destination.file;
         match store.size(file).await {
             Err(error) if error.is_not_found() => return Ok(None),
             Err(error) => return Err(Failure::caused_by(&error)),
@@ -228,12 +228,12 @@ impl PlainFileAttempt<'_> {
     }
 
     fn path_taken_failure(&self) -> Failure {
-        let place = &self.plan.place;
+        let destination = &self.plan.destination;
         Failure {
             reason: ConditionReason::Exists,
             retryable: false,
             ..Failure::settings(
-                format!("{}.path: there is an object at {}", place.field, place.path),
+                format!("{}.path: there is an object at {}", destination.field, destination.path),
                 "write another path, or remove that object: backups are never overwritten",
             )
         }
@@ -242,7 +242,8 @@ impl PlainFileAttempt<'_> {
     async fn write_file(&self, store: Store, begun: Timestamp) -> Result<StoredFile, Failure> {
         let source = self.resolve_source().await?;
         let job = PlainJob { source, store, options: self.backup_options() };
-        let (file, is_repeated) = (self.plan.place.file.clone(), self.plan.interval.is_some());
+        let (file, is_repeated) =
+            (self.plan.destination.file.clone(), self.plan.interval.is_some());
         let name = move |facts: &Facts| match is_repeated {
             true => files::file_name(&file, facts.etcd.revision, begun),
             false => file,
@@ -332,12 +333,12 @@ impl PlainFileAttempt<'_> {
     }
 
     async fn delete_surplus(&self, made: &str, keep: usize) -> Result<u64, Failure> {
-        let place = &self.plan.place;
-        let store = place.open_store(self.context, &self.namespace()).await?;
+        let destination = &self.plan.destination;
+        let store = destination.open_store(self.context, &self.namespace()).await?;
         let entries = store.list("").await.map_err(|error| Failure::caused_by(&error))?;
         let paths: Vec<_> = entries.into_iter().map(|entry| entry.path).collect();
         let mut deleted = 0;
-        for path in files::surplus_files(&place.file, made, &paths, keep) {
+        for path in files::surplus_files(&destination.file, made, &paths, keep) {
             store.delete(&path).await.map_err(|error| Failure::caused_by(&error))?;
             deleted += 1;
         }

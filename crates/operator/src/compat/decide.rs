@@ -5,7 +5,7 @@
 //! | without an interval | at once, up to [`ATTEMPTS`] | `succeeded` or a `Reason`. Changing the spec after a `Reason` starts again |
 //! | with an interval | one interval after the last backup started, also if the CoreOS operator made that | never |
 
-use super::{invalid_spec, place::BackupDestination};
+use super::{destination::BackupDestination, invalid_spec};
 use crate::{
     api::coreos::{CoreosBackup, CoreosBackupSpec, CoreosBackupStatus},
     attempt::RetryPolicy,
@@ -38,7 +38,7 @@ pub(super) enum CoreosStep {
     Reject(Failure),
     /// Make the backup, as the attempt of that number. `None`: only look whether an earlier attempt has stored it after
     /// all.
-    StartAttempt(CoreosBackupPlan, Option<u32>),
+    StartAttempt(Box<CoreosBackupPlan>, Option<u32>),
 }
 
 /// What a valid spec asks for.
@@ -49,7 +49,7 @@ pub(super) struct CoreosBackupPlan {
     /// Name of the Secret with certificates for etcd.
     pub tls_secret: Option<String>,
     /// Where the backup is stored.
-    pub place: BackupDestination,
+    pub destination: BackupDestination,
     /// The time between two backups. None: make one backup only.
     pub interval: Option<SignedDuration>,
     /// How many files are kept. None: all.
@@ -99,7 +99,7 @@ impl CoreosBackupPlan {
         Ok(Self {
             endpoints: endpoints.collect::<Result<_, _>>()?,
             tls_secret: spec.client_tls_secret.clone().filter(|name| !name.is_empty()),
-            place: BackupDestination::from_spec(spec)?,
+            destination: BackupDestination::from_spec(spec)?,
             interval: (interval > 0)
                 .then(|| SignedDuration::from_secs(i64::try_from(interval).unwrap_or(i64::MAX))),
             keep: (keep > 0).then(|| usize::try_from(keep).unwrap_or(usize::MAX)),
@@ -152,8 +152,8 @@ pub(super) fn has_spec_changed(object: &CoreosBackup, status: &CoreosBackupStatu
 fn step_without_interval(plan: CoreosBackupPlan, status: &CoreosBackupStatus) -> CoreosStep {
     match status.attempts.unwrap_or(0) {
         // The operator ended during the last attempt.
-        ATTEMPTS.. => CoreosStep::StartAttempt(plan, None),
-        attempts => CoreosStep::StartAttempt(plan, Some(attempts + 1)),
+        ATTEMPTS.. => CoreosStep::StartAttempt(plan.into(), None),
+        attempts => CoreosStep::StartAttempt(plan.into(), Some(attempts + 1)),
     }
 }
 
@@ -171,6 +171,6 @@ fn step_with_interval(
     let due = last.map(|last| last.0.saturating_add(interval).unwrap_or(Timestamp::MAX));
     match due {
         Some(due) if attempts == 0 && due > now => CoreosStep::WaitUntil(due),
-        _ => CoreosStep::StartAttempt(plan, Some(attempts.saturating_add(1))),
+        _ => CoreosStep::StartAttempt(plan.into(), Some(attempts.saturating_add(1))),
     }
 }

@@ -128,8 +128,8 @@ fn what_is_wrong_is_named() {
         ("timeoutInSecond", "write seconds, or 0 for as long as it takes"),
         ("maxBackups", "write how many backups are kept, or 0 to keep all"),
     ] {
-        let said = refused(&object(json!({ field: -1 }), json!(null)));
-        assert_eq!(said, format!("spec.backupPolicy.{field} is -1; {remedy}"));
+        let message = refused(&object(json!({ field: -1 }), json!(null)));
+        assert_eq!(message, format!("spec.backupPolicy.{field} is -1; {remedy}"));
     }
     let mut nowhere = object(json!(null), json!(null));
     nowhere.spec.etcd_endpoints.clear();

@@ -13,7 +13,7 @@ mod forward;
 mod rollback;
 mod volumes;
 
-use super::{begun, claims::ClaimState};
+use super::{claims::ClaimState, spec_in_force};
 use crate::{
     api::{
         EtcdRestore, EtcdRestoreStatus, RestoreFailure, RestorePhase, RestoreSource,
@@ -238,8 +238,8 @@ pub fn holds_target(phase: RestorePhase) -> bool {
 
 /// Decides what to do next.
 pub fn decide_next(restore: &EtcdRestore, seen: &ObservedState, now: Timestamp) -> RestoreDecision {
-    let changed = begun::ignored_changes(restore);
-    let restore = &begun::with_started_spec(restore);
+    let changed = spec_in_force::ignored_changes(restore);
+    let restore = &spec_in_force::with_started_spec(restore);
     let status = restore.status.clone().unwrap_or_default();
     let mut phase = status.phase.unwrap_or_default();
     let mut turn = DecisionBuilder { restore, seen, now, status, actions: Vec::new() };
@@ -325,7 +325,7 @@ impl DecisionBuilder<'_> {
             }
             PhaseOutcome::Go(next) => {
                 if holds_target(next) && !holds_target(phase) {
-                    self.status.begun_with = Some(begun::spec_as_json(self.restore));
+                    self.status.begun_with = Some(spec_in_force::spec_as_json(self.restore));
                 }
                 self.enter_phase(next);
                 (format!("{next:?}"), phase_message(next).to_owned(), Some(Duration::ZERO))

@@ -4,7 +4,7 @@
 //! the volume mounted at the same path. It has no rights in Kubernetes, and no Secrets but the store's. The first Job, the probe, has all
 //! of that except the volume.
 
-use super::{decide::VolumeStep, layout::Layout};
+use super::{decide::VolumeStep, layout::StatefulSetLayout};
 use crate::{
     api::{BackupStoreSpec, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions},
     pods::CONTAINER,
@@ -49,7 +49,7 @@ pub(super) struct RestoreJobBuilder<'a> {
     /// Its status.
     pub(super) status: &'a EtcdRestoreStatus,
     /// The layout of the StatefulSet, if that is the target.
-    pub(super) layout: Option<&'a Layout<'a>>,
+    pub(super) layout: Option<&'a StatefulSetLayout<'a>>,
     /// The BackupStore, if the source is in one.
     pub(super) store: Option<&'a BackupStoreSpec>,
     /// The operator's image.
@@ -75,13 +75,13 @@ impl RestoreJobBuilder<'_> {
         let mount = self.volume_mount(index);
         let mut secrets = SecretMounts::default();
         let fetches = matches!(step, VolumeStep::Probe | VolumeStep::Build);
-        let order = VolumeRequest {
+        let request = VolumeRequest {
             run: run.clone(),
             target: self.volume_target(index, &mount),
             store: fetches.then(|| self.store_access(&mut secrets)).transpose()?,
             contents: fetches.then(|| self.data_to_build()).transpose()?,
         };
-        let order = serde_json::to_string(&order).map_err(|error| error.to_string())?;
+        let request = serde_json::to_string(&request).map_err(|error| error.to_string())?;
         let defaults = JobOptions::default();
         let options = self.restore.spec.job.as_ref().unwrap_or(&defaults);
         let labels = json!({
@@ -105,7 +105,7 @@ impl RestoreJobBuilder<'_> {
             "name": CONTAINER,
             "image": options.image.as_deref().unwrap_or(self.image),
             "imagePullPolicy": "IfNotPresent",
-            "args": ["volume", step.as_str(), order],
+            "args": ["volume", step.as_str(), request],
             "volumeMounts": mounts,
             "resources": options.resources,
             "securityContext": security.container,
@@ -277,7 +277,7 @@ mod tests {
     fn written(step: VolumeStep) -> Value {
         let (restore, set) = (samples::building_restore(), samples::stateful_set());
         let target = samples::target_spec();
-        let layout = Layout::read(&set, &target, 3).unwrap();
+        let layout = StatefulSetLayout::read(&set, &target, 3).unwrap();
         let store = samples::store_spec();
         let status = restore.status.as_ref().unwrap();
         let writer = RestoreJobBuilder {
@@ -302,15 +302,15 @@ mod tests {
         assert_eq!(pod["securityContext"]["fsGroup"], 1001);
         assert_eq!(pod["containers"][0]["securityContext"]["runAsUser"], 1001);
         assert_eq!(pod["automountServiceAccountToken"], false);
-        let order: VolumeRequest =
+        let request: VolumeRequest =
             serde_json::from_str(pod["containers"][0]["args"][2].as_str().unwrap()).unwrap();
-        let contents = order.contents.unwrap();
+        let contents = request.contents.unwrap();
         assert_eq!(
             contents.initial_cluster,
             "etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380"
         );
         assert_eq!((contents.bump, contents.backup.is_some()), (1_000_000_000, true));
-        let VolumeTarget::Member { data_dir, name } = order.target else { panic!("no member") };
+        let VolumeTarget::Member { data_dir, name } = request.target else { panic!("no member") };
         assert_eq!((data_dir.to_str(), name.as_str()), (Some("/data/etcd"), "etcd-1"));
     }
 
@@ -325,11 +325,11 @@ mod tests {
             (own, pod["nodeSelector"].clone(), pod["securityContext"].clone())
         };
         assert_eq!(parts(&probe), parts(&build));
-        let order = |job: &Value| -> VolumeRequest {
+        let request = |job: &Value| -> VolumeRequest {
             let args = &job["spec"]["template"]["spec"]["containers"][0]["args"];
             serde_json::from_str(args[2].as_str().unwrap()).unwrap()
         };
-        assert_eq!(order(&probe), order(&build));
+        assert_eq!(request(&probe), request(&build));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use kube::ResourceExt;
 
 /// What a restore needs to know about a StatefulSet.
 #[derive(Clone, Debug)]
-pub(super) struct Layout<'a> {
+pub(super) struct StatefulSetLayout<'a> {
     set: &'a StatefulSet,
     /// The spec of its pods.
     pub(super) pod: &'a PodSpec,
@@ -29,19 +29,19 @@ pub(super) struct Layout<'a> {
     /// etcd's `--name` in the same form, if it is certain.
     member_name: Option<String>,
     mount: &'a VolumeMount,
-    claim: Claim,
+    claim: DataClaim,
     first: i32,
 }
 
 #[derive(Clone, Debug)]
-enum Claim {
+enum DataClaim {
     /// From a template: each pod has its own claim.
     Template(String),
     /// A claim with this name, for a single pod.
     Named(String),
 }
 
-impl<'a> Layout<'a> {
+impl<'a> StatefulSetLayout<'a> {
     /// Reads a StatefulSet. `replicas` is the future number of members.
     ///
     /// # Errors
@@ -80,8 +80,8 @@ impl<'a> Layout<'a> {
     /// The name of a pod's claim.
     pub(super) fn claim(&self, index: i32) -> String {
         match &self.claim {
-            Claim::Template(template) => format!("{template}-{}", self.pod_name(index)),
-            Claim::Named(name) => name.clone(),
+            DataClaim::Template(template) => format!("{template}-{}", self.pod_name(index)),
+            DataClaim::Named(name) => name.clone(),
         }
     }
 
@@ -176,18 +176,18 @@ fn find_claim(
     pod: &PodSpec,
     volume: &str,
     replicas: i32,
-) -> Result<Claim, String> {
+) -> Result<DataClaim, String> {
     let spec = set.spec.as_ref();
     let mut templates = spec.iter().flat_map(|spec| spec.volume_claim_templates.iter().flatten());
     if templates.any(|template| template.name_any() == volume) {
-        return Ok(Claim::Template(volume.to_owned()));
+        return Ok(DataClaim::Template(volume.to_owned()));
     }
     let mut volumes = pod.volumes.iter().flatten();
     let of_claim = volumes
         .find(|found| found.name == volume)
         .and_then(|found| found.persistent_volume_claim.as_ref());
     match of_claim {
-        Some(claim) if replicas == 1 => Ok(Claim::Named(claim.claim_name.clone())),
+        Some(claim) if replicas == 1 => Ok(DataClaim::Named(claim.claim_name.clone())),
         Some(_) => {
             Err(format!("all pods share the volume {volume:?}; a member needs one of its own"))
         }
@@ -208,7 +208,7 @@ mod tests {
         let containers = &mut set.spec.as_mut().unwrap().template.spec.as_mut().unwrap().containers;
         containers[0] = serde_json::from_value(container).unwrap();
         let target = samples::target_spec();
-        let layout = Layout::read(&set, &target, 3)?;
+        let layout = StatefulSetLayout::read(&set, &target, 3)?;
         Ok((layout.data_dir(1), layout.claim(1)))
     }
 
@@ -264,7 +264,7 @@ mod tests {
             let container = json!({ "name": "etcd", "args": [args], "volumeMounts": [mount] });
             let spec = set.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
             spec.containers[0] = serde_json::from_value(container).unwrap();
-            Layout::read(&set, &samples::target_spec(), 3).unwrap().path(1)
+            StatefulSetLayout::read(&set, &samples::target_spec(), 3).unwrap().path(1)
         };
         for (data_dir, mount_path, more, expected) in [
             ("/data/etcd", "/data/", json!({}), "etcd"),
@@ -302,7 +302,7 @@ mod tests {
             spec.containers[0] = serde_json::from_value(container).unwrap();
             let mut target = samples::target_spec();
             target.data_dir = Some("/data".to_owned());
-            let layout = Layout::read(&set, &target, 3).unwrap();
+            let layout = StatefulSetLayout::read(&set, &target, 3).unwrap();
             assert_eq!(layout.member_name(1).as_deref(), expected, "{more}");
         }
     }
@@ -328,9 +328,9 @@ mod tests {
         let pod = set.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
         pod.containers.push(Container { name: "exporter".to_owned(), ..Container::default() });
         let mut target = samples::target_spec();
-        assert_eq!(Layout::read(&set, &target, 3).unwrap().container.name, "etcd");
+        assert_eq!(StatefulSetLayout::read(&set, &target, 3).unwrap().container.name, "etcd");
         target.container = Some("web".to_owned());
-        let refused = Layout::read(&set, &target, 3).unwrap_err();
+        let refused = StatefulSetLayout::read(&set, &target, 3).unwrap_err();
         assert!(refused.contains("spec.target.statefulSet.container"), "{refused}");
     }
 }

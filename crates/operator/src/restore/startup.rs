@@ -112,11 +112,11 @@ impl StartupCheck<'_> {
     fn describe_quorum_probe(&self, probe: &Probe) -> Option<String> {
         if let Some(exec) = &probe.exec {
             let command = exec.command.clone().unwrap_or_default().join(" ");
-            let mut told: String = command.chars().take(COMMAND_CHARS_MAX).collect();
-            if told.len() < command.len() {
-                told.push('…');
+            let mut shortened: String = command.chars().take(COMMAND_CHARS_MAX).collect();
+            if shortened.len() < command.len() {
+                shortened.push('…');
             }
-            return Some(format!("`{told}` succeeds"));
+            return Some(format!("`{shortened}` succeeds"));
         }
         if probe.grpc.is_some() {
             return Some("etcd answers by gRPC".to_owned());

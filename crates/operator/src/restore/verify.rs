@@ -38,14 +38,14 @@ pub(super) async fn check_serving(
         let connection = connector.connect(endpoint).await?;
         connection.health().await.map(drop)
     }));
-    let mut told = Vec::new();
+    let mut descriptions = Vec::new();
     for answer in asked.await {
         match answer {
             Ok(()) => return Ok(()),
-            Err(error) => told.push(one_line(&error)),
+            Err(error) => descriptions.push(one_line(&error)),
         }
     }
-    Err(told.join("; "))
+    Err(descriptions.join("; "))
 }
 
 /// The size of the largest database among the members that answer.
@@ -145,31 +145,31 @@ impl QueriedMember {
         endpoint: &Endpoint,
         built: &BuiltData,
     ) -> Result<(), String> {
-        let told = |error: LiveError| one_line(&error);
-        let connection = connector.connect(endpoint).await.map_err(told)?;
+        let describe = |error: LiveError| one_line(&error);
+        let connection = connector.connect(endpoint).await.map_err(describe)?;
         let answer = &mut self.answer;
-        let status = connection.status().await.map_err(told)?;
+        let status = connection.status().await.map_err(describe)?;
         answer.member_id = status.header.member_id;
         answer.cluster_id = status.header.cluster_id;
         answer.revision = status.header.revision;
         if let Some((name, _)) = built.member_ids.iter().find(|(_, id)| **id == answer.member_id) {
             self.label.clone_from(name);
         }
-        let members = connection.members().await.map_err(told)?.members.into_iter();
+        let members = connection.members().await.map_err(describe)?.members.into_iter();
         answer.members =
             members.map(|member| (member.id, member.name, member.is_learner)).collect();
-        let health = connection.health().await.map_err(told)?;
+        let health = connection.health().await.map_err(describe)?;
         answer.alarms = health.alarms.iter().map(ToString::to_string).collect();
         match connection.hash_kv(built.revision).await {
             Ok(hash) => answer.hash = Some(hash.hash),
             Err(error) if error.refusal() == Some(&Refusal::Compacted) => {
                 // Its newest revision can be hashed; as long as nothing was written, that is the same.
-                let newest = connection.hash_kv(Revision::UNSET).await.map_err(told)?;
+                let newest = connection.hash_kv(Revision::UNSET).await.map_err(describe)?;
                 answer.revision = newest.header.revision;
                 answer.hash = Some(newest.hash);
                 self.has_moved = newest.header.revision != built.revision;
             }
-            Err(error) => return Err(told(error)),
+            Err(error) => return Err(describe(error)),
         }
         answer.healthy = true;
         self.connection = Some(connection);

@@ -61,11 +61,11 @@ fn last_failure_message(
     };
     let Some(child) = children.iter().find(is_it) else {
         // The object is gone, so repeat what was said while it existed.
-        let told = conditions::get(&status.conditions, "Ready");
-        let told = told.filter(|told| told.reason == BACKUP_FAILED);
-        return Some(told.map_or_else(
+        let condition = conditions::get(&status.conditions, "Ready");
+        let condition = condition.filter(|condition| condition.reason == BACKUP_FAILED);
+        return Some(condition.map_or_else(
             || format!("the last backup failed at {at}"),
-            |told| told.message.clone(),
+            |condition| condition.message.clone(),
         ));
     };
     let conditions = child.status.iter().flat_map(|status| &status.conditions);

@@ -107,10 +107,10 @@ pub(crate) async fn open_store_repository(
     store: &str,
 ) -> Result<Repository, Failure> {
     let store = secrets::get_store(context, namespace, store).await?;
-    let place = secrets::resolve_store_spec(context, namespace, &store.spec).await?;
+    let resolved = secrets::resolve_store_spec(context, namespace, &store.spec).await?;
     match KnownRepository::recorded_in(&store) {
-        Some(known) => known.open(place.store).await,
-        None => Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error)),
+        Some(known) => known.open(resolved.store).await,
+        None => Repository::open(resolved.store).await.map_err(|error| Failure::caused_by(&error)),
     }
 }
 
@@ -141,21 +141,21 @@ mod tests {
     #[tokio::test]
     async fn only_the_repository_that_was_there_is_opened() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Store::local(folder.path());
+        let resolved = Store::local(folder.path());
         let known = |id: &str| KnownRepository::recorded_in(&store(json!({}), Some(id))).unwrap();
-        let gone = known("a").open(place.clone()).await.unwrap_err();
+        let gone = known("a").open(resolved.clone()).await.unwrap_err();
         assert_eq!((gone.reason, gone.retryable), (ConditionReason::RepositoryGone, true));
         let forget = "kubectl -n prod annotate backupstores.lifeboat.dev disk lifeboat.dev/forget-repository=a --overwrite";
         assert!(gone.remedy.ends_with(forget), "{}", gone.remedy);
-        assert_eq!(place.list("").await.unwrap(), [], "none is made in its place");
+        assert_eq!(resolved.list("").await.unwrap(), [], "none is made in its place");
 
-        let made = Repository::open_or_create(place.clone(), Timestamp::now()).await.unwrap();
-        let replaced = known("a").open(place.clone()).await.unwrap_err();
+        let made = Repository::open_or_create(resolved.clone(), Timestamp::now()).await.unwrap();
+        let replaced = known("a").open(resolved.clone()).await.unwrap_err();
         assert_eq!(
             (replaced.reason, replaced.retryable),
             (ConditionReason::RepositoryReplaced, false)
         );
         assert!(replaced.text().contains(made.id()) && replaced.text().ends_with(forget));
-        assert_eq!(known(made.id()).open(place).await.unwrap().id(), made.id());
+        assert_eq!(known(made.id()).open(resolved).await.unwrap().id(), made.id());
     }
 }

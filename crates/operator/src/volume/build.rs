@@ -57,17 +57,17 @@ pub struct BuiltData {
 /// Builds what the request asks for, unless it was built before. `stop` is called regularly and returns true to
 /// interrupt.
 pub async fn build_volume(
-    order: &VolumeRequest,
+    request: &VolumeRequest,
     store: Store,
     identities: &Identities,
     stop: &dyn Fn() -> bool,
 ) -> Result<(SwapState, Option<BuiltData>), VolumeError> {
-    let contents = order.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
+    let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
     let source = SnapshotSource::find(contents, store).await?;
-    let work = VolumeBuilder { order, contents, source, identities, stop };
-    match &order.target {
+    let work = VolumeBuilder { request, contents, source, identities, stop };
+    match &request.target {
         VolumeTarget::Member { name, .. } => {
-            let swap = order.data_dir_swap().expect("a member has a data directory");
+            let swap = request.data_dir_swap().expect("a member has a data directory");
             work.build_member(&swap, name).await.map(|built| (SwapState::Built, Some(built)))
         }
         VolumeTarget::Members { folder } => {
@@ -82,20 +82,20 @@ pub async fn build_volume(
 /// Checks everything that a build needs except the volume, and reads the source to its end. `spool` is a folder for the
 /// snapshot. Returns how many bytes the new data of a member need.
 pub async fn probe_source(
-    order: &VolumeRequest,
+    request: &VolumeRequest,
     store: Store,
     identities: &Identities,
     spool: &Path,
     stop: &dyn Fn() -> bool,
 ) -> Result<Option<u64>, VolumeError> {
-    let contents = order.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
+    let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
     let source = SnapshotSource::find(contents, store).await?;
     let bytes = match &source.from {
         FetchFrom::Object { store, path } => find_object(store, path, &Watcher::none()).await?.1,
         FetchFrom::Backup { .. } | FetchFrom::File(_) => source.bytes(),
     };
-    let work = VolumeBuilder { order, contents, source, identities, stop };
-    let VolumeTarget::Member { name, data_dir } = &order.target else { return Ok(None) };
+    let work = VolumeBuilder { request, contents, source, identities, stop };
+    let VolumeTarget::Member { name, data_dir } = &request.target else { return Ok(None) };
     let cluster = work.restored_cluster()?;
     let destination =
         Destination::Member { name: name.clone(), data_dir: data_dir.clone(), wal_dir: None };
@@ -152,7 +152,7 @@ impl SnapshotSource {
 }
 
 struct VolumeBuilder<'a> {
-    order: &'a VolumeRequest,
+    request: &'a VolumeRequest,
     contents: &'a DataToBuild,
     source: SnapshotSource,
     identities: &'a Identities,
@@ -194,7 +194,7 @@ impl VolumeBuilder<'_> {
         let destination = Destination::AllMembers { dir: folder.to_owned() };
         let made = destination.data_dirs(&cluster);
         // Several folders cannot appear at once. If any is missing, the restore is repeated.
-        let marker = folder.join(format!(".lifeboat-{}", self.order.run));
+        let marker = folder.join(format!(".lifeboat-{}", self.request.run));
         if marker.exists() && made.iter().all(|(_, dir)| dir.join("member").is_dir()) {
             return Ok(());
         }

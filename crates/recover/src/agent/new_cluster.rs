@@ -39,7 +39,7 @@ impl AgentAnswer {
         let known: Vec<_> =
             answers.iter().map(|(label, answer)| answer.as_compared_data(label)).collect();
         let backup = backup.map(compared_backup);
-        let mut said = Vec::new();
+        let mut remarks = Vec::new();
         for (number, (label, answer)) in answers.iter_mut().enumerate() {
             if !answer.healthy || !answer.is_young() {
                 continue;
@@ -47,20 +47,20 @@ impl AgentAnswer {
             let others = known.iter().enumerate().filter(|(other, _)| *other != number);
             let others = others.filter_map(|(_, other)| other.as_ref());
             // Members of one cluster may differ a little, as one of them was asked first.
-            let strangers = others.filter(|other| !answer.knows(other));
+            let strangers = others.filter(|other| !answer.knows_members_of(other));
             let mut all = strangers.chain(&backup);
             let is_more = |other: &&ComparedData| {
                 answer.is_behind(other) && answer.is_empty_or_same_cluster(other)
             };
             let Some(other) = all.find(is_more) else { continue };
             let why = answer.describe_new_cluster(other);
-            said.push(format!("{label} serves, but {why}"));
+            remarks.push(format!("{label} serves, but {why}"));
             answer.healthy = false;
             answer.error = Some(why);
             // The revision of an empty cluster does not tell what clients of the old one have seen.
             (answer.revision, answer.raft_index) = (Revision::UNSET, 0);
         }
-        said
+        remarks
     }
 
     /// Whether [`Self::disown_new_clusters`] has marked the member. Every other member that answers has a revision.
@@ -101,7 +101,7 @@ impl AgentAnswer {
         )
     }
 
-    fn knows(&self, other: &ComparedData) -> bool {
+    fn knows_members_of(&self, other: &ComparedData) -> bool {
         match other.member_id {
             Some(id) => self.member_ids().contains(&id),
             None => self.member_ids() == other.contents.members,
@@ -157,9 +157,9 @@ mod tests {
     fn healthy(answers: &[AgentAnswer], backup: Option<&ChosenBackup>) -> Vec<bool> {
         let mut answers: Vec<_> =
             answers.iter().enumerate().map(|(n, a)| (format!("m{}", n + 1), a.clone())).collect();
-        let said = AgentAnswer::disown_new_clusters(&mut answers, backup);
+        let remarks = AgentAnswer::disown_new_clusters(&mut answers, backup);
         let healthy: Vec<_> = answers.iter().map(|(_, answer)| answer.healthy).collect();
-        assert_eq!(said.len(), healthy.iter().filter(|healthy| !**healthy).count());
+        assert_eq!(remarks.len(), healthy.iter().filter(|healthy| !**healthy).count());
         healthy
     }
 

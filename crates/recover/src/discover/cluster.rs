@@ -265,10 +265,13 @@ impl PeerUrlClaims {
         let different = self.0.iter().filter(|(_, claims)| differ(claims));
         different
             .map(|(name, claims)| {
-                let said = claims.iter().map(|(place, urls)| {
+                let urls_by_source = claims.iter().map(|(place, urls)| {
                     (place.clone(), urls.iter().cloned().collect::<Vec<_>>().join(","))
                 });
-                Finding::PeerUrlsDiffer { name: name.clone(), said: said.collect() }
+                Finding::PeerUrlsDiffer {
+                    name: name.clone(),
+                    urls_by_source: urls_by_source.collect(),
+                }
             })
             .collect()
     }

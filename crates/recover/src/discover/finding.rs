@@ -92,7 +92,7 @@ pub enum Finding {
     PeerUrlsDiffer {
         name: String,
         /// Each place and its URLs. Those of the first place were taken.
-        said: Vec<(String, String)>,
+        urls_by_source: Vec<(String, String)>,
     },
     /// A host's own member is missing in its `--initial-cluster`.
     NotInItsCluster { host: String, name: String },
@@ -251,10 +251,12 @@ impl fmt::Display for Finding {
             Self::DuplicateName { name, hosts } => {
                 write!(f, "{} have the same member {name:?}", hosts.join(" and "))
             }
-            Self::PeerUrlsDiffer { name, said } => {
-                let said: Vec<_> =
-                    said.iter().map(|(place, url)| format!("{place} says {url}")).collect();
-                write!(f, "peer URLs of {name:?} differ: {}", said.join("; "))
+            Self::PeerUrlsDiffer { name, urls_by_source } => {
+                let urls_by_source: Vec<_> = urls_by_source
+                    .iter()
+                    .map(|(place, url)| format!("{place} says {url}"))
+                    .collect();
+                write!(f, "peer URLs of {name:?} differ: {}", urls_by_source.join("; "))
             }
             Self::NotInItsCluster { host, name } => {
                 write!(f, "{host}: its member {name:?} is not in its own initial-cluster")

@@ -12,7 +12,6 @@ use crate::{
     spec::{ResolvedHost, Service},
 };
 use restore::TargetVersion;
-use std::collections::BTreeSet;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
@@ -62,14 +61,15 @@ impl RecoveryPlan {
 
     /// Refuses a version in the cluster's file that is not the one on the hosts, as the data would be built for the wrong etcd.
     fn check_spec_version(&self, findings: &mut PreflightFindings) {
-        let Some(said) = self.spec.etcd.version.as_ref().filter(|_| self.replace.is_none()) else {
+        let Some(configured) = self.spec.etcd.version.as_ref().filter(|_| self.replace.is_none())
+        else {
             return;
         };
         let mut others = BTreeMap::<String, Vec<String>>::new();
         for host in self.hosts().into_iter().filter(|host| host.member.is_some()) {
             let found = self.host_facts(&host).etcd_version.clone();
             let other = found.filter(|found| {
-                minor_version(found).is_some() && minor_version(found) != minor_version(said)
+                minor_version(found).is_some() && minor_version(found) != minor_version(configured)
             });
             other
                 .into_iter()
@@ -77,7 +77,7 @@ impl RecoveryPlan {
         }
         for (found, labels) in others {
             findings.problems.push(format!(
-                "etcd.version says {said}, but etcd on {} is {found}: data are made for what it says. Correct it, or leave it out",
+                "etcd.version says {configured}, but etcd on {} is {found}: data are made for what it says. Correct it, or leave it out",
                 labels.join(", ")
             ));
         }
@@ -85,8 +85,8 @@ impl RecoveryPlan {
 
     /// Members whose version of etcd is unknown, so that the version in the cluster's file cannot be checked against it.
     pub(crate) fn members_of_unknown_version(&self) -> Vec<String> {
-        let said = self.spec.etcd.version.is_some() && self.replace.is_none();
-        let hosts = self.hosts().into_iter().filter(|host| said && host.member.is_some());
+        let is_configured = self.spec.etcd.version.is_some() && self.replace.is_none();
+        let hosts = self.hosts().into_iter().filter(|host| is_configured && host.member.is_some());
         let unknown = hosts.filter(|host| self.host_facts(host).etcd_version.is_none());
         unknown.map(|host| host.label).collect()
     }

@@ -78,20 +78,20 @@ impl RecoveryRun<'_> {
             self.undo_step(step).await?;
         }
         show_step(of - 1, "Ask the old cluster whether it serves");
-        let back = self.inspect_old_cluster(gone).await;
-        self.refuse_if_new_cluster_serves(&back)?;
+        let outcome = self.inspect_old_cluster(gone).await;
+        self.refuse_if_new_cluster_serves(&outcome)?;
         show_step(of, &self.undo_title(lock));
         self.undo_step(lock).await?;
         self.journal.write_line(JournalLineKind::RolledBack, None, None, None)?;
-        Ok(back)
+        Ok(outcome)
     }
 
     /// Fails if the new cluster still answers. A process that its service does not know of may go on with renamed files, so the
     /// names of the files prove nothing.
-    fn refuse_if_new_cluster_serves(&self, back: &RollbackOutcome) -> Result<(), RunError> {
+    fn refuse_if_new_cluster_serves(&self, outcome: &RollbackOutcome) -> Result<(), RunError> {
         let made = new_cluster_id(self.plan).filter(|_| self.plan.replace.is_none());
         let Some(cluster_id) = made else { return Ok(()) };
-        let members = members_of_cluster(&back.answers, cluster_id);
+        let members = members_of_cluster(&outcome.answers, cluster_id);
         if members.is_empty() { Ok(()) } else { Err(RunError::StillNew { members, cluster_id }) }
     }
 
@@ -170,32 +170,33 @@ impl RecoveryRun<'_> {
     async fn inspect_old_cluster(&self, gone: Option<usize>) -> RollbackOutcome {
         let gone = gone.map(|number| self.fleet.hosts[number].label.clone());
         let found = self.inspect_status().await.into_iter();
-        let hosts: Vec<_> = found.filter_map(|(label, on)| Some((label, on.ok()?))).collect();
+        let hosts: Vec<_> =
+            found.filter_map(|(label, status)| Some((label, status.ok()?))).collect();
         let patience = self.old_cluster_patience(&hosts);
-        let mut back = RollbackOutcome { hosts, ..RollbackOutcome::default() };
+        let mut outcome = RollbackOutcome { hosts, ..RollbackOutcome::default() };
         let (begun, mut first_served) = (Instant::now(), None);
         loop {
-            match self.ask_old_members(gone.as_deref(), &back.hosts, patience).await {
-                Ok(answers) => (back.answers, back.not_asked) = (answers, None),
-                Err(error) => back.not_asked = Some(error.to_string()),
+            match self.ask_old_members(gone.as_deref(), &outcome.hosts, patience).await {
+                Ok(answers) => (outcome.answers, outcome.not_asked) = (answers, None),
+                Err(error) => outcome.not_asked = Some(error.to_string()),
             }
-            let is_over = match back.serving_members().len() {
+            let is_over = match outcome.serving_members().len() {
                 0 => begun.elapsed() >= patience,
-                serving if serving == back.answers.len() => true,
+                serving if serving == outcome.answers.len() => true,
                 _ => {
                     let since = first_served.get_or_insert_with(Instant::now).elapsed();
                     since >= patience.min(Duration::from_secs(OTHERS_SECONDS))
                 }
             };
-            if is_over || back.answers.is_empty() {
-                return back;
+            if is_over || outcome.answers.is_empty() {
+                return outcome;
             }
         }
     }
 
     /// How long to wait for the old cluster. One that had lost its quorum before does not regain it by waiting.
     fn old_cluster_patience(&self, hosts: &[(String, HostStatus)]) -> Duration {
-        let running = hosts.iter().filter(|(_, on)| on.etcd == "runs").count();
+        let running = hosts.iter().filter(|(_, status)| status.is_etcd_running()).count();
         Duration::from_secs(match (running * 2 > hosts.len(), &self.plan.rescue) {
             _ if self.plan.replace.is_some() => SERVES_SECONDS,
             (true, _) => SERVES_SECONDS,
@@ -212,7 +213,7 @@ impl RecoveryRun<'_> {
         patience: Duration,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let runs = |host: &ResolvedHost| {
-            hosts.iter().any(|(label, on)| *label == host.label && on.etcd == "runs")
+            hosts.iter().any(|(label, status)| *label == host.label && status.is_etcd_running())
         };
         let question = |host: &ResolvedHost| {
             let is_other = self.plan.replace.as_ref().is_some_and(|replace| {

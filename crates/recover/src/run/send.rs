@@ -64,9 +64,9 @@ pub(super) async fn send_file(
 ) -> Result<(), HostError> {
     let mut sends = 0;
     loop {
-        let said =
+        let stdout =
             retry_patiently(remote, watcher, || remote.send_file(receive, path, on_bytes)).await?;
-        let arrived = said.lines().last().unwrap_or_default().trim().to_owned();
+        let arrived = stdout.lines().last().unwrap_or_default().trim().to_owned();
         if arrived == sha256 {
             return Ok(());
         }

@@ -29,6 +29,10 @@ pub struct HostStatus {
 }
 
 impl HostStatus {
+    pub(crate) fn is_etcd_running(&self) -> bool {
+        self.etcd == "runs"
+    }
+
     /// Whether another run has replaced the data of this one. The old data of this run are still set aside then.
     fn is_overtaken(&self) -> bool {
         let has = |what: &str| self.data.split(", ").any(|found| found == what);
@@ -49,16 +53,16 @@ impl HostStatus {
     }
 
     fn parse(answer: &str) -> Self {
-        let mut on = Self::default();
+        let mut status = Self::default();
         for line in answer.lines() {
             let (key, value) = line.split_once(' ').unwrap_or((line, ""));
             let field = match key {
-                "data" => &mut on.data,
-                "etcd" => &mut on.etcd,
-                "client" => &mut on.clients,
-                "last" => &mut on.last,
+                "data" => &mut status.data,
+                "etcd" => &mut status.etcd,
+                "client" => &mut status.clients,
+                "last" => &mut status.last,
                 "placed" => {
-                    on.placed = Some(PlacedRun::parse(value));
+                    status.placed = Some(PlacedRun::parse(value));
                     continue;
                 }
                 _ => continue,
@@ -68,7 +72,7 @@ impl HostStatus {
             }
             field.push_str(value);
         }
-        on
+        status
     }
 }
 
@@ -118,13 +122,13 @@ impl RecoveryRun<'_> {
     pub async fn refuse_if_overtaken(&self) -> Result<(), RunError> {
         let found = self.inspect_status().await.into_iter();
         // The next step reports hosts that do not answer.
-        let overtaken = found.filter_map(|(label, on)| Some((label, on.ok()?)));
+        let overtaken = found.filter_map(|(label, status)| Some((label, status.ok()?)));
         let (mut hosts, mut later) = (Vec::new(), Vec::<PlacedRun>::new());
-        for (label, on) in overtaken.filter(|(_, on)| on.is_overtaken()) {
+        for (label, status) in overtaken.filter(|(_, status)| status.is_overtaken()) {
             hosts.push(label);
             let known =
                 |placed: &PlacedRun| later.iter().any(|known| known.claim.run == placed.claim.run);
-            later.extend(on.placed.filter(|placed| !known(placed)));
+            later.extend(status.placed.filter(|placed| !known(placed)));
         }
         let is_final = later.iter().any(|placed| placed.ended == RunOutcome::Committed);
         let later: Vec<_> = later.into_iter().map(|placed| placed.claim).collect();
@@ -143,8 +147,8 @@ impl RecoveryRun<'_> {
     /// meantime.
     pub async fn refuse_if_stale(&self) -> Result<(), RunError> {
         let (mut hosts, mut later) = (Vec::new(), Vec::<RunClaim>::new());
-        for (label, on) in self.inspect_status().await {
-            let Some(placed) = on.ok().and_then(|on| on.placed) else { continue };
+        for (label, status) in self.inspect_status().await {
+            let Some(placed) = status.ok().and_then(|status| status.placed) else { continue };
             let known = self.plan.facts.get(&label).and_then(|facts| facts.placed.as_ref());
             let is_known = known.is_some_and(|known| known.claim.run == placed.claim.run);
             if is_known || placed.claim.run == self.plan.run {
@@ -164,9 +168,9 @@ impl RecoveryRun<'_> {
     /// Whether every member runs with its old data, because the run has replaced none or because somebody has put them back.
     pub async fn is_unchanged(&self) -> bool {
         let found = self.inspect_status().await;
-        found
-            .iter()
-            .all(|(_, on)| on.as_ref().is_ok_and(|on| on.data == "old" && on.etcd == "runs"))
+        found.iter().all(|(_, status)| {
+            status.as_ref().is_ok_and(|status| status.data == "old" && status.is_etcd_running())
+        })
     }
 
     /// Asks which members serve during a replacement. During a recovery, nobody is asked.

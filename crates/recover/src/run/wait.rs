@@ -116,8 +116,9 @@ impl RecoveryRun<'_> {
     }
 
     fn sort_by_host(&self, mut answers: Vec<(String, AgentAnswer)>) -> Vec<(String, AgentAnswer)> {
-        let place = |label: &str| self.fleet.hosts().iter().position(|host| host.label == label);
-        answers.sort_by_key(|(label, _)| place(label));
+        let host_index =
+            |label: &str| self.fleet.hosts().iter().position(|host| host.label == label);
+        answers.sort_by_key(|(label, _)| host_index(label));
         answers
     }
 }

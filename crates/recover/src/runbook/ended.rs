@@ -15,21 +15,20 @@ use std::fmt::Write as _;
 pub fn describe_rollback(
     plan: &RecoveryPlan,
     lines: &[JournalLine],
-    back: &RollbackOutcome,
+    outcome: &RollbackOutcome,
 ) -> String {
-    let serves = describe_old_cluster(plan, back);
+    let serves = describe_old_cluster(plan, outcome);
     let mut text = match &plan.replace {
         Some(replace) => {
-            replace::describe_replacement_rollback(plan, replace, lines, back) + &serves
+            replace::describe_replacement_rollback(plan, replace, lines, outcome) + &serves
         }
         None => describe_old_data(plan) + &serves,
     };
-    for (label, on) in &back.hosts {
+    for (label, status) in &outcome.hosts {
         let host = plan.hosts().into_iter().find(|host| host.label == *label);
-        if let Some(host) = host.filter(|_| on.has_undone_data()) {
+        if let Some(host) = host.filter(|_| status.has_undone_data()) {
             let dirs = plan.host_dirs(&host);
-            let undone: Vec<_> =
-                dirs.swapped_dirs().map(|place| quote_path(&place.undone)).collect();
+            let undone: Vec<_> = dirs.swapped_dirs().map(|dir| quote_path(&dir.undone)).collect();
             let _ = writeln!(
                 text,
                 "{label}: the new data, with what was written to them: {}",
@@ -81,12 +80,12 @@ fn describe_old_data(plan: &RecoveryPlan) -> String {
 }
 
 /// Says which members of the old cluster serve, if any do.
-fn describe_old_cluster(plan: &RecoveryPlan, back: &RollbackOutcome) -> String {
-    let serving = back.serving_members();
+fn describe_old_cluster(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> String {
+    let serving = outcome.serving_members();
     if serving.is_empty() {
         return String::new();
     }
-    let answers = back.answers.iter().filter(|(_, answer)| answer.healthy);
+    let answers = outcome.answers.iter().filter(|(_, answer)| answer.healthy);
     let revision = answers.map(|(_, answer)| answer.revision).max().unwrap_or_default();
     let cluster = &plan.spec.cluster;
     format!(
@@ -96,13 +95,13 @@ fn describe_old_cluster(plan: &RecoveryPlan, back: &RollbackOutcome) -> String {
 }
 
 /// Describes why the old cluster, or a part of it, does not serve. Returns nothing if all of it does.
-pub fn warn_not_serving(plan: &RecoveryPlan, back: &RollbackOutcome) -> Option<String> {
+pub fn warn_not_serving(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Option<String> {
     let had_data = plan.hosts().iter().any(|host| plan.has_old_data(host));
     if !had_data && plan.replace.is_none() {
         return None;
     }
-    let silent: Vec<_> = back.answers.iter().filter(|(_, answer)| !answer.healthy).collect();
-    let begin = match (back.serving_members().is_empty(), silent.is_empty()) {
+    let silent: Vec<_> = outcome.answers.iter().filter(|(_, answer)| !answer.healthy).collect();
+    let begin = match (outcome.serving_members().is_empty(), silent.is_empty()) {
         (false, true) => return None,
         (false, false) => "not all of its members are healthy",
         (true, _) => {
@@ -110,16 +109,18 @@ pub fn warn_not_serving(plan: &RecoveryPlan, back: &RollbackOutcome) -> Option<S
         }
     };
     let mut text = begin.to_owned();
-    if let Some(why) = &back.not_asked {
+    if let Some(why) = &outcome.not_asked {
         text += &format!("\n  it could not be asked: {why}");
     }
     for (label, answer) in silent {
         let why = answer.error.as_deref().unwrap_or("no answer");
         text += &format!("\n  {label}: {why}");
     }
-    for (label, on) in back.hosts.iter().filter(|(_, on)| on.etcd != "runs") {
-        text +=
-            &format!("\n  {label}: etcd does not run, {} data are in place", on.data_in_place());
+    for (label, status) in outcome.hosts.iter().filter(|(_, status)| !status.is_etcd_running()) {
+        text += &format!(
+            "\n  {label}: etcd does not run, {} data are in place",
+            status.data_in_place()
+        );
     }
     Some(text)
 }
@@ -132,8 +133,8 @@ pub fn list_old_data(plan: &RecoveryPlan) -> String {
         plan.has_old_data(host) && (plan.replace.is_none() || plan.gets_new_data(host))
     };
     for host in hosts.iter().filter(had) {
-        for place in plan.host_dirs(host).swapped_dirs() {
-            let _ = writeln!(text, "{}: old data: {}", host.label, quote_path(&place.old));
+        for dir in plan.host_dirs(host).swapped_dirs() {
+            let _ = writeln!(text, "{}: old data: {}", host.label, quote_path(&dir.old));
         }
     }
     text

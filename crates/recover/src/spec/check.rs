@@ -226,9 +226,9 @@ impl ProblemList {
     fn check_data_dirs(&mut self, hosts: &[ResolvedHost]) {
         let mut seen = BTreeSet::new();
         for host in hosts {
-            let place = (&host.host, host.ssh.port, &host.data_dir);
+            let location = (&host.host, host.ssh.port, &host.data_dir);
             self.require(
-                seen.insert(place),
+                seen.insert(location),
                 format_args!("hosts.{}", host.label),
                 format_args!("{} of {} is there twice", host.data_dir.display(), host.host),
             );

@@ -36,17 +36,17 @@ pub enum HostError {
     #[error("cannot run ssh")]
     NoSsh(#[source] io::Error),
     /// ssh did not reach the host, or the connection broke.
-    #[error("{label}: {destination} cannot be reached by ssh{}", and_said(said))]
+    #[error("{label}: {destination} cannot be reached by ssh{}", format_stderr(stderr))]
     Unreachable {
         label: String,
         destination: String,
         /// The command line by which the user would reach the host.
         line: String,
         /// The message of ssh.
-        said: String,
+        stderr: String,
     },
     /// A command failed on the host.
-    #[error("{label}: it failed ({status}){}", and_said(said))]
+    #[error("{label}: it failed ({status}){}", format_stderr(stderr))]
     Failed {
         label: String,
         /// How the command ended: its exit code or signal, in words.
@@ -54,17 +54,17 @@ pub enum HostError {
         /// Its exit code, if it had one.
         code: Option<i32>,
         /// What the command printed on stderr.
-        said: String,
+        stderr: String,
     },
     /// The user is not root, and cannot become it.
     #[error(
-        "{label}: {destination} is not root there, and may not use sudo without a password: {said}"
+        "{label}: {destination} is not root there, and may not use sudo without a password: {stderr}"
     )]
     NoRoot {
         label: String,
         destination: String,
         /// The message of sudo, or of the shell if there is no sudo.
-        said: String,
+        stderr: String,
     },
     /// sudo wants a terminal. That would echo scripts with their secrets, and change the bytes of files.
     #[error("{label}: sudo refuses {destination} without a terminal, as sudoers has `requiretty`")]
@@ -110,8 +110,8 @@ impl HostError {
     /// Whether the cause looks like a wrong setting, and not like a host that is still booting: an unknown name, a key that is refused, a
     /// closed port.
     pub(crate) fn looks_permanent(&self) -> bool {
-        let Self::Unreachable { said, .. } = self else { return false };
-        MISTAKES.iter().any(|mistake| said.contains(mistake))
+        let Self::Unreachable { stderr, .. } = self else { return false };
+        MISTAKES.iter().any(|mistake| stderr.contains(mistake))
     }
 
     /// The exit code of the command on the host, if that is what failed.
@@ -160,11 +160,11 @@ impl Explain for HostError {
 }
 
 /// Whether a message says that the user could not become root.
-pub(super) fn is_not_root(said: &str) -> bool {
-    said.contains("sudo") && NO_SUDO.iter().any(|words| said.contains(words))
+pub(super) fn is_not_root(stderr: &str) -> bool {
+    stderr.contains("sudo") && NO_SUDO.iter().any(|words| stderr.contains(words))
 }
 
 /// Adds a message to an error, if there is one.
-fn and_said(said: &str) -> String {
-    if said.is_empty() { String::new() } else { format!(": {said}") }
+fn format_stderr(stderr: &str) -> String {
+    if stderr.is_empty() { String::new() } else { format!(": {stderr}") }
 }

@@ -47,7 +47,7 @@ impl StepBuilder<'_> {
     }
 
     fn quoted_new_dirs(&self) -> String {
-        let trees: Vec<_> = self.dirs.swapped_dirs().map(|place| quote_path(&place.new)).collect();
+        let trees: Vec<_> = self.dirs.swapped_dirs().map(|dir| quote_path(&dir.new)).collect();
         trees.join(" ")
     }
 
@@ -86,9 +86,9 @@ impl StepBuilder<'_> {
         if self.makes_data_dir() {
             give("", self.dirs.data_dir(), fallback);
         }
-        for (place, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
+        for (dir, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
             let was = found.and_then(|found| found.owner.as_ref()).or(fallback);
-            give("-R ", &place.new, was);
+            give("-R ", &dir.new, was);
         }
         self.set_modes() + &text
     }
@@ -99,11 +99,11 @@ impl StepBuilder<'_> {
         if self.makes_data_dir() {
             text += &format!("chmod 700 {}\n", quote_path(self.dirs.data_dir()));
         }
-        for (place, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
-            let is_member = *place == self.dirs.data && self.dirs.exchanged != SwapScope::DataDir;
+        for (dir, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
+            let is_member = *dir == self.dirs.data && self.dirs.exchanged != SwapScope::DataDir;
             let mode = found.and_then(|found| found.mode.as_ref());
-            if let Some(mode) = mode.filter(|_| !is_member && place.files.is_none()) {
-                text += &format!("chmod {} {}\n", quote(mode), quote_path(&place.new));
+            if let Some(mode) = mode.filter(|_| !is_member && dir.files.is_none()) {
+                text += &format!("chmod {} {}\n", quote(mode), quote_path(&dir.new));
             }
         }
         text
@@ -132,8 +132,8 @@ impl StepBuilder<'_> {
             );
             lines.push(make(&quote_path(data_dir)));
         }
-        for (place, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
-            let folder = quoted_parent(&place.new);
+        for (dir, found) in self.dirs.swapped_dirs().zip(self.found_directories()) {
+            let folder = quoted_parent(&dir.new);
             let is_missing = found.is_none_or(|found| found.no_parent.is_some());
             lines.push(if is_missing { make(&folder) } else { there(&folder) });
         }

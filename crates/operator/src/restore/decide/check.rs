@@ -14,7 +14,7 @@ use crate::{
         RestoreTarget, RestoredMember, StatefulSetTarget, VolumePhase, VolumeStatus,
     },
     conditions::whole_seconds,
-    restore::{layout::Layout, members, startup::StartupCheck},
+    restore::{layout::StatefulSetLayout, members, startup::StartupCheck},
 };
 use kube::ResourceExt;
 use restore::RestoreError;
@@ -209,9 +209,9 @@ impl DecisionBuilder<'_> {
     }
 
     /// Deletes a Job whose pod only a sidecar keeps running.
-    pub(super) fn delete_lingering_job(&mut self, place: (VolumeStep, usize)) {
-        if self.seen.lingering.contains(&place) {
-            self.actions.push(RestoreAction::DeleteJob(place.0, place.1));
+    pub(super) fn delete_lingering_job(&mut self, job_key: (VolumeStep, usize)) {
+        if self.seen.lingering.contains(&job_key) {
+            self.actions.push(RestoreAction::DeleteJob(job_key.0, job_key.1));
         }
     }
 
@@ -240,7 +240,7 @@ impl DecisionBuilder<'_> {
     /// Refuses a StatefulSet that would not start again after a stop.
     fn check_startup(&self, target: &StatefulSetTarget) -> Result<(), String> {
         let set = self.seen.set.as_ref().ok_or("there is no StatefulSet")?;
-        let layout = Layout::read(set, target, self.member_count())?;
+        let layout = StatefulSetLayout::read(set, target, self.member_count())?;
         let members = target.cluster.stateful_set.as_ref().or(target.cluster.service.as_ref());
         StartupCheck {
             set,
@@ -310,7 +310,7 @@ impl DecisionBuilder<'_> {
             })?;
             self.status.suspended_replicas = Some(seen.wanted);
         }
-        let layout = Layout::read(set, target, replicas)?;
+        let layout = StatefulSetLayout::read(set, target, replicas)?;
         let pods: Vec<String> = (0..replicas).map(|index| layout.pod_name(index)).collect();
         let members = choose_members(target, found, &pods)?;
         let mut volumes = Vec::new();

@@ -99,10 +99,10 @@ impl DecisionBuilder<'_> {
         let mut waits = Vec::new();
         for &index in volumes {
             let claim = self.status.volumes[index].claim.clone();
-            let place = (step, index);
-            let is_outdated = self.seen.outdated.contains(&place);
-            let lingers = self.seen.lingering.contains(&place);
-            match self.seen.jobs.get(&place) {
+            let job_key = (step, index);
+            let is_outdated = self.seen.outdated.contains(&job_key);
+            let lingers = self.seen.lingering.contains(&job_key);
+            match self.seen.jobs.get(&job_key) {
                 // The Job's result is recorded, but its volume is in use until the Job is gone.
                 Some(JobProgress::Terminating) => waits.push(claim),
                 Some(_) if self.status.volumes[index].phase == done && lingers => {

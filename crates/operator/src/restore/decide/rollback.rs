@@ -125,8 +125,8 @@ impl DecisionBuilder<'_> {
             matches!(phase, Some(VolumePhase::Left | VolumePhase::RolledBack | VolumePhase::Lost))
         };
         let mut some = false;
-        for (place, seen) in &self.seen.jobs {
-            let (step, index) = *place;
+        for (job_key, seen) in &self.seen.jobs {
+            let (step, index) = *job_key;
             if step == VolumeStep::Undo && !is_over(index) {
                 continue;
             }
@@ -134,7 +134,7 @@ impl DecisionBuilder<'_> {
                 JobProgress::Running { .. } => {
                     self.actions.push(RestoreAction::DeleteJob(step, index));
                 }
-                _ if self.seen.lingering.contains(place) => {
+                _ if self.seen.lingering.contains(job_key) => {
                     self.actions.push(RestoreAction::DeleteJob(step, index));
                 }
                 JobProgress::Terminating => {}

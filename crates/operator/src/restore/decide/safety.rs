@@ -4,9 +4,9 @@ use super::{
     tests::{RUNS, World, members, set_of, waits},
     *,
 };
-use crate::failure::ConditionReason;
 use crate::{
     api::{JobOptions, VolumePhase, VolumeStatus},
+    failure::ConditionReason,
     restore::samples,
 };
 use serde_json::json;
@@ -16,7 +16,7 @@ fn job_of(image: &str) -> JobOptions {
 }
 
 fn target_of(world: &World) -> String {
-    begun::with_started_spec(&world.restore).spec.target.stateful_set.unwrap().name
+    spec_in_force::with_started_spec(&world.restore).spec.target.stateful_set.unwrap().name
 }
 
 fn undone(world: &World) -> bool {
@@ -51,7 +51,7 @@ fn how_pods_run_and_how_long_is_waited_may_be_changed_meanwhile() {
     world.until(Building);
     world.restore.spec.job = Some(job_of("good:1"));
     world.restore.spec.ready_seconds = 7;
-    let now = begun::with_started_spec(&world.restore).spec;
+    let now = spec_in_force::with_started_spec(&world.restore).spec;
     assert_eq!((now.job, now.ready_seconds), (Some(job_of("good:1")), 7));
     world.run();
     assert_eq!((world.phase(), world.changed()), (Succeeded, None));

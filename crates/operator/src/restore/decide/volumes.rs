@@ -14,7 +14,7 @@
 use super::{DecisionBuilder, PhaseOutcome, RestorePhase, Stopping, wanted_replicas};
 use crate::{
     api::{VolumePhase, VolumeStatus},
-    restore::layout::Layout,
+    restore::layout::StatefulSetLayout,
 };
 use kube::ResourceExt;
 
@@ -66,13 +66,13 @@ impl DecisionBuilder<'_> {
     /// Says which volumes are lost.
     fn describe_lost_volumes(&self) -> String {
         let lost: Vec<_> = self.status.volumes.iter().filter(|volume| is_lost(volume)).collect();
-        let told = lost.iter().map(|volume| {
+        let descriptions = lost.iter().map(|volume| {
             format!(
                 "PersistentVolumeClaim {} was deleted or replaced while etcd was stopped, and the data of member {} with it",
                 volume.claim, volume.member
             )
         });
-        told.collect::<Vec<_>>().join("; ")
+        descriptions.collect::<Vec<_>>().join("; ")
     }
 
     /// Ends a restore that has lost a volume, and says what is left and what to do.
@@ -153,7 +153,7 @@ impl DecisionBuilder<'_> {
     /// Whether the pods would look for etcd's data elsewhere than when the restore started.
     pub(super) fn find_moved_data_dir(&self) -> Option<String> {
         let (target, set) = self.stateful_set_target().zip(self.seen.set.as_ref())?;
-        let layout = match Layout::read(set, target, self.member_count()) {
+        let layout = match StatefulSetLayout::read(set, target, self.member_count()) {
             Ok(layout) => layout,
             Err(text) => return Some(text),
         };

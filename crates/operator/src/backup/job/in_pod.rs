@@ -1,6 +1,6 @@
 //! What `lifeboat backup-job` does in the pod of a Job.
 
-use super::{order::BackupRequest, told::FailureReport};
+use super::{request::BackupRequest, termination::FailureReport};
 use crate::{
     api::HashMismatch,
     backup::live::{self, BackupTask, FinishedBackup},
@@ -20,15 +20,15 @@ use std::path::PathBuf;
 /// The file whose content Kubernetes shows as the pod's termination message.
 pub const TERMINATION_LOG: &str = "/dev/termination-log";
 
-/// Makes the backup that `order` asks for. A failure is written to the pod's termination message, where the operator
+/// Makes the backup that `request` asks for. A failure is written to the pod's termination message, where the operator
 /// finds it.
 pub async fn run_in_pod(
-    order: &str,
+    request: &str,
     interrupted: impl Future<Output = ()> + Send + 'static,
 ) -> Result<String, Failure> {
-    let made = make_backup(order, interrupted).await;
-    let told = match &made {
-        Ok(made) => serde_json::to_vec(&made.noted),
+    let made = make_backup(request, interrupted).await;
+    let report = match &made {
+        Ok(made) => serde_json::to_vec(&made.notes),
         Err(failure) => {
             let Failure { reason, message, remedy, retryable } = failure.clone();
             serde_json::to_vec(&FailureReport {
@@ -40,24 +40,24 @@ pub async fn run_in_pod(
         }
     };
     // Without this file Kubernetes shows the end of the log instead.
-    let _ = std::fs::write(TERMINATION_LOG, told.expect("plain data"));
+    let _ = std::fs::write(TERMINATION_LOG, report.expect("plain data"));
     Ok(made?.manifest.id.to_string())
 }
 
 async fn make_backup(
-    order: &str,
+    request: &str,
     interrupted: impl Future<Output = ()> + Send + 'static,
 ) -> Result<FinishedBackup, Failure> {
-    let order: BackupRequest = serde_json::from_str(order).map_err(|error| Failure {
+    let request: BackupRequest = serde_json::from_str(request).map_err(|error| Failure {
         retryable: false,
         ..Failure::of_setting("the order", &error, "use the image of the operator's version")
     })?;
     let spool = std::env::temp_dir();
     let files = SecretFiles::default();
     // Another pod would get the same request and the same Secrets, so do not retry.
-    let job = order.to_backup_job(&files, spool);
+    let job = request.to_backup_job(&files, spool);
     let job = job.map_err(|failure| Failure { retryable: false, ..failure })?;
-    let task = BackupTask { job, known: order.repository };
+    let task = BackupTask { job, known: request.repository };
     live::make_backup(task, interrupted).await
 }
 
@@ -145,20 +145,20 @@ mod tests {
     #[test]
     fn an_order_says_what_may_go_and_one_of_an_operator_before_says_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let mut order = json!({
+        let mut request = json!({
             "cluster": "prod", "endpoints": ["http://127.0.0.1:1"], "storeName": "s",
             "store": { "url": format!("file://{}", folder.path().display()) },
             "recipients": [], "unencrypted": false, "compressionLevel": 1, "hashMismatch": "Warn",
             "tool": "lifeboat",
         });
-        let kept = |order: &serde_json::Value| {
-            let order: BackupRequest = serde_json::from_value(order.clone()).unwrap();
+        let kept = |request: &serde_json::Value| {
+            let request: BackupRequest = serde_json::from_value(request.clone()).unwrap();
             let job =
-                order.to_backup_job(&SecretFiles::default(), folder.path().to_owned()).unwrap();
+                request.to_backup_job(&SecretFiles::default(), folder.path().to_owned()).unwrap();
             job.options.make_room.get("s").map(|policy| policy.keep_last)
         };
-        assert_eq!(kept(&order), None);
-        order["retention"] = json!({ "retention": { "keepLast": 2 }, "timeZone": "UTC" });
-        assert_eq!(kept(&order), Some(2));
+        assert_eq!(kept(&request), None);
+        request["retention"] = json!({ "retention": { "keepLast": 2 }, "timeZone": "UTC" });
+        assert_eq!(kept(&request), Some(2));
     }
 }

@@ -117,7 +117,7 @@ fn secret_mount_path(what: &str) -> PathBuf {
 pub(super) fn build_job(
     context: &OperatorContext,
     backup: &EtcdBackup,
-    order: &RequestWithSecrets,
+    request: &RequestWithSecrets,
     name: &str,
 ) -> Result<Job, Failure> {
     let broken = |error: serde_json::Error| Failure::of_setting("the Job", &error, "");
@@ -129,11 +129,11 @@ pub(super) fn build_job(
             "set spec.job.image, or the operator's --image or LIFEBOAT_IMAGE",
         )
     })?;
-    let volumes = order
+    let volumes = request
         .secrets
         .iter()
         .map(|(what, secret)| json!({ "name": what, "secret": { "secretName": secret } }));
-    let mounts = order.secrets.iter().map(
+    let mounts = request.secrets.iter().map(
         |(what, _)| json!({ "name": what, "mountPath": secret_mount_path(what), "readOnly": true }),
     );
     let tmp = [json!({ "name": "tmp", "emptyDir": {} })];
@@ -144,7 +144,7 @@ pub(super) fn build_job(
         "name": CONTAINER,
         "image": image,
         "imagePullPolicy": "IfNotPresent",
-        "args": ["backup-job", serde_json::to_string(&order.order).map_err(broken)?],
+        "args": ["backup-job", serde_json::to_string(&request.backup).map_err(broken)?],
         "volumeMounts": mounts.chain(tmp_mount).collect::<Vec<Value>>(),
         "resources": options.resources,
         "securityContext": security.container,
@@ -179,7 +179,7 @@ pub(super) fn build_job(
 
 /// A request and the Secrets to mount for it.
 pub(super) struct RequestWithSecrets {
-    order: BackupRequest,
+    backup: BackupRequest,
     /// The name of each mount with the name of its Secret.
     pub(super) secrets: Vec<(&'static str, String)>,
 }
@@ -194,7 +194,7 @@ impl BackupRequest {
             ("ca", store.ca.as_ref().map(|from| from.secret_name.clone())),
         ];
         let secrets = secrets.into_iter().filter_map(|(what, secret)| Some((what, secret?)));
-        RequestWithSecrets { order: self, secrets: secrets.collect() }
+        RequestWithSecrets { backup: self, secrets: secrets.collect() }
     }
 }
 

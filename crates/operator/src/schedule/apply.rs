@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
-    backup::{self, LOCKED, RETAIN_ANNOTATION, delete_object, stored},
+    backup::{LOCKED, RETAIN_ANNOTATION, delete_object, stored},
     conditions,
     context::{OperatorContext, is_gone},
     failure::{ConditionReason, Failure},
@@ -234,11 +234,18 @@ impl ScheduleActions<'_> {
         };
         let ours: Vec<_> = self.children.iter().filter(shows).map(ResourceExt::name_any).collect();
         let spec = &schedule.spec.template.spec;
-        let place = (&*spec.store_name, &*spec.cluster.name);
+        let store_and_cluster = (&*spec.store_name, &*spec.cluster.name);
         let by = format!("EtcdBackupSchedule {}", schedule.name_any());
         // The next check of the store reports it too.
-        if let Err(failure) =
-            stored::report_pruned_backups(context, schedule, place, &removed, &ours, &by).await
+        if let Err(failure) = stored::report_pruned_backups(
+            context,
+            schedule,
+            store_and_cluster,
+            &removed,
+            &ours,
+            &by,
+        )
+        .await
         {
             tracing::warn!(
                 error = failure.message,

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 /// The stores to check soon, by namespace and name.
 #[derive(Debug, Default)]
 pub struct StoreRechecks {
-    of: Mutex<HashSet<(String, String)>>,
-    heard: watch::Sender<()>,
+    stores: Mutex<HashSet<(String, String)>>,
+    requested: watch::Sender<()>,
 }
 
 impl StoreRechecks {
@@ -39,22 +39,22 @@ impl StoreRechecks {
 
     /// Requests a check of a store.
     pub(crate) fn request_check(&self, namespace: &str, store: &str) {
-        let doubted = (namespace.to_owned(), store.to_owned());
-        self.of.lock().unwrap_or_else(PoisonError::into_inner).insert(doubted);
-        self.heard.send_replace(());
+        let key = (namespace.to_owned(), store.to_owned());
+        self.stores.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+        self.requested.send_replace(());
     }
 
     /// Whether a check of this store was requested. The request is then fulfilled.
     pub(super) fn take_request(&self, store: &BackupStore) -> bool {
         let store = (store.namespace().unwrap_or_default(), store.name_any());
-        self.of.lock().unwrap_or_else(PoisonError::into_inner).remove(&store)
+        self.stores.lock().unwrap_or_else(PoisonError::into_inner).remove(&store)
     }
 
     /// An event for each request.
     pub(super) fn watch_requests(&self) -> impl Stream<Item = ()> + Send + Sync + 'static {
-        stream::unfold(self.heard.subscribe(), |mut heard| async move {
-            heard.changed().await.ok()?;
-            Some(((), heard))
+        stream::unfold(self.requested.subscribe(), |mut requested| async move {
+            requested.changed().await.ok()?;
+            Some(((), requested))
         })
     }
 }
@@ -67,17 +67,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_that_failed_somebody_is_doubted_once() {
-        let doubts = StoreRechecks::default();
+        let store_rechecks = StoreRechecks::default();
         let spec = serde_json::from_value(json!({ "url": "s3://bucket" })).unwrap();
         let mut store = BackupStore::new("s", spec);
         store.metadata.namespace = Some("prod".to_owned());
-        let mut heard = Box::pin(doubts.watch_requests());
-        doubts.request_after_failure(ConditionReason::Cluster, "prod", "s");
-        doubts.request_after_failure(ConditionReason::StoreUnreachable, "other", "s");
-        assert!(!doubts.take_request(&store));
-        doubts.request_after_failure(ConditionReason::StoreUnreachable, "prod", "s");
-        assert_eq!(heard.next().await, Some(()));
-        assert!(doubts.take_request(&store));
-        assert!(!doubts.take_request(&store));
+        let mut requested = Box::pin(store_rechecks.watch_requests());
+        store_rechecks.request_after_failure(ConditionReason::Cluster, "prod", "s");
+        store_rechecks.request_after_failure(ConditionReason::StoreUnreachable, "other", "s");
+        assert!(!store_rechecks.take_request(&store));
+        store_rechecks.request_after_failure(ConditionReason::StoreUnreachable, "prod", "s");
+        assert_eq!(requested.next().await, Some(()));
+        assert!(store_rechecks.take_request(&store));
+        assert!(!store_rechecks.take_request(&store));
     }
 }

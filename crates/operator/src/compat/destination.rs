@@ -165,11 +165,11 @@ impl BackupDestination {
 
     /// Reports a missing region here, where the message can say in which file the CoreOS operator looked for it.
     fn check_region(&self, access: &StoreSettings) -> Result<(), Failure> {
-        let said = |name: &str| std::env::var(name).is_ok_and(|value| !value.is_empty());
+        let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !value.is_empty());
         let is_known = self.field != "spec.s3"
             || ["region", "endpoint"].iter().any(|name| access.settings.contains_key(*name))
-            || said("AWS_REGION")
-            || said("AWS_DEFAULT_REGION");
+            || is_set("AWS_REGION")
+            || is_set("AWS_DEFAULT_REGION");
         match is_known {
             true => Ok(()),
             false => Err(Failure::settings(
@@ -181,17 +181,17 @@ impl BackupDestination {
 }
 
 fn s3_destination(s3: &S3Source) -> Result<BackupDestination, Failure> {
-    let place = BackupDestination::new("spec.s3", "s3", &s3.path)?
+    let destination = BackupDestination::new("spec.s3", "s3", &s3.path)?
         .with_secret("spec.s3.awsSecret", s3.aws_secret.as_deref());
     let endpoint = with_scheme(s3.endpoint.as_deref());
     // AWS' own library does the same: no certificate covers a bucket name with dots, nor a bucket below an IP address.
     let plain = s3.force_path_style
-        || place.bucket().contains('.')
+        || destination.bucket().contains('.')
         || endpoint.as_deref().is_some_and(is_address);
-    let place = place.with_option("path-style", plain.to_string());
+    let destination = destination.with_option("path-style", plain.to_string());
     Ok(match endpoint {
-        Some(endpoint) => place.with_option("endpoint", endpoint),
-        None => place,
+        Some(endpoint) => destination.with_option("endpoint", endpoint),
+        None => destination,
     })
 }
 
@@ -207,9 +207,9 @@ fn gcs_destination(gcs: &GcsSource) -> Result<BackupDestination, Failure> {
 
 fn oss_destination(oss: &OssSource) -> Result<BackupDestination, Failure> {
     let endpoint = with_scheme(oss.endpoint.as_deref());
-    let place = BackupDestination::new("spec.oss", "oss", &oss.path)?;
-    let place = place.with_secret("spec.oss.ossSecret", oss.oss_secret.as_deref());
-    Ok(place.with_option("endpoint", endpoint.unwrap_or_else(|| OSS_ENDPOINT.to_owned())))
+    let destination = BackupDestination::new("spec.oss", "oss", &oss.path)?;
+    let destination = destination.with_secret("spec.oss.ossSecret", oss.oss_secret.as_deref());
+    Ok(destination.with_option("endpoint", endpoint.unwrap_or_else(|| OSS_ENDPOINT.to_owned())))
 }
 
 /// Completes an endpoint with `https://`. Whoever wants no encryption writes `http://`.
@@ -248,7 +248,11 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn place(storage: &str, field: &str, source: Value) -> Result<BackupDestination, Failure> {
+    fn destination(
+        storage: &str,
+        field: &str,
+        source: Value,
+    ) -> Result<BackupDestination, Failure> {
         let spec = json!({ "storageType": storage, field: source });
         BackupDestination::from_spec(&serde_json::from_value(spec).unwrap())
     }
@@ -256,14 +260,14 @@ mod tests {
     #[test]
     fn a_path_is_a_bucket_a_folder_and_a_file() {
         let at = |path: &str| {
-            let place = place("S3", "s3", json!({ "path": path })).unwrap();
-            (place.url.clone(), place.file.clone(), place.sibling_path("x"))
+            let destination = destination("S3", "s3", json!({ "path": path })).unwrap();
+            (destination.url.clone(), destination.file.clone(), destination.sibling_path("x"))
         };
         let is = |url: &str, file: &str, other: &str| (url.into(), file.into(), other.into());
         assert_eq!(at("bucket/etcd.backup"), is("s3://bucket", "etcd.backup", "bucket/x"));
         assert_eq!(at("b/a/c/etcd"), is("s3://b/a/c", "etcd", "b/a/c/x"));
         for bad in ["", "bucket", "bucket/", "/key", "b//k", "b/a/../k", "b/k?region=x", "b/k#x"] {
-            let failure = place("S3", "s3", json!({ "path": bad })).unwrap_err();
+            let failure = destination("S3", "s3", json!({ "path": bad })).unwrap_err();
             assert!(failure.message.starts_with("spec.s3.path is"), "{bad}: {failure}");
             assert!(!failure.retryable);
         }
@@ -277,13 +281,13 @@ mod tests {
             ("GCS", "gcs", "gcs://b/p"),
             ("OSS", "oss", "oss://b/p"),
         ] {
-            let found = place(storage, field, json!({ "path": "b/p/f" })).unwrap();
+            let found = destination(storage, field, json!({ "path": "b/p/f" })).unwrap();
             assert_eq!((found.url.as_str(), found.file.as_str()), (url, "f"));
-            let failure = place(storage, "other", json!({})).unwrap_err();
+            let failure = destination(storage, "other", json!({})).unwrap_err();
             let expected = format!("spec.storageType is {storage}, and spec.{field} is missing");
             assert_eq!(failure.message, expected);
         }
-        let failure = place("s3", "s3", json!({ "path": "b/p" })).unwrap_err();
+        let failure = destination("s3", "s3", json!({ "path": "b/p" })).unwrap_err();
         assert!(failure.text().contains("\"s3\"; write S3, ABS, GCS or OSS"), "{failure}");
     }
 
@@ -298,16 +302,17 @@ mod tests {
             (Some("[::1]:9000"), "b/f", false, "true"),
         ] {
             let source = json!({ "path": path, "endpoint": endpoint, "forcePathStyle": force });
-            let place = place("S3", "s3", source).unwrap();
-            assert_eq!(place.options["path-style"], style, "{endpoint:?} {path} {force}");
+            let destination = destination("S3", "s3", source).unwrap();
+            assert_eq!(destination.options["path-style"], style, "{endpoint:?} {path} {force}");
         }
     }
 
     #[test]
     fn nothing_is_sent_in_the_clear_unless_that_is_written() {
         let endpoint = |storage: &str, field: &str, endpoint: &str| {
-            let place = place(storage, field, json!({ "path": "b/f", "endpoint": endpoint }));
-            place.unwrap().options.get("endpoint").cloned()
+            let destination =
+                destination(storage, field, json!({ "path": "b/f", "endpoint": endpoint }));
+            destination.unwrap().options.get("endpoint").cloned()
         };
         let is = |text: &str| Some(text.to_owned());
         assert_eq!(endpoint("S3", "s3", ""), None);

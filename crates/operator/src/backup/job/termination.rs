@@ -25,8 +25,8 @@ pub(super) fn termination_message(pod: &Pod) -> Option<String> {
 pub(super) fn read_failure(pod: &Pod) -> Option<Failure> {
     let ended = own_termination(pod)?;
     let text = ended.message.as_deref().unwrap_or_default().trim();
-    if let Ok(told) = serde_json::from_str::<FailureReport>(text) {
-        let FailureReport { reason, message, remedy, retryable } = told;
+    if let Ok(report) = serde_json::from_str::<FailureReport>(text) {
+        let FailureReport { reason, message, remedy, retryable } = report;
         let reason = reason.parse().unwrap_or(ConditionReason::Job);
         return Some(Failure { reason, message, remedy, retryable });
     }
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn what_a_pod_says_of_its_failure_is_taken_as_it_stands() {
-        let told = r#"{"reason":"StoreDenied","message":"no","remedy":"ask","retryable":true}"#;
-        let failure = read_failure(&pod(json!({ "exitCode": 1, "message": told }))).unwrap();
+        let report = r#"{"reason":"StoreDenied","message":"no","remedy":"ask","retryable":true}"#;
+        let failure = read_failure(&pod(json!({ "exitCode": 1, "message": report }))).unwrap();
         assert_eq!(
             (failure.reason, failure.text().as_str()),
             (ConditionReason::StoreDenied, "no; ask")
