@@ -97,7 +97,7 @@ pub(crate) fn is_damage(error: &SnapshotError) -> bool {
     error.kind() == FailureKind::Damaged
 }
 
-/// Why one repository has no backup of a run.
+/// Why one repository has no backup of a run, or none that is known of.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
@@ -130,6 +130,13 @@ pub enum TargetError {
     /// It was to stop while this repository was still waited for.
     #[error("interrupted before the backup was there")]
     Interrupted,
+    /// The request that completes the backup was sent, and its answer is not known: the store failed, or, without a source,
+    /// the run was to stop before the answer came.
+    #[error(
+        "{}the store has not confirmed the backup {name}, which is either whole or not there",
+        if source.is_none() { "interrupted; " } else { "" }
+    )]
+    Unconfirmed { name: String, source: Option<StoreError> },
     /// There was nothing to store in the end.
     #[error("there is no snapshot to store")]
     NoSnapshot,
@@ -141,6 +148,7 @@ impl TargetError {
         match self {
             Self::Lease(LeaseError::Store { source, .. })
             | Self::Store(source)
+            | Self::Unconfirmed { source: Some(source), .. }
             | Self::Repository(RepositoryError::Store(source))
             | Self::Codec(CodecError::Store(source)) => Some(source),
             _ => None,
@@ -162,7 +170,7 @@ impl Explain for TargetError {
             (Self::NotAsProved { .. }, _) => FailureKind::Damaged,
             (Self::Reopen(_), _) => FailureKind::Spool,
             (Self::Exposed { .. }, _) => FailureKind::Refused,
-            (Self::Interrupted, _) => FailureKind::Interrupted,
+            (Self::Interrupted | Self::Unconfirmed { .. }, _) => FailureKind::Interrupted,
             _ => FailureKind::Store,
         }
     }
@@ -183,6 +191,9 @@ impl Explain for TargetError {
                 )
             }
             Self::Interrupted => advise!("run again when you are ready"),
+            Self::Unconfirmed { .. } => {
+                advise!("when the store answers, see whether the backup is there" => ListBackups)
+            }
             Self::NoSnapshot => advise!("see why there is no snapshot"),
         }
     }

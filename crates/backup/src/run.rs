@@ -15,6 +15,7 @@
 //! * When it is interrupted, objects under way are given up in the stores, and the names that were taken
 //!   are closed. When the future is dropped instead, or the process dies, what is left is what `prune`
 //!   collects, and the next run takes the lease over.
+//! * A manifest that was sent and not answered may be there. That is reported as [`TargetError::Unconfirmed`].
 
 mod deliver;
 mod newest;
@@ -34,7 +35,7 @@ use crate::{
 };
 use advice::{Explain, FailureKind};
 use codec::Encoding;
-use deliver::PackedFiles;
+use deliver::{CommitProgress, PackedFiles};
 use futures::{
     future::{FusedFuture, FutureExt, select},
     stream::{FuturesUnordered, StreamExt},
@@ -251,7 +252,7 @@ impl RunningBackup<'_> {
         let id = BackupId::new(prepared.at_least().to_unsigned(), started);
         let (spool, filling) = prepared.into_spool(options)?;
         let (facts, ready) = (OnceLock::new(), Notify::new());
-        let made: Vec<_> = self.job.targets.iter().map(|_| OnceLock::new()).collect();
+        let commits: Vec<_> = self.job.targets.iter().map(|_| CommitProgress::default()).collect();
         let ways: FuturesUnordered<_> = (self.job.targets.iter().enumerate())
             .map(|(index, target)| {
                 let way = TargetRun {
@@ -267,7 +268,7 @@ impl RunningBackup<'_> {
                     ready: &ready,
                     has_made_room: AtomicBool::new(false),
                     has_new_cluster_id: AtomicBool::new(false),
-                    made: &made[index],
+                    commit: &commits[index],
                 };
                 async move { (index, way.run().await) }
             })
@@ -308,12 +309,16 @@ impl RunningBackup<'_> {
             }
             error
         };
-        for (result, made) in results.iter_mut().zip(made) {
-            *result = result.take().or(made.into_inner().map(Ok));
+        for (index, (result, commit)) in results.iter_mut().zip(commits).enumerate() {
+            if result.is_none() {
+                *result = commit.into_result().inspect(|known| done(index, known));
+            }
         }
+        let may_be_there =
+            |result: &TargetResult| matches!(result, Ok(_) | Err(TargetError::Unconfirmed { .. }));
         match error {
-            // What is made is made, although others were still waited for.
-            Some(error) if !results.iter().flatten().any(Result::is_ok) => Err(error),
+            // The run as a whole has failed only if it is certain that no repository has the backup.
+            Some(error) if !results.iter().flatten().any(may_be_there) => Err(error),
             Some(_) => {
                 for result in &mut results {
                     result.take_if(|result| matches!(result, Err(TargetError::NoSnapshot)));

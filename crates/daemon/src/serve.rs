@@ -355,7 +355,7 @@ impl Daemon {
             () = signals.stop() => false,
         };
         if !in_time {
-            tracing::warn!("what still runs is abandoned: it is no backup");
+            tracing::warn!("what still runs is abandoned");
             self.jobs.iter().for_each(|jobs| jobs.interrupt());
             let _ = tokio::time::timeout(CLEANUP_GRACE, ended).await;
         }

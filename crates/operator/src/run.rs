@@ -118,7 +118,7 @@ pub async fn run_operator(
         );
     }
     if tokio::time::timeout(CLEANUP_GRACE, controllers.wait_for_all()).await.is_err() {
-        tracing::warn!("what still runs is abandoned: it is no backup");
+        tracing::warn!("what still runs is abandoned");
     }
     if let Some(why) = deposed {
         return Err(OperatorError::Deposed(why));

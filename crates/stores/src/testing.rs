@@ -43,6 +43,7 @@ pub fn faulty(store: Store) -> (Store, Arc<Faults>) {
 #[derive(Debug, Default)]
 pub struct Faults {
     state: Mutex<State>,
+    hung: tokio::sync::Notify,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +74,8 @@ enum Verdict {
     LoseAnswer,
     /// Nothing is done, and nothing is ever answered.
     Hang,
+    /// It is done, and never answered.
+    WithholdAnswer,
     /// Nothing is done, as there is no space.
     NoSpace,
 }
@@ -113,6 +116,16 @@ impl Faults {
         self.state().plan = Plan::Cut { at, verdict: Verdict::Hang };
     }
 
+    /// As [`hang_at`](Self::hang_at), but operation number `at` itself is done.
+    pub fn hang_after(&self, at: u64) {
+        self.state().plan = Plan::Cut { at, verdict: Verdict::WithholdAnswer };
+    }
+
+    /// Returns when an operation has begun to hang.
+    pub async fn wait_until_hung(&self) {
+        self.hung.notified().await;
+    }
+
     /// From now on there is no space for anything, until something was deleted.
     pub fn fill(&self) {
         self.state().plan = Plan::Full;
@@ -135,7 +148,7 @@ impl Faults {
         match state.plan {
             Plan::Once { at, verdict } | Plan::Cut { at, verdict } if at == number => verdict,
             Plan::Cut { at, verdict } if at < number => match verdict {
-                Verdict::Hang => Verdict::Hang,
+                Verdict::Hang | Verdict::WithholdAnswer => Verdict::Hang,
                 _ => Verdict::Fail,
             },
             Plan::Full => match at.operation {
@@ -163,7 +176,13 @@ impl Faults {
             Verdict::Fail => return Err(injected(at)),
             Verdict::LoseAnswer => drop(work.await?),
             Verdict::Pass => return work.await,
-            Verdict::Hang => std::future::pending().await,
+            Verdict::Hang | Verdict::WithholdAnswer => {
+                if verdict == Verdict::WithholdAnswer {
+                    drop(work.await);
+                }
+                self.hung.notify_one();
+                std::future::pending::<()>().await;
+            }
             Verdict::NoSpace => {
                 let source = io::Error::from(io::ErrorKind::StorageFull).into();
                 return Err(StoreError::NoSpace { at, source });

@@ -1,6 +1,6 @@
 //! One repository's share of a run: objects, then the manifest.
 
-use super::{Job, TargetWriter, newest, way};
+use super::{Job, TargetResult, TargetWriter, newest, way};
 use crate::{
     error::TargetError,
     event::{Event, Watcher, describe_error},
@@ -24,7 +24,7 @@ use std::{
     io::{self, Read},
     os::unix::fs::FileExt,
     sync::{
-        OnceLock,
+        Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -39,6 +39,21 @@ pub(super) struct PackedFiles {
     pub(super) paths: Vec<String>,
 }
 
+/// How far the creation of the manifest has come, for a run that cannot wait for the store any longer.
+#[derive(Debug, Default)]
+pub(super) struct CommitProgress(Mutex<Option<TargetResult>>);
+
+impl CommitProgress {
+    fn record(&self, known: Option<TargetResult>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = known;
+    }
+
+    /// The backup, or that it is unconfirmed. `None` if it is certain that there is none.
+    pub(super) fn into_result(self) -> Option<TargetResult> {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// All that one repository needs.
 pub(super) struct Delivery<'r, 'j> {
     pub(super) job: &'j Job,
@@ -49,6 +64,7 @@ pub(super) struct Delivery<'r, 'j> {
     pub(super) packed: Option<&'r PackedFiles>,
     pub(super) started: Timestamp,
     pub(super) has_new_cluster_id: &'r AtomicBool,
+    pub(super) commit: &'r CommitProgress,
 }
 
 impl Delivery<'_, '_> {
@@ -246,7 +262,23 @@ impl Delivery<'_, '_> {
         }
     }
 
+    /// Creates the manifest. A request cannot be called back, so until the store has answered, the backup may be there.
     async fn commit(&self, manifest: &Manifest) -> Result<(), TargetError> {
+        let unconfirmed =
+            |source| TargetError::Unconfirmed { name: manifest.id.to_string(), source };
+        self.commit.record(Some(Err(unconfirmed(None))));
+        match self.commit_with_retries(manifest).await {
+            Err(LeaseError::Store { source, .. }) if source.is_unreachable() => {
+                Err(unconfirmed(Some(source)))
+            }
+            answered => {
+                self.commit.record(answered.is_ok().then(|| Ok(manifest.clone())));
+                Ok(answered?)
+            }
+        }
+    }
+
+    async fn commit_with_retries(&self, manifest: &Manifest) -> Result<(), LeaseError> {
         let mut tries = 0;
         loop {
             tries += 1;
@@ -256,7 +288,7 @@ impl Delivery<'_, '_> {
                 {
                     self.job.options.clock.sleep(self.job.options.back_off).await;
                 }
-                committed => return Ok(committed?),
+                committed => return committed,
             }
         }
     }

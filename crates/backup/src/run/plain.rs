@@ -6,7 +6,8 @@
 //!
 //! * It is proved as any other backup is, and uploaded only then.
 //! * What is there already is never overwritten: [`StoreError::Exists`](stores::StoreError).
-//! * When it is interrupted, or the future is dropped, no file appears.
+//! * When it is interrupted, or the future is dropped, no file appears, unless its completion was sent already:
+//!   [`TargetError::Unconfirmed`].
 
 use super::{Options, Source, source, unless_interrupted};
 use crate::{
@@ -76,7 +77,12 @@ pub async fn plain(
     interrupted: impl Future<Output = ()>,
 ) -> Result<Facts, PlainError> {
     let mut interrupted = pin!(interrupted.fuse());
-    unless_interrupted(&mut interrupted, make(job, name, watcher)).await?
+    let (facts, name, writer) =
+        unless_interrupted(&mut interrupted, prove_and_upload(job, name, watcher)).await??;
+    let finished = unless_interrupted(&mut interrupted, writer.finish()).await;
+    let finished = finished.map_err(|_| TargetError::Unconfirmed { name, source: None })?;
+    finished.map_err(TargetError::from)?;
+    Ok(facts)
 }
 
 /// Proves a file that is there, as far as that can be done without its cluster.
@@ -94,31 +100,33 @@ pub async fn found(store: &Store, path: &str, options: &Options) -> Result<Facts
     tokio::task::spawn_blocking(proof).await.expect("proving a snapshot does not panic")
 }
 
-async fn make(
+/// Does everything but complete the file. Returns what is in it, its name, and the writer to finish.
+async fn prove_and_upload(
     job: &PlainJob,
     name: impl FnOnce(&Facts) -> String,
     watcher: &Watcher,
-) -> Result<Facts, PlainError> {
+) -> Result<(Facts, String, Box<dyn ObjectWriter>), PlainError> {
     let prepared = source::prepare_source(&job.source, &job.options, watcher).await?;
     let (spool, filling) = prepared.into_spool(&job.options)?;
     let facts = filling.fill(&spool, &job.source, &job.options, watcher).await?;
     spool.proved();
     let tail = spool.reader().tail().await.ok_or(TargetError::NoSnapshot)?;
-    upload(&job.store, &name(&facts), tail, &facts.content, watcher).await?;
-    Ok(facts)
+    let name = name(&facts);
+    let writer = upload(&job.store, &name, tail, &facts.content, watcher).await?;
+    Ok((facts, name, writer))
 }
 
-/// Stores what is in the spool, if it is what was proved.
+/// Sends what is in the spool, and gives it up unless it is what was proved.
 async fn upload(
     store: &Store,
     path: &str,
     tail: SpoolTail,
     proved: &ContentDigest,
     watcher: &Watcher,
-) -> Result<(), TargetError> {
+) -> Result<Box<dyn ObjectWriter>, TargetError> {
     let mut writer = store.writer(path).await?;
     match send(&mut *writer, tail, watcher).await {
-        Ok(found) if found == *proved => Ok(writer.finish().await?),
+        Ok(found) if found == *proved => Ok(writer),
         Ok(found) => {
             let _ = writer.abort().await;
             Err(TargetError::NotAsProved { proved: proved.clone(), found })

@@ -238,8 +238,12 @@ fn a_store_that_is_cut_at_any_operation_claims_nothing_that_is_not_whole() {
             for manifest in &found {
                 block_on(brought_back(&good, manifest, &Identities::none()));
             }
-            if let Ok(manifest) = &report.results[0].result {
-                assert!(found.contains(manifest), "way {way}, at {at}: a backup was lost");
+            match &report.results[0].result {
+                Ok(manifest) => {
+                    assert!(found.contains(manifest), "way {way}, at {at}: a backup was lost");
+                }
+                Err(TargetError::Unconfirmed { .. }) => {}
+                Err(error) => assert_eq!(found, [], "way {way}, at {at}: {error:?}"),
             }
             let mut next = job_to(&store);
             next.options.clock = Arc::new(AN_HOUR_LATER);
@@ -425,7 +429,7 @@ fn of_backups_begun_in_one_second_the_later_says_whose_the_name_is() {
 }
 
 /// Goal: whatever a store does not answer, the others have their backup, and that is told at once. Method: one of two
-/// stores is silent from each of its operations on; when the other is done, the run is interrupted.
+/// stores is silent from each of its operations on; when it has got there and the other is done, the run is interrupted.
 #[test]
 fn a_store_that_is_silent_holds_up_no_other() {
     for at in 1..=operations_of_a_clean_run() {
@@ -436,28 +440,58 @@ fn a_store_that_is_silent_holds_up_no_other() {
         let targets = vec![target("silent", &silent), target("good", &good)];
         let mut job = job(file(fixture("3.5.30/final.db")), targets);
         job.options.clock = Arc::new(Impatient);
-        let (stop, stopped) = tokio::sync::watch::channel(false);
-        let done = |index: usize, result: &TargetResult| {
-            // The silent one is told of when the run is given up, if at all.
-            if !stop.send_replace(true) {
-                assert_eq!((index, result.is_ok()), (1, true), "at {at}: {result:?}");
+        let good_is_done = Notify::new();
+        let done = |index: usize, _: &TargetResult| {
+            if index == 1 {
+                good_is_done.notify_one();
             }
         };
         let interrupted = async {
-            let mut stopped = stopped.clone();
-            drop(stopped.wait_for(|stopped| *stopped).await);
+            futures::join!(good_is_done.notified(), faults.wait_until_hung());
         };
         let report = block_on(run_and_tell(&job, &Watcher::none(), interrupted, done)).unwrap();
-        match &report.results[0].result {
-            Err(TargetError::Interrupted) => assert_eq!(block_on(claimed(&inner)), [], "at {at}"),
-            Ok(manifest) => assert!(block_on(claimed(&inner)).contains(manifest), "at {at}"),
-            Err(error) => panic!("at {at}: {error:?}"),
+        let [of_silent, of_good] = <[TargetReport; 2]>::try_from(report.results).unwrap();
+        assert_eq!(block_on(claimed(&good)), [of_good.result.unwrap()], "at {at}");
+        match of_silent.result {
+            Ok(manifest) => assert_eq!(block_on(claimed(&inner)), [manifest], "at {at}"),
+            Err(error) => {
+                assert_eq!(error.kind(), FailureKind::Interrupted, "at {at}: {error:?}");
+                assert_eq!(block_on(claimed(&inner)), [], "at {at}");
+            }
         }
-        assert_eq!(block_on(claimed(&good)).len(), 1);
     }
 }
 
-/// A clock for which what may take ten seconds is over soon.
+/// Goal: a run that is interrupted says that there is no backup only if there is none. Method: each operation in turn is done
+/// and never answered, and the run is interrupted then.
+#[test]
+fn an_interrupted_run_does_not_deny_a_backup_that_may_be_there() {
+    let mut unconfirmed = 0;
+    for at in 1..=operations_of_a_clean_run() {
+        let (_folder, inner) = folder_and_store();
+        let (silent, faults) = faulty(inner.clone());
+        faults.hang_after(at);
+        let mut job = job(file(fixture("3.5.30/final.db")), vec![target("a", &silent)]);
+        job.options.clock = Arc::new(Impatient);
+        let times_told = std::cell::Cell::new(0);
+        let done = |_, _: &TargetResult| times_told.set(times_told.get() + 1);
+        let ended = block_on(run_and_tell(&job, &Watcher::none(), faults.wait_until_hung(), done));
+        let there = block_on(claimed(&inner));
+        match ended.map(|mut report| report.results.remove(0).result) {
+            Err(BackupError::Interrupted) => assert_eq!(there, [], "at {at}"),
+            Ok(Ok(manifest)) => assert_eq!(there, [manifest], "at {at}"),
+            Ok(Err(TargetError::Unconfirmed { name, source: None })) => {
+                assert_eq!(there[0].id.to_string(), name, "at {at}");
+                unconfirmed += 1;
+            }
+            other => panic!("at {at}: {other:?}"),
+        }
+        assert!(there.is_empty() || times_told.get() == 1, "at {at}: the daemon must hear of it");
+    }
+    assert_eq!(unconfirmed, 1, "only the creation of the manifest leaves a doubt");
+}
+
+/// A clock that leaves no time to clean up, and for which no other wait ends.
 struct Impatient;
 
 impl Clock for Impatient {
@@ -471,7 +505,7 @@ impl Clock for Impatient {
 
     fn sleep(&self, wait: Duration) -> futures::future::BoxFuture<'static, ()> {
         match wait == CLEANUP {
-            true => Box::pin(tokio::time::sleep(Duration::from_millis(20))),
+            true => Box::pin(std::future::ready(())),
             false => Box::pin(std::future::pending()),
         }
     }

@@ -7,7 +7,7 @@
 
 use super::{
     Job, Options, Target, TargetWriter,
-    deliver::{Delivery, PackedFiles},
+    deliver::{CommitProgress, Delivery, PackedFiles},
     newest,
 };
 use crate::{
@@ -52,8 +52,7 @@ pub(super) struct TargetRun<'r, 'j> {
     pub(super) has_made_room: AtomicBool,
     /// Set when the repository learns the id of the cluster, which it does once for each name.
     pub(super) has_new_cluster_id: AtomicBool,
-    /// The backup, as soon as it is there.
-    pub(super) made: &'r OnceLock<Manifest>,
+    pub(super) commit: &'r CommitProgress,
 }
 
 impl<'j> TargetRun<'_, 'j> {
@@ -132,10 +131,6 @@ impl<'j> TargetRun<'_, 'j> {
                 Err(error) => Err(error.into()),
             };
         }
-        if let Ok(manifest) = &delivered {
-            // From here on there is a backup, even if the store does not say another word.
-            let _ = self.made.set(manifest.clone());
-        }
         let Options { scheduled_for, last_try, .. } = self.job.options;
         let given_up = scheduled_for.filter(|_| delivered.is_err() && last_try);
         // What cannot be given back now ends by itself.
@@ -153,6 +148,7 @@ impl<'j> TargetRun<'_, 'j> {
             packed: self.packed,
             started: self.started,
             has_new_cluster_id: &self.has_new_cluster_id,
+            commit: self.commit,
         };
         delivery.run().await
     }

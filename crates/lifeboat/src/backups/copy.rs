@@ -98,7 +98,11 @@ impl CopyArgs {
                 }
                 let report = tokio::select! {
                     biased;
-                    () = interrupt.wait() => return Err(Failure::interrupted()),
+                    () = interrupt.wait() => {
+                        let message = "interrupted; the backups that were copied whole stay";
+                        let help = "run again to copy the rest";
+                        return Err(Failure::new(Exit::Interrupted, message, help));
+                    }
                     report = copy(&from, &to, &cluster, &ids, &options) => report?,
                 };
                 failure = failure.or(tell(context.format, &cluster, &report)?);

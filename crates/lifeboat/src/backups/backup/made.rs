@@ -125,14 +125,12 @@ fn tell(
     match failed.as_slice() {
         [] => Ok(()),
         [(target, error), ..] => {
-            let message = match failed.len() {
-                n if n == report.results.len() => {
-                    format!("no new backup of {cluster} in {}", target.name)
-                }
-                n => format!(
-                    "no new backup of {cluster} in {n} of {} repositories",
-                    report.results.len()
-                ),
+            let is_in_doubt =
+                failed.iter().any(|(_, error)| matches!(error, TargetError::Unconfirmed { .. }));
+            let lacking = if is_in_doubt { "no confirmed backup" } else { "no new backup" };
+            let message = match (failed.len(), report.results.len()) {
+                (n, all) if n == all => format!("{lacking} of {cluster} in {}", target.name),
+                (n, all) => format!("{lacking} of {cluster} in {n} of {all} repositories"),
             };
             if matches!(error, TargetError::Interrupted) {
                 return Err(Failure::caused(Exit::Interrupted, message, *error, help(*error)));
