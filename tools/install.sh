@@ -140,23 +140,42 @@ wheels() {
   echo "$folder"
 }
 
-# Prints the folder with Helm's engine, a library with its Python module: tools/helm.txt says which. Nothing is installed.
-helm() {
-  local key folder work
-  key=$(sha256sum tools/helm.txt | cut -c1-12)
-  folder=$cache/helm/$key
+# python_modules NAME: prints the folder with the Python modules that tools/NAME.txt lists. Nothing is installed.
+python_modules() {
+  local list=tools/$1.txt key folder work name
+  key=$(sha256sum "$list" | cut -c1-12)
+  folder=$cache/$1/$key
   if [ ! -d "$folder" ]; then
-    mkdir -p "$cache/helm"
-    work=$(mktemp -d "$cache/helm/unfinished.XXXXXX")
-    say "fetching $(sed -n 's/ --hash.*//p' tools/helm.txt | paste -sd' ')"
+    mkdir -p "$cache/$1"
+    work=$(mktemp -d "$cache/$1/unfinished.XXXXXX")
+    say "fetching $(sed -n 's/ --hash.*//p' "$list" | paste -sd' ')"
     patiently /usr/bin/python3 -m pip install --quiet --disable-pip-version-check --no-deps --only-binary :all: --upgrade \
-      --require-hashes --requirement tools/helm.txt --target "$work" --no-compile --root-user-action ignore >&2
-    # Three names of one library, which pip makes files of their own.
-    for name in "$work"/helm_python/lib/libhelm_c.so.*; do ln -f "$work/helm_python/lib/libhelm_c.so" "$name"; done
+      --require-hashes --requirement "$list" --target "$work" --no-compile --root-user-action ignore >&2
+    # Helm's library has three names, which pip makes files of their own.
+    for name in "$work"/helm_python/lib/libhelm_c.so.*; do [ ! -e "$name" ] || ln -f "${name%.so.*}.so" "$name"; done
     chmod 755 "$work"
     mv "$work" "$folder"
   fi
   echo "$folder"
+}
+
+# Prints the program of Azurite that serves blobs.
+azurite() {
+  local key folder work
+  key=$(sha256sum tools/azurite/package-lock.json | cut -c1-12)
+  folder=$cache/azurite/$key
+  if [ ! -d "$folder" ]; then
+    # Debian's npm is hundreds of packages, so it is installed only when there is something to fetch.
+    have npm || patiently install_packages npm
+    mkdir -p "$cache/azurite"
+    work=$(mktemp -d "$cache/azurite/unfinished.XXXXXX")
+    say "fetching Azurite"
+    cp tools/azurite/package*.json "$work"
+    patiently npm ci --prefix "$work" --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel error >&2
+    chmod 755 "$work"
+    mv "$work" "$folder"
+  fi
+  echo "$folder/node_modules/.bin/azurite-blob"
 }
 
 # Prints the folder with bolt-check, the judge of our files: Debian's bbolt, built with Debian's Go.
@@ -190,6 +209,8 @@ want_test() {
   want zstd zstd
   want age age
   want git git
+  want node nodejs
+  want strace strace
   want python3 python3
   want_package python3-pip
   want_package python3-yaml
@@ -250,7 +271,10 @@ case $for_what in
     bin=$(kubernetes); put LIFEBOAT_KUBE_ASSETS "$bin"; put LIFEBOAT_KUBECTL "$bin/kubectl"
     bin=$(wheels tools/servers.txt); put LIFEBOAT_WEED "$bin/weed"; put LIFEBOAT_RCLONE "$bin/rclone"
     put_sshd
-    bin=$(helm); put LIFEBOAT_HELM "$bin"
+    bin=$(azurite); put LIFEBOAT_AZURITE "$bin"
+    bin=$(built fake-gcs-server/1.56 fake-gcs-server); put LIFEBOAT_FAKE_GCS "$bin/fake-gcs-server"
+    bin=$(python_modules moto); put LIFEBOAT_MOTO "$bin"
+    bin=$(python_modules helm); put LIFEBOAT_HELM "$bin"
     bin=$(unpacked prometheus bookworm prometheus); put LIFEBOAT_PROMTOOL "$bin/promtool"
     # A module for names, and the C library it is made for, which is newer than that of bookworm.
     bin=$(unpacked nss trixie libnss-myhostname libc6 libcap2); put LIFEBOAT_FOREIGN_NSS "${bin%/usr/bin}"

@@ -10,6 +10,7 @@
 //! * [`fixtures`]: files written by real servers, with what those servers said about them.
 //! * [`S3`]: SeaweedFS, with identities that may do less, TLS, conditional puts and object lock;
 //!   [`Rclone`]: another S3 server, which has none of these.
+//! * [`Emulator`]: Azurite, fake-gcs-server and moto; [`MockStore`]: what providers document and none of them does.
 //! * [`CutStream`]: a connection that breaks half way.
 //! * [`FaultProxy`]: an HTTP server's requests delayed, reset, answered with errors, cut, or done in secret.
 //! * [`KubeApi`]: the API server of Kubernetes, without nodes.
@@ -23,6 +24,7 @@ mod client;
 mod cluster;
 mod command;
 mod cut;
+mod emulator;
 mod etcd;
 mod fault_proxy;
 pub mod fixtures;
@@ -30,6 +32,7 @@ mod hosts;
 mod kube_api;
 pub mod load;
 
+mod mock_store;
 mod ports;
 mod rclone;
 mod s3;
@@ -42,10 +45,12 @@ pub use client::{Client, HashKv, KeyValue};
 pub use cluster::{Cluster, ClusterBuilder, Member, Security};
 pub use command::{Run, Tool, bolt_check};
 pub use cut::CutStream;
+pub use emulator::Emulator;
 pub use etcd::Etcd;
 pub use fault_proxy::{Fault, FaultProxy, Request};
 pub use hosts::{EtcdOnHosts, EtcdOnHostsBuilder, Host, Hosts, HostsBuilder, UnitStyle};
 pub use kube_api::KubeApi;
+pub use mock_store::MockStore;
 pub use ports::Port;
 pub use rclone::Rclone;
 pub use s3::S3;

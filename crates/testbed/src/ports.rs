@@ -23,6 +23,11 @@ pub struct Port {
 }
 
 impl Port {
+    /// Whether a server takes connections there.
+    pub(crate) fn is_served(&self) -> bool {
+        std::net::TcpStream::connect(("127.0.0.1", self.number)).is_ok()
+    }
+
     /// Takes a port that nobody listens on and no other test holds.
     pub fn take() -> Self {
         let outgoing = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");

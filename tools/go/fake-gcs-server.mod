@@ -1,0 +1,10 @@
+// Debian has no emulator of Google Cloud Storage: tools/go-programs.sh builds this one.
+module lifeboat/fake-gcs-server
+
+go 1.26.0
+
+toolchain go1.26.11
+
+tool github.com/fsouza/fake-gcs-server
+
+require github.com/fsouza/fake-gcs-server v1.56.1
