@@ -75,14 +75,11 @@ pub(super) fn build_transport(
         .build();
     let client =
         client.map_err(|e| location.bad_setting("endpoint", e.without_url().to_string()))?;
-    let transport = HttpTransporter::new(StoreTransport {
+    Ok(HttpTransporter::new(StoreTransport {
         inner: ReqwestTransport::new(client),
         contact,
         metadata_failed: Mutex::new(None),
-    });
-    // Taking over a role at STS goes through the process's transport. The first one stays.
-    HttpTransporter::install_default(transport.clone());
-    Ok(transport)
+    }))
 }
 
 fn build_tls_config(location: &BucketLocation) -> Result<rustls::ClientConfig, StoreError> {

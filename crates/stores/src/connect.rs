@@ -5,19 +5,23 @@
 //! Variables of the AWS SDKs for the endpoint (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`), and
 //! `STORAGE_EMULATOR_HOST` of Google's, are heeded too.
 
+mod azblob;
+mod oss;
+mod s3;
+mod signing;
+
 use super::{
-    Secret, StoreError,
+    Credentials, StoreError,
     client::build_transport,
     contact::{FIRST_CONTACT, StoreContact},
     options::{BucketKind, BucketLocation, StoreOptions},
 };
 use opendal::{
-    Builder, OperationContext, Operator,
+    Builder, HttpTransporter, OperationContext, Operator,
     layers::{RetryLayer, TimeoutLayer},
-    services::{Azblob, Gcs, Oss, S3},
+    services::Gcs,
 };
-use std::{env, path::Path, sync::Arc, time::Duration};
-use userfile::name_of;
+use std::{env, sync::Arc, time::Duration};
 
 /// How long a silent store is waited for unless `timeout` says otherwise.
 const PATIENCE_SECONDS: u32 = 60;
@@ -31,21 +35,23 @@ const RETRIES: u32 = 5;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// An operator, and what a [`Remote`](super::remote::Remote) must know of its store.
+/// An operator, and what a [`BucketStore`](super::remote::BucketStore) must know of its store.
 pub(super) struct StoreConnection {
     pub(super) operator: Operator,
     /// The same, which sends a CRC32C with each object and part: for a store that takes nothing without.
     pub(super) with_checksums: Option<Operator>,
     /// Whether parts of large objects need that one in any case.
     pub(super) parts_with_checksums: bool,
-    /// Whether the user wants objects to be encrypted by a header.
-    pub(super) has_encryption_header: bool,
+    /// Reads the index tags of an object in place of its content; only Azure has them.
+    pub(super) tag_reader: Option<Operator>,
     /// The provider is known to keep objects from being overwritten, so that nobody has to try.
     pub(super) is_known_create_only: bool,
-    /// Completing a large object is not create-only there, as OpenDAL does not ask for it.
+    /// The condition of a large object goes with the beginning of its upload, and not with the completion.
     pub(super) has_plain_completion: bool,
     /// The store may lock objects, and tells so in the headers of S3.
     pub(super) has_object_lock: bool,
+    /// A listing can begin behind a given key.
+    pub(super) lists_from_key: bool,
     /// Whether it has ever answered.
     pub(super) contact: Arc<StoreContact>,
     /// How often a request is tried again.
@@ -68,47 +74,23 @@ pub(super) fn connect_to_bucket(
             None => FIRST_CONTACT,
         });
     let contact = Arc::new(StoreContact::new(options.while_waiting.clone(), first_contact));
-    let transport = build_transport(location, patience, contact.clone())?;
-    let context = OperationContext::new().with_http_transport(transport);
     let endpoint = choose_endpoint(location)?;
-    let checksum =
-        (location.kind == BucketKind::S3).then(|| location.setting("checksum")).flatten();
-    let (operator, with_checksums) = match location.kind {
-        BucketKind::S3 => {
-            let s3 = |checksum| s3(location, options, endpoint.as_deref(), checksum);
-            (
-                build_operator(location, s3(checksum)?),
-                Some(build_operator(location, s3(Some("crc32c"))?)?),
-            )
-        }
-        BucketKind::Gcs => {
-            (build_operator(location, configure_gcs(location, endpoint.as_deref())?), None)
-        }
-        BucketKind::Azblob => (
-            build_operator(location, configure_azblob(location, options, endpoint.as_deref())?),
-            None,
-        ),
-        BucketKind::Oss => {
-            (build_operator(location, configure_oss(location, options, endpoint.as_deref())?), None)
-        }
+    let parts = OperatorParts {
+        location,
+        endpoint: endpoint.as_deref(),
+        credentials: options.credentials.as_ref(),
+        is_anonymous: location.bool_setting("anonymous")? == Some(true),
+        transport: build_transport(location, patience, contact.clone())?,
+        patience,
+        retries,
     };
-    let retry = RetryLayer::new()
-        .with_jitter()
-        .with_min_delay(RETRY_DELAY_MIN)
-        .with_max_delay(RETRY_DELAY_MAX)
-        .with_max_times(usize::try_from(retries).expect("at most 100"));
-    let timeout =
-        TimeoutLayer::new().with_timeout(patience).with_io_timeout(patience * UPLOAD_FACTOR);
-    let layered = |operator: Operator| {
-        operator.with_context(context.clone()).layer(timeout.clone()).layer(retry.clone())
-    };
+    let (is_s3, is_azure) = (location.kind == BucketKind::S3, location.kind == BucketKind::Azblob);
     Ok(StoreConnection {
-        operator: layered(operator?),
-        with_checksums: with_checksums.map(layered),
+        operator: build_operator(&parts)?,
+        with_checksums: is_s3.then(|| s3::build_operator(&parts, Some("crc32c"))).transpose()?,
         // An upload in parts cannot be begun with MD5.
-        parts_with_checksums: checksum.is_some_and(|algorithm| algorithm != "crc32c"),
-        has_encryption_header: matches!(location.kind, BucketKind::S3 | BucketKind::Oss)
-            && location.setting("sse").is_some_and(|sse| sse != "customer"),
+        parts_with_checksums: is_s3 && location.setting("checksum") == Some("md5"),
+        tag_reader: is_azure.then(|| azblob::build_tag_reader(&parts)).transpose()?,
         // An endpoint of one's own can be anything: rclone, for one, ignores the condition. So do buckets of OSS that keep
         // versions.
         is_known_create_only: match location.kind {
@@ -117,19 +99,61 @@ pub(super) fn connect_to_bucket(
             BucketKind::Oss => false,
         },
         has_plain_completion: location.kind == BucketKind::Gcs,
-        has_object_lock: location.kind == BucketKind::S3,
+        has_object_lock: is_s3,
+        lists_from_key: !is_azure && !location.bucket.ends_with(s3::DIRECTORY_BUCKET),
         contact,
         retries,
         bound: patience * 2 + RETRY_DELAY_MAX * 2,
     })
 }
 
-fn build_operator(
-    location: &BucketLocation,
-    builder: impl Builder,
-) -> Result<Operator, StoreError> {
-    // Its message names what is wrong in our settings; nothing was sent yet.
-    Operator::new(builder).map_err(|e| location.bad_setting(location.kind.scheme(), e.message()))
+/// What an operator is made of, whichever provider it is for.
+struct OperatorParts<'a> {
+    location: &'a BucketLocation,
+    /// `None` for the provider's own.
+    endpoint: Option<&'a str>,
+    credentials: Option<&'a Credentials>,
+    is_anonymous: bool,
+    /// Sends requests as they are.
+    transport: HttpTransporter,
+    patience: Duration,
+    retries: u32,
+}
+
+impl OperatorParts<'_> {
+    fn root(&self) -> String {
+        format!("/{}", self.location.prefix)
+    }
+
+    /// Makes the operator of a provider's service, which sends through `transport`, with timeouts and retries.
+    fn assemble(
+        &self,
+        service: impl Builder,
+        transport: HttpTransporter,
+    ) -> Result<Operator, StoreError> {
+        let Self { location, patience, retries, .. } = *self;
+        // Its message names what is wrong in our settings; nothing was sent yet.
+        let operator = Operator::new(service)
+            .map_err(|e| location.bad_setting(location.kind.scheme(), e.message()))?;
+        let retry = RetryLayer::new()
+            .with_jitter()
+            .with_min_delay(RETRY_DELAY_MIN)
+            .with_max_delay(RETRY_DELAY_MAX)
+            .with_max_times(usize::try_from(retries).expect("at most 100"));
+        let timeout =
+            TimeoutLayer::new().with_timeout(patience).with_io_timeout(patience * UPLOAD_FACTOR);
+        let context = OperationContext::new().with_http_transport(transport);
+        Ok(operator.with_context(context).layer(timeout).layer(retry))
+    }
+}
+
+fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
+    match parts.location.kind {
+        BucketKind::S3 => s3::build_operator(parts, parts.location.setting("checksum")),
+        BucketKind::Gcs => parts.assemble(configure_gcs(parts), parts.transport.clone()),
+        BucketKind::Azblob => azblob::build_operator(parts),
+        BucketKind::Oss => oss::build_operator(parts),
+    }
 }
 
 /// Where requests go, if not to the provider's own place.
@@ -155,77 +179,9 @@ fn choose_endpoint(location: &BucketLocation) -> Result<Option<String>, StoreErr
     Ok(Some(value.trim_end_matches('/').to_owned()))
 }
 
-fn s3(
-    location: &BucketLocation,
-    options: &StoreOptions,
-    endpoint: Option<&str>,
-    checksum: Option<&str>,
-) -> Result<S3, StoreError> {
-    let mut s3 = S3::default().bucket(&location.bucket).root(&root_path(location));
-    let region = location.setting("region").map(str::to_owned);
-    let region = region
-        .or_else(|| read_variable("AWS_REGION"))
-        .or_else(|| read_variable("AWS_DEFAULT_REGION"));
-    match (region, endpoint) {
-        (Some(region), _) => s3 = s3.region(&region),
-        (None, Some(_)) => s3 = s3.region("us-east-1"),
-        (None, None) => return Err(location.bad_setting("region", "give it, or set AWS_REGION")),
-    }
-    // The builder reads variables of its own if it is given none.
-    s3 = s3.endpoint(endpoint.unwrap_or("https://s3.amazonaws.com"));
-    if !location.bool_setting("path-style")?.unwrap_or(endpoint.is_some()) {
-        s3 = s3.enable_virtual_host_style();
-    }
-    if let Some(credentials) = &options.credentials {
-        s3 = s3
-            .access_key_id(&credentials.access_key_id)
-            .secret_access_key(credentials.secret_access_key.reveal());
-        if let Some(token) = &credentials.session_token {
-            s3 = s3.session_token(token.reveal());
-        }
-    }
-    if location.bool_setting("anonymous")? == Some(true) {
-        s3 = s3.skip_signature();
-    }
-    if read_variable("AWS_EC2_METADATA_DISABLED")
-        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    {
-        s3 = s3.disable_ec2_metadata();
-    }
-    if let Some(profile) = location.setting("profile") {
-        s3 = s3.profile(profile);
-    }
-    if let Some(role) = location.setting("role-arn") {
-        s3 = s3.role_arn(role);
-    }
-    if let Some(id) = location.setting("external-id") {
-        s3 = s3.external_id(id);
-    }
-    if let Some(class) = location.setting("storage-class") {
-        if ["GLACIER", "DEEP_ARCHIVE"].iter().any(|cold| class.eq_ignore_ascii_case(cold)) {
-            let reason = "what lies there cannot be read before it is restored, which takes hours: use GLACIER_IR";
-            return Err(location.bad_setting("storage-class", reason));
-        }
-        s3 = s3.default_storage_class(class);
-    }
-    if let Some(algorithm) = checksum {
-        s3 = s3.checksum_algorithm(algorithm);
-    }
-    Ok(match (location.setting("sse"), location.setting("sse-kms-key")) {
-        (Some("kms"), Some(key)) => s3.server_side_encryption_with_customer_managed_kms_key(key),
-        (_, Some(_)) => return Err(location.bad_setting("sse-kms-key", "it goes with sse=kms")),
-        (Some("kms"), None) => s3.server_side_encryption_with_aws_managed_kms_key(),
-        (Some("aes256"), None) => s3.server_side_encryption_with_s3_key(),
-        (Some("customer"), None) => {
-            s3.server_side_encryption_with_customer_key("AES256", &read_customer_key(location)?)
-        }
-        (None, None) => s3,
-        _ => return Err(location.bad_setting("sse", "it is aes256, kms or customer")),
-    })
-}
-
-fn configure_gcs(location: &BucketLocation, endpoint: Option<&str>) -> Result<Gcs, StoreError> {
-    let mut gcs = Gcs::default().bucket(&location.bucket).root(&root_path(location));
+fn configure_gcs(parts: &OperatorParts<'_>) -> Gcs {
+    let OperatorParts { location, endpoint, .. } = *parts;
+    let mut gcs = Gcs::default().bucket(&location.bucket).root(&parts.root());
     if let Some(endpoint) = endpoint {
         gcs = gcs.endpoint(endpoint);
     }
@@ -235,149 +191,7 @@ fn configure_gcs(location: &BucketLocation, endpoint: Option<&str>) -> Result<Gc
     if let Some(class) = location.setting("storage-class") {
         gcs = gcs.default_storage_class(class);
     }
-    if location.bool_setting("anonymous")? == Some(true) {
-        gcs = gcs.skip_signature();
-    }
-    Ok(gcs)
-}
-
-fn configure_azblob(
-    location: &BucketLocation,
-    options: &StoreOptions,
-    endpoint: Option<&str>,
-) -> Result<Azblob, StoreError> {
-    let mut azblob = Azblob::default().container(&location.bucket).root(&root_path(location));
-    let account = location.setting("account").map(str::to_owned);
-    let account = account
-        .or_else(|| options.credentials.as_ref().map(|given| given.access_key_id.clone()))
-        .or_else(|| read_variable("AZURE_STORAGE_ACCOUNT"));
-    let endpoint = match (endpoint, &account) {
-        (Some(endpoint), _) => endpoint.to_owned(),
-        (None, Some(account)) => format!("https://{account}.blob.core.windows.net"),
-        (None, None) => return Err(location.bad_setting("account", "give it, or an endpoint")),
-    };
-    azblob = azblob.endpoint(&endpoint);
-    if let Some(account) = &account {
-        azblob = azblob.account_name(account);
-    }
-    let (key, token) = match &options.credentials {
-        Some(given) => (Some(given.secret_access_key.clone()), given.session_token.clone()),
-        None => (
-            read_variable("AZURE_STORAGE_KEY").map(Secret::new),
-            read_variable("AZURE_STORAGE_SAS_TOKEN").map(Secret::new),
-        ),
-    };
-    if let Some(key) = key.filter(|key| !key.reveal().is_empty()) {
-        azblob = azblob.account_key(key.reveal());
-    }
-    if let Some(token) = token {
-        azblob = azblob.sas_token(token.reveal());
-    }
-    if location.bool_setting("anonymous")? == Some(true) {
-        azblob = azblob.skip_signature();
-    }
-    Ok(azblob)
-}
-
-fn configure_oss(
-    location: &BucketLocation,
-    options: &StoreOptions,
-    endpoint: Option<&str>,
-) -> Result<Oss, StoreError> {
-    let Some(endpoint) = endpoint else {
-        return Err(location.bad_setting("endpoint", "give it, as https://oss-REGION.aliyuncs.com"));
-    };
-    let mut oss =
-        Oss::default().bucket(&location.bucket).root(&root_path(location)).endpoint(endpoint);
-    if location.bool_setting("path-style")? == Some(true) {
-        oss = oss.addressing_style("path");
-    }
-    if let Some(credentials) = &options.credentials {
-        oss = oss
-            .access_key_id(&credentials.access_key_id)
-            .access_key_secret(credentials.secret_access_key.reveal());
-        if let Some(token) = &credentials.session_token {
-            oss = oss.security_token(token.reveal());
-        }
-    }
-    if let Some(role) = location.setting("role-arn") {
-        oss = oss.role_arn(role);
-    }
-    match location.setting("sse") {
-        None => {}
-        Some("aes256") => oss = oss.server_side_encryption("AES256"),
-        Some("kms") => {
-            oss = oss.server_side_encryption("KMS");
-            if let Some(key) = location.setting("sse-kms-key") {
-                oss = oss.server_side_encryption_key_id(key);
-            }
-        }
-        Some(_) => return Err(location.bad_setting("sse", "it is aes256 or kms")),
-    }
-    if location.bool_setting("anonymous")? == Some(true) {
-        oss = oss.skip_signature();
-    }
-    Ok(oss)
-}
-
-fn root_path(location: &BucketLocation) -> String {
-    format!("/{}", location.prefix)
-}
-
-/// The 32 bytes of `sse=customer`, from a file or a variable, as they are or in base64.
-fn read_customer_key(location: &BucketLocation) -> Result<Vec<u8>, StoreError> {
-    let (setting, given) = match (location.setting("sse-key-file"), location.setting("sse-key-env"))
-    {
-        (Some(file), None) => {
-            let path = Path::new(file);
-            let read = userfile::read_bytes(path).map_err(|error| {
-                location
-                    .bad_setting("sse-key-file", format!("cannot read {}: {error}", name_of(path)))
-            })?;
-            ("sse-key-file", read.to_vec())
-        }
-        (None, Some(name)) => {
-            let value = read_variable(name)
-                .ok_or_else(|| location.bad_setting("sse-key-env", format!("{name} is not set")))?;
-            ("sse-key-env", value.into_bytes())
-        }
-        _ => {
-            return Err(location
-                .bad_setting("sse", "customer needs sse-key-file or sse-key-env, one of them"));
-        }
-    };
-    if given.len() == 32 {
-        return Ok(given);
-    }
-    let text = String::from_utf8_lossy(&given);
-    let key = decode_base64(text.trim()).filter(|key| key.len() == 32);
-    key.ok_or_else(|| {
-        location.bad_setting(setting, "that is not a key of 32 bytes, nor the base64 of one")
-    })
-}
-
-/// Decodes base64 with padding.
-fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=');
-    let mut bytes = Vec::new();
-    let (mut held, mut bits) = (0u32, 0u32);
-    for digit in digits.bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        held = (held << 6 | u32::from(value)) & 0xffff;
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.push(u8::try_from(held >> bits & 0xff).expect("eight bits"));
-        }
-    }
-    Some(bytes)
+    if parts.is_anonymous { gcs.skip_signature() } else { gcs }
 }
 
 fn read_variable(name: &str) -> Option<String> {
@@ -438,11 +252,77 @@ mod tests {
         }
     }
 
-    #[test]
-    fn base64_is_decoded() {
-        assert_eq!(decode_base64("TGlmZWJvYXQ=").unwrap(), b"Lifeboat");
-        assert_eq!(decode_base64("AP/+").unwrap(), [0, 255, 254]);
-        assert_eq!(decode_base64("a b"), None);
+    /// Sends nothing: it keeps the head of each request, and fails.
+    struct RequestRecorder(Arc<std::sync::Mutex<Vec<http::request::Parts>>>);
+
+    impl opendal::HttpTransport for RequestRecorder {
+        async fn fetch(
+            &self,
+            request: http::Request<opendal::Buffer>,
+        ) -> opendal::Result<http::Response<opendal::HttpBody>> {
+            self.0.lock().unwrap().push(request.into_parts().0);
+            Err(opendal::Error::new(opendal::ErrorKind::Unsupported, "not sent"))
+        }
+    }
+
+    /// The address and the authorization of the first request that would be sent for the object `x`.
+    async fn record_first_request(url: &str) -> (String, String) {
+        let Ok(StoreLocation::Remote(location)) =
+            StoreLocation::parse(url, &StoreOptions::default())
+        else {
+            panic!("{url} is no bucket")
+        };
+        let secret_access_key = crate::Secret::new("a2V5");
+        let keys =
+            Credentials { access_key_id: "id".into(), secret_access_key, session_token: None };
+        let recorded = Arc::default();
+        let parts = OperatorParts {
+            location: &location,
+            endpoint: location.setting("endpoint"),
+            credentials: Some(&keys),
+            is_anonymous: false,
+            transport: HttpTransporter::new(RequestRecorder(Arc::clone(&recorded))),
+            patience: Duration::from_secs(600),
+            retries: 0,
+        };
+        build_operator(&parts).unwrap().stat("x").await.unwrap_err();
+        let first = recorded.lock().unwrap().remove(0);
+        (first.uri.to_string(), first.headers["authorization"].to_str().unwrap().to_owned())
+    }
+
+    #[tokio::test]
+    async fn requests_are_addressed_and_signed_for_their_region() {
+        let role = "role-arn=arn:aws:iam::123456789012:role/backup";
+        for (url, address, signed) in [
+            ("s3://b?region=eu-west-1", "b.s3.eu-west-1.amazonaws.com/x", "/eu-west-1/s3/"),
+            ("s3://a.b?region=eu-west-1", "s3.eu-west-1.amazonaws.com/a.b/x", "/eu-west-1/s3/"),
+            ("s3://b?region=cn-north-1", "b.s3.cn-north-1.amazonaws.com.cn/x", "/cn-north-1/"),
+            ("s3://b?region=eusc-de-east-1", "b.s3.eusc-de-east-1.amazonaws.eu/x", "/eusc-de"),
+            (&format!("s3://b?region=eu-west-1&{role}"), "sts.eu-west-1.amazonaws.com/", "/sts/"),
+            ("s3://bb--usw2-az1--x-s3?region=us-west-2", "bb--usw2-az1--x-s3.s3ex", "/s3express/"),
+            ("azblob://c", "id.blob.core.windows.net/c/x", "SharedKey id:"),
+            ("oss://b?region=oss-cn-wuhan", "b.oss-cn-wuhan.aliyuncs.com/x", "/cn-wuhan/oss/"),
+        ] {
+            let (uri, authorization) = record_first_request(url).await;
+            assert!(uri.starts_with(&format!("https://{address}")), "{url}: {uri}");
+            assert!(authorization.contains(signed), "{url}: {authorization}");
+        }
+    }
+
+    #[tokio::test]
+    async fn oss_is_signed_by_version_4_wherever_the_region_is_known() {
+        let version_4 = "/cn-beijing/oss/aliyun_v4_request";
+        for (endpoint, signed) in [
+            ("oss-cn-beijing.aliyuncs.com", version_4),
+            ("oss-cn-beijing-internal.aliyuncs.com", version_4),
+            ("cn-beijing.oss.aliyuncs.com", version_4),
+            ("oss-accelerate.aliyuncs.com&region=cn-beijing", version_4),
+            ("oss-accelerate.aliyuncs.com", "OSS id:"),
+        ] {
+            let url = format!("oss://b?endpoint=https://{endpoint}");
+            let (_, authorization) = record_first_request(&url).await;
+            assert!(authorization.contains(signed), "{endpoint}: {authorization}");
+        }
     }
 
     #[test]
@@ -453,6 +333,7 @@ mod tests {
         for (content, is_key) in [
             (&[7u8; 32][..], true),
             (b"AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n", true),
+            (b"\xef\xbb\xbfAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8\r\n", true),
             (b"too short", false),
         ] {
             std::fs::write(&file, content).unwrap();

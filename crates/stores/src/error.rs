@@ -5,16 +5,8 @@
 //! * [`is_retryable`](StoreError::is_retryable) says whether the same call can succeed later. The store has retried by
 //!   itself before; a caller that retries waits longer.
 
-#[cfg(feature = "buckets")]
-use super::answer::is_answer;
 use advice::{Advice, Explain, FailureKind, advise};
 use std::{error::Error, fmt};
-
-/// Folders answer nothing.
-#[cfg(not(feature = "buckets"))]
-fn is_answer(_: &ErrorSource) -> bool {
-    false
-}
 
 /// What the error came from: an [`std::io::Error`], or what a provider answered.
 pub type ErrorSource = Box<dyn Error + Send + Sync>;
@@ -70,10 +62,22 @@ pub enum StoreError {
     /// The store keeps it for now: object lock, a legal hold, an immutability policy.
     #[error("{at}: it is locked{}", until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default())]
     Locked { at: StoreRequest, until: Option<String> },
-    /// The credentials are missing, wrong, or do not allow it.
+    /// The credentials are wrong, or do not allow it.
     #[error("{at}: access denied")]
     Denied { at: StoreRequest, source: ErrorSource },
-    /// No answer that counts: no connection, no trusted certificate, no answer in time, or only server errors.
+    /// There is nothing to sign a request with, so none was sent.
+    #[error("{at}: no credentials were found")]
+    NoCredentials { at: StoreRequest, source: ErrorSource },
+    /// The store takes no signature that was made at this machine's time.
+    #[error("{at}: the clocks of this machine and of the store differ too much")]
+    ClockSkew { at: StoreRequest, source: ErrorSource },
+    /// The store does not take the request as it is, and would say so again.
+    #[error("{at}: the store refuses the request")]
+    Refused { at: StoreRequest, source: ErrorSource },
+    /// The store answers, but through all retries only that it has failed or is busy.
+    #[error("{at}: the store answers with an error")]
+    Failing { at: StoreRequest, source: ErrorSource },
+    /// No answer: no connection, no trusted certificate, or no answer in time.
     #[error("{at}: the store cannot be reached")]
     Unreachable { at: StoreRequest, source: ErrorSource },
     /// The disk or share that should be there is not.
@@ -106,14 +110,14 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether the store could not be reached; the reason for exit code 4.
+    /// Whether the store is out of service, be it silent or failing; the reason for exit code 4.
     pub fn is_unreachable(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::NotMounted { .. })
+        matches!(self, Self::Unreachable { .. } | Self::Failing { .. } | Self::NotMounted { .. })
     }
 
     /// Whether credentials or permissions are what is missing.
     pub fn is_denied(&self) -> bool {
-        matches!(self, Self::Denied { .. })
+        matches!(self, Self::Denied { .. } | Self::NoCredentials { .. })
     }
 
     /// Whether another object has this path already.
@@ -128,15 +132,25 @@ impl StoreError {
 
     /// Whether the same call may succeed some time later without anyone changing anything but the weather.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::NoSpace { .. } | Self::Io { .. })
+        matches!(
+            self,
+            Self::Unreachable { .. }
+                | Self::Failing { .. }
+                | Self::NoSpace { .. }
+                | Self::Io { .. }
+        )
     }
 }
 
 impl Explain for StoreError {
     fn kind(&self) -> FailureKind {
         match self {
-            Self::Unreachable { .. } | Self::NotMounted { .. } => FailureKind::StoreUnreachable,
-            Self::Denied { .. } => FailureKind::StoreDenied,
+            Self::Unreachable { .. } | Self::Failing { .. } | Self::NotMounted { .. } => {
+                FailureKind::StoreUnreachable
+            }
+            Self::Denied { .. } | Self::NoCredentials { .. } | Self::ClockSkew { .. } => {
+                FailureKind::StoreDenied
+            }
             Self::NoSpace { .. } => FailureKind::StoreFull,
             Self::BadOption { .. } | Self::BadUrl { .. } => FailureKind::Settings,
             _ => FailureKind::Store,
@@ -152,10 +166,10 @@ impl Explain for StoreError {
             Self::Locked { .. } => {
                 advise!("wait until the lock ends, or have it lifted by who may")
             }
-            // OpenDAL signs by version 1, and what is refused for that looks like wrong credentials.
+            // A signature without the right region is refused, which looks like wrong credentials.
             Self::Denied { at, .. } if at.url.starts_with("oss://") => {
                 advise!(
-                    "check the credentials and what they allow; if the account or the bucket is of 2025 or later, see OSS in docs/stores.md"
+                    "check the credentials and what they allow; if the endpoint does not name the bucket's region, give that too (docs/stores.md)"
                 )
             }
             Self::Denied { .. } => {
@@ -163,10 +177,18 @@ impl Explain for StoreError {
                     "check the credentials (or the owner and mode of the folder) and what they allow"
                 )
             }
-            Self::Unreachable { source, .. } if is_answer(source) => {
+            Self::NoCredentials { .. } => advise!(
+                "give credentials as the provider's own tools take them (docs/stores.md); of a role, check that it may be assumed"
+            ),
+            Self::ClockSkew { .. } => advise!("set the clock that is wrong, best by NTP"),
+            Self::Refused { .. } => {
                 advise!(
-                    "the store answers, but with an error: check that there is such a bucket, then look at the store itself"
+                    "read what the store said, and check the region, the options and the bucket's own settings"
                 )
+            }
+            // Some stores answer with an internal error for a bucket that is not there.
+            Self::Failing { .. } => {
+                advise!("check that there is such a bucket, then look at the store itself")
             }
             Self::Unreachable { .. } => {
                 advise!("check the endpoint, the network and the CA certificate, then try again")

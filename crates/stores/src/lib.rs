@@ -87,11 +87,31 @@ pub trait StoreBackend: Send + Sync + 'static {
     /// Every object whose path begins with `prefix`, in the order of their paths.
     /// A prefix is `""` or ends with `/`. What a broken writer left aside is not listed.
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>>;
+    /// As [`list`](Self::list), but only the paths that sort behind `after`. Most buckets do not send the others.
+    fn list_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+        Box::pin(async move {
+            let mut entries = self.list(prefix).await?;
+            entries.retain(|entry| entry.path.as_str() > after);
+            Ok(entries)
+        })
+    }
     /// Names of the folders directly below `prefix`, sorted, without the `/`. Some stores still
     /// name one whose last object is gone.
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>>;
     /// Size of an object, or [`StoreError::NotFound`].
     fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>>;
+    /// A value that somebody has attached to an object: custom metadata, or an index tag in Azure. Files have none.
+    fn read_label<'a>(
+        &'a self,
+        _path: &'a str,
+        _name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, StoreError>> {
+        Box::pin(async { Ok(None) })
+    }
     /// Deletes an object; that it is not there is no error. [`StoreError::Locked`] if the store forbids it for now.
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
     /// The same, and says whether the object's bytes are free now.

@@ -3,14 +3,17 @@
 //! ```text
 //!   <root>/prod/snapshots/…/manifest.json     an object: a file, mode 0600, in folders of mode 0700; its owner is the
 //!                                             root's, whoever runs the command
-//!   <root>/.lifeboat-tmp/<random>             an object on its way, locked (flock) by the process that writes it
+//!   <root>/.lifeboat-tmp/<random>.<boot>      an object on its way, locked (flock) by the process that writes it
 //! ```
 //!
 //! * An object is written aside, synced, and then renamed with `RENAME_NOREPLACE` (where the file system has no such
 //!   rename, hard-linked; where it has no links either, renamed by who holds a claim for the name): it appears whole or not at all, and of two that create it one fails. Its folders are synced
 //!   after it, so what was created outlives a power cut.
 //! * The lock on a file aside ends with its process, whatever ended that. Who next writes to the store removes files
-//!   that nobody locks; no clock is asked.
+//!   that nobody locks. On a share a lock may not reach other machines, so what was begun under another kernel, or where there
+//!   are no locks, is removed only when it has not been written to for an hour.
+//! * A claim keeps apart the writers of one machine, but not always those of two. A store that has needed one no longer says
+//!   that it is create-only.
 //! * Symbolic links below the root are not listed, so that no listing leaves it.
 //! * A root that is not there is an empty store. Creating makes it.
 
@@ -35,7 +38,10 @@ use std::{
     io::{self, Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -60,7 +66,7 @@ impl FolderStore {
         let path = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let url = url::Url::from_file_path(&path)
             .map_or_else(|()| path.display().to_string(), String::from);
-        Self { root: Arc::new(FolderRoot { path, url }) }
+        Self { root: Arc::new(FolderRoot { path, url, needs_claims: Arc::default() }) }
     }
 
     /// Does `work` where it may block.
@@ -114,7 +120,7 @@ impl StoreBackend for FolderStore {
     }
 
     fn is_create_only(&self) -> bool {
-        true
+        !self.root.needs_claims.load(Ordering::Relaxed)
     }
 
     fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
@@ -137,7 +143,7 @@ impl StoreBackend for FolderStore {
                 return Err(StoreError::Exists { at: root.at(StoreOperation::Create, path) });
             }
             let aside = Arc::new(FileAside::new(root, path)?);
-            let root = FolderRoot { path: root.path.clone(), url: root.url.clone() };
+            let root = root.clone();
             let writer = FolderWriter { root, path: path.to_owned(), aside, is_broken: false };
             Ok(Box::new(writer) as Box<dyn ObjectWriter>)
         })
@@ -265,9 +271,12 @@ fn stream_file(file: File, at: StoreRequest) -> BoxStream<'static, Result<Bytes,
 }
 
 /// The folder, and how it is called in errors.
+#[derive(Clone)]
 struct FolderRoot {
     path: PathBuf,
     url: String,
+    /// Set once the file system has turned out to have neither links nor renames that replace nothing.
+    needs_claims: Arc<AtomicBool>,
 }
 
 /// What lies in a folder.

@@ -14,6 +14,7 @@
 //! | `retries` | all but file | how often a request is tried again; default 5, and no longer than 10 s in a store that never answered |
 //! | `anonymous` | all but file | `true`: requests are not signed |
 //! | `region` | s3 | default: `AWS_REGION`, `AWS_DEFAULT_REGION`, at an endpoint of one's own `us-east-1` |
+//! | `region` | oss | default: the one in the endpoint's name |
 //! | `path-style` | s3, oss | `true`: the bucket stands in the path. Default at an endpoint of one's own |
 //! | `sse` | s3, oss | encryption at rest: `aes256`, `kms`, or `customer` with a key of one's own (s3) |
 //! | `sse-kms-key` | s3, oss | which key, with `sse=kms` |
@@ -91,7 +92,7 @@ impl BucketKind {
             ],
             Self::Gcs => &["storage-class", "credential-file"],
             Self::Azblob => &["account"],
-            Self::Oss => &["path-style", "sse", "sse-kms-key", "role-arn"],
+            Self::Oss => &["region", "path-style", "sse", "sse-kms-key", "role-arn"],
         }
     }
 }

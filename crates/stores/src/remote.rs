@@ -5,19 +5,18 @@
 //! | [`create`] | small objects, and that none is overwritten |
 //! | [`upload`] | large objects, in parts |
 //! | [`read`] | both of them, back |
+//! | [`delete`] | deletions, unless the object is locked |
 //! | [`headers`] | what a store says of locks and old versions |
-//!
-//! An S3 bucket with versions answers a deletion of a locked object with success, and only hides it. So before a deletion the
-//! object's lock is asked for, with the retries that every request has. Where that cannot be found out, nothing is deleted.
 
 mod create;
+mod delete;
 mod headers;
 mod read;
 mod upload;
 
 use super::{
-    FreedBytes, Lock, ObjectLock, ObjectWriter, StoreBackend, StoreError, StoreOperation,
-    StoreRequest, StoredObject,
+    FreedBytes, ObjectLock, ObjectWriter, StoreBackend, StoreError, StoreOperation, StoreRequest,
+    StoredObject,
     answer::ProviderError,
     client::with_headers,
     connect::StoreConnection,
@@ -30,12 +29,12 @@ use futures::{
     future::{BoxFuture, Either, select},
     stream::{BoxStream, StreamExt},
 };
-use headers::{lock, parse_freed_bytes};
-use opendal::{EntryMode, ErrorKind, Operator, options::ListOptions};
+use opendal::{EntryMode, Operator, options::ListOptions};
 use read::stream_pieces;
 use std::{
     pin::pin,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Mutex, atomic::AtomicBool},
+    time::Instant,
 };
 use tokio::sync::OnceCell;
 use upload::BucketWriter;
@@ -52,6 +51,8 @@ struct BucketState {
     verdict: OnceCell<bool>,
     /// Whether the store has asked for checksums.
     sends_checksums: AtomicBool,
+    /// When a deletion last showed that the bucket keeps no versions.
+    seen_unversioned: Mutex<Option<Instant>>,
 }
 
 impl BucketStore {
@@ -60,8 +61,9 @@ impl BucketStore {
         if connection.is_known_create_only {
             verdict.set(true).expect("it is new");
         }
-        let sends_checksums = AtomicBool::new(false);
-        Self { shared: Arc::new(BucketState { url, connection, verdict, sends_checksums }) }
+        let (sends_checksums, seen_unversioned) = (AtomicBool::new(false), Mutex::new(None));
+        let state = BucketState { url, connection, verdict, sends_checksums, seen_unversioned };
+        Self { shared: Arc::new(state) }
     }
 
     /// Runs a call, unless the store is silent.
@@ -167,14 +169,26 @@ impl StoreBackend for BucketStore {
     }
 
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+        self.list_after(prefix, "")
+    }
+
+    fn list_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
         self.unless_silent(self.shared.at(StoreOperation::List, prefix), async move {
+            let can_skip = self.shared.connection.lists_from_key && !after.is_empty();
+            let start_after = can_skip.then(|| after.to_owned());
+            let options = ListOptions { recursive: true, start_after, ..ListOptions::default() };
             let mut entries: Vec<StoredObject> = Vec::new();
-            for entry in self.shared.entries(prefix, true).await? {
+            for entry in self.shared.entries(prefix, options).await? {
                 if entry.metadata().mode() == EntryMode::FILE && entry.path() != PROBE {
                     let bytes = entry.metadata().content_length();
                     entries.push(StoredObject { path: entry.path().to_owned(), bytes });
                 }
             }
+            entries.retain(|entry| entry.path.as_str() > after);
             entries.sort_by(|a, b| a.path.cmp(&b.path));
             Ok(entries)
         })
@@ -183,7 +197,7 @@ impl StoreBackend for BucketStore {
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
         self.unless_silent(self.shared.at(StoreOperation::List, prefix), async move {
             let mut names = Vec::new();
-            for entry in self.shared.entries(prefix, false).await? {
+            for entry in self.shared.entries(prefix, ListOptions::default()).await? {
                 let name =
                     entry.path().strip_prefix(prefix).and_then(|name| name.strip_suffix('/'));
                 names.extend(name.filter(|name| !name.is_empty()).map(str::to_owned));
@@ -197,6 +211,15 @@ impl StoreBackend for BucketStore {
     fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>> {
         let at = self.shared.at(StoreOperation::Size, path);
         self.with_deadline(at.clone(), self.shared.size(at))
+    }
+
+    fn read_label<'a>(
+        &'a self,
+        path: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, StoreError>> {
+        let at = self.shared.at(StoreOperation::Read, path);
+        self.with_deadline(at.clone(), self.shared.read_label(at, name))
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
@@ -249,42 +272,29 @@ impl BucketState {
     async fn entries(
         &self,
         prefix: &str,
-        recursive: bool,
+        options: ListOptions,
     ) -> Result<Vec<opendal::Entry>, StoreError> {
         check_prefix(prefix)?;
-        let options = ListOptions { recursive, ..ListOptions::default() };
         let listed = self.operator().list_options(prefix, options).await;
         listed.map_err(|e| classify_error(self.at(StoreOperation::List, prefix), &e))
     }
 
-    async fn delete(&self, at: StoreRequest) -> Result<FreedBytes, StoreError> {
+    async fn read_label(&self, at: StoreRequest, name: &str) -> Result<Option<String>, StoreError> {
         check_path(&at.path)?;
-        if let ObjectLock::Locked(lock) = self.object_lock(at.clone()).await?
-            && lock.holds(jiff::Timestamp::now())
-        {
-            let until = match lock.until {
-                Some(until) => Some(until.to_string()),
-                None => {
-                    (lock.mode == Lock::LEGAL_HOLD).then(|| "its legal hold is lifted".to_owned())
-                }
-            };
-            return Err(StoreError::Locked { at, until });
-        }
-        match with_headers(self.operator().delete(&at.path)).await {
-            (Err(e), _) if e.kind() != ErrorKind::NotFound => Err(classify_error(at, &e)),
-            (_, headers) => Ok(parse_freed_bytes(&headers)),
-        }
+        let failed = |e| classify_error(at.clone(), &e);
+        let (found, headers) = with_headers(self.operator().stat(&at.path)).await;
+        let found = found.map_err(failed)?;
+        let has_tags = headers.get("x-ms-tag-count").is_some_and(|count| count != "0");
+        let Some(tag_reader) = self.connection.tag_reader.as_ref().filter(|_| has_tags) else {
+            return Ok(found.user_metadata().and_then(|all| all.get(name).map(str::to_owned)));
+        };
+        let tags = tag_reader.read(&at.path).await.map_err(failed)?.to_bytes();
+        Ok(find_tag(&String::from_utf8_lossy(&tags), name).map(str::to_owned))
     }
+}
 
-    /// What the headers of an object say of its lock.
-    async fn object_lock(&self, at: StoreRequest) -> Result<ObjectLock, StoreError> {
-        if !self.connection.has_object_lock {
-            return Ok(ObjectLock::Untold);
-        }
-        match with_headers(self.operator().stat(&at.path)).await {
-            (Ok(_), headers) => Ok(lock(&headers)),
-            (Err(e), _) if e.kind() == ErrorKind::NotFound => Ok(ObjectLock::Untold),
-            (Err(e), _) => Err(classify_error(at, &e)),
-        }
-    }
+/// The value of a tag in Azure's list of them. Tags have no character that XML escapes.
+fn find_tag<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<Key>{name}</Key>"))?;
+    Some(rest.trim_start().strip_prefix("<Value>")?.split_once('<')?.0)
 }

@@ -1,6 +1,7 @@
 //! Buckets on real S3 servers: SeaweedFS, which can do all that is asked for, and rclone, which cannot.
 
 mod common;
+mod providers;
 
 use common::{conforms, content, one_creator_wins, paths, read_all, write_all};
 use std::error::Error;
@@ -200,5 +201,7 @@ async fn a_locked_object_is_not_deleted() {
         assert!(!error.is_retryable());
     }
     store.delete("free").await.unwrap();
+    let error = store.delete("locked").await.unwrap_err();
+    assert!(matches!(error, StoreError::Locked { .. }), "one free object says nothing of others");
     assert_eq!(paths(&store, "").await, ["large", "locked"]);
 }

@@ -16,6 +16,7 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::{LazyLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -26,6 +27,15 @@ const FOLDER_ATTEMPTS_MAX: u32 = 100;
 /// How often, and after which pause, a claim is tried that another process has: for ten seconds.
 const CLAIM_TRIES: u32 = 200;
 const CLAIM_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a file aside must have been left alone before it is removed, where no lock tells whether its writer lives.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+
+/// Names the running kernel. Whoever has the same sees our locks, on any file system that has locks.
+static BOOT_ID: LazyLock<String> = LazyLock::new(|| {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    id.map_or_else(|_| random_name(), |id| id.trim().to_owned())
+});
 
 /// A file in the hidden folder, locked. Dropped, it removes what is still there under its name.
 pub(super) struct FileAside {
@@ -46,7 +56,7 @@ impl FileAside {
 
     fn create_locked(folder: &Path) -> io::Result<Self> {
         loop {
-            let path = folder.join(random_name());
+            let path = folder.join(random_name()).with_extension(&*BOOT_ID);
             let created =
                 OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
             let file = match created {
@@ -57,7 +67,7 @@ impl FileAside {
             FolderOwner::of(folder)?.give_file(&file)?;
             let aside = Self { file, path };
             match flock(&aside.file, FlockOperation::LockExclusive) {
-                // Without locks nobody sweeps either.
+                // Without locks, its age tells who sweeps.
                 Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::NOLCK | Errno::INVAL) => {}
                 Err(e) => return Err(e.into()),
             }
@@ -80,7 +90,7 @@ impl FileAside {
             if FolderOwner::of(folder)?.give_file(&self.file)? {
                 self.file.sync_all()?;
             }
-            self.place(&target)
+            self.place(root, &target)
         };
         while let Err(e) = place() {
             match e.kind() {
@@ -96,8 +106,11 @@ impl FileAside {
     }
 
     /// Gives it the name `target`, unless that is taken.
-    fn place(&self, target: &Path) -> io::Result<()> {
-        durable::rename_new(&self.path, target, || self.claim(target))
+    fn place(&self, root: &FolderRoot, target: &Path) -> io::Result<()> {
+        durable::rename_new(&self.path, target, || {
+            root.needs_claims.store(true, Ordering::Relaxed);
+            self.claim(target)
+        })
     }
 
     /// The right to be the only one who gives a file that name, for file systems that cannot tell whether it is taken, as
@@ -122,7 +135,7 @@ impl NameClaim {
             let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
             match created {
                 Ok(file) => {
-                    // Locked, it is not swept; without locks nobody sweeps.
+                    // Locked, it is not swept; without locks, only when it is old.
                     let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
                     return Ok(Self { path, _locked: file });
                 }
@@ -155,11 +168,24 @@ impl Drop for FileAside {
 fn remove_abandoned_files(folder: &Path) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     for entry in entries.flatten() {
-        let Ok(file) = File::open(entry.path()) else { continue };
-        if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
-            drop(fs::remove_file(entry.path()));
+        let path = entry.path();
+        // NFS gives an exclusive lock only on a file that is open for writing.
+        let Ok(file) = OpenOptions::new().read(true).write(true).open(&path) else { continue };
+        let is_of_this_kernel = path.extension().is_none_or(|boot| *boot == **BOOT_ID);
+        let is_abandoned = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK) => false,
+            Ok(()) if is_of_this_kernel => true,
+            _ => is_left_alone(&file),
+        };
+        if is_abandoned {
+            drop(fs::remove_file(path));
         }
     }
+}
+
+fn is_left_alone(file: &File) -> bool {
+    let modified = file.metadata().and_then(|metadata| metadata.modified());
+    modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
 }
 
 /// Makes a folder and those above it, each synced into the one above. They belong to whom that one belongs.
@@ -194,6 +220,17 @@ fn make_folder(folder: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{super::FolderStore, *};
+
+    #[test]
+    fn a_file_of_another_machine_is_swept_only_when_it_is_old() {
+        let folder = tempfile::tempdir().unwrap();
+        let ours = format!("dead.{}", *BOOT_ID);
+        let paths = [&ours, "old.elsewhere", "busy.elsewhere"].map(|name| folder.path().join(name));
+        let files = paths.each_ref().map(|path| File::create(path).unwrap());
+        files[1].set_modified(std::time::SystemTime::now() - ABANDONED_AFTER * 2).unwrap();
+        remove_abandoned_files(folder.path());
+        assert_eq!(paths.map(|path| path.exists()), [false, false, true]);
+    }
 
     #[test]
     fn without_links_one_of_many_gets_the_name_and_no_claim_stays() {

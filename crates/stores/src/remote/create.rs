@@ -6,8 +6,8 @@
 //!   random mark in its metadata, and one that is there already with our mark is a success.
 //! * A store that ignores the condition is found out by trying ([`BucketState::heeds_conditions`]), where the provider is not known.
 //!   There we look whether the object is there just before: two writers at the same instant could both succeed.
-//! * So they could with a large object in GCS (OpenDAL 0.59 sends no condition when it completes one), and at an endpoint that
-//!   is not the provider's (SeaweedFS does not heed the condition there). Here too we look just before. What commits a backup
+//! * So they could with a large object at an endpoint that is not the provider's (SeaweedFS does not heed the condition there).
+//!   Here too we look just before, and in GCS, where the condition goes with the beginning of the upload. What commits a backup
 //!   is its manifest, a small object, and the path of a large one is its writer's alone.
 
 use super::BucketState;
@@ -45,7 +45,7 @@ impl BucketState {
                 Err(e) if is_taken(&e) => return Ok(true),
                 // Some servers refuse the condition itself; then a plain put works.
                 Err(e) => match classify_error(at.clone(), &e) {
-                    StoreError::Io { .. } => {
+                    StoreError::Refused { .. } | StoreError::Io { .. } => {
                         let plain =
                             self.put_object(PROBE, note.into(), WriteOptions::default()).await;
                         return plain.map(|()| false).map_err(|e| classify_error(at, &e));

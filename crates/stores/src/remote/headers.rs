@@ -14,6 +14,11 @@ pub(super) fn parse_freed_bytes(headers: &http::HeaderMap) -> FreedBytes {
     if is_kept { FreedBytes::Nothing } else { FreedBytes::Space }
 }
 
+/// Whether the answer is about one version of an object, as it is only in a bucket that keeps versions.
+pub(super) fn names_version(headers: &http::HeaderMap) -> bool {
+    headers.get("x-amz-version-id").is_some_and(|version| version != "null")
+}
+
 /// What an object's headers say of its lock.
 pub(super) fn lock(headers: &http::HeaderMap) -> ObjectLock {
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok());

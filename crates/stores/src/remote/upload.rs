@@ -19,9 +19,11 @@ use std::sync::Arc;
 /// Bytes of the first parts of an upload.
 const PART_BYTES_MIN: u64 = 8 << 20;
 
-/// After so many parts the next ones are twice as large: 10,000 parts, which is all S3 takes, then hold 8 TiB, which is more than
-/// an object can have.
-const PARTS_PER_SIZE: u32 = 1_000;
+/// So many parts have that size, 70 GiB in all: Cloudflare's R2 takes only uploads whose parts are equal.
+const EQUAL_PARTS: u32 = 9_000;
+
+/// Beyond those, the size doubles after so many parts, so that the 10,000 which S3 takes hold more than a TiB.
+const PARTS_PER_SIZE: u32 = 100;
 
 /// A large object on its way.
 pub(super) struct BucketWriter {
@@ -83,28 +85,7 @@ impl BucketWriter {
         self.parts += 1;
         let at = self.at(operation);
         let writer = self.writer.as_mut().expect("checked by the callers");
-        writer
-            .write(part)
-            .await
-            .map_err(|e| self.refused_part(&e).unwrap_or_else(|| classify_error(at, &e)))
-    }
-
-    /// OpenDAL sends the header for encryption with each part, where Amazon does not take it. Small objects go through, so
-    /// this is only found out now.
-    fn refused_part(&self, error: &opendal::Error) -> Option<StoreError> {
-        let is_meant = self.shared.connection.has_encryption_header
-            && self.parts > 1
-            && matches!(
-                classify_error(self.at(StoreOperation::Write), error),
-                StoreError::Io { .. }
-            );
-        is_meant.then(|| StoreError::BadOption {
-            url: self.shared.url.clone(),
-            option: "sse".to_owned(),
-            reason: "this store does not take it with objects that are sent in parts; leave it out, and set the \
-                     bucket's default encryption, which does the same"
-                .to_owned(),
-        })
+        writer.write(part).await.map_err(|e| classify_error(at, &e))
     }
 
     async fn add(&mut self, mut bytes: Bytes) -> Result<(), StoreError> {
@@ -150,7 +131,7 @@ impl BucketWriter {
                 return Err(StoreError::Exists { at });
             }
         }
-        Err(self.refused_part(&error).unwrap_or_else(|| classify_error(at, &error)))
+        Err(classify_error(at, &error))
     }
 
     async fn give_up(&mut self) -> Result<(), StoreError> {
@@ -197,7 +178,8 @@ impl Drop for BucketWriter {
 
 /// Bytes of the part after so many others.
 fn part_bytes(parts: u32) -> u64 {
-    PART_BYTES_MIN << (parts / PARTS_PER_SIZE).min(9)
+    let doublings = parts.checked_sub(EQUAL_PARTS).map_or(0, |beyond| beyond / PARTS_PER_SIZE + 1);
+    PART_BYTES_MIN << doublings.min(9)
 }
 
 const _: () = assert!(PART_BYTES_MIN << 9 <= 5 << 30, "S3's largest part");
@@ -207,10 +189,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ten_thousand_parts_hold_the_largest_object() {
-        let bytes: u64 = (0..10_000).map(part_bytes).sum();
-        assert!(bytes > 5 << 40, "S3's largest object");
-        assert_eq!(part_bytes(999), 8 << 20);
-        assert_eq!(part_bytes(1_000), 16 << 20);
+    fn parts_are_equal_up_to_70_gib_and_ten_thousand_hold_a_tib() {
+        let sizes = || (0..10_000).map(part_bytes);
+        assert!(sizes().take_while(|bytes| *bytes == part_bytes(0)).sum::<u64>() >= 70 << 30);
+        assert!(sizes().sum::<u64>() > 1 << 40);
     }
 }

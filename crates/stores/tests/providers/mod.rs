@@ -1,0 +1,131 @@
+//! What providers document and no emulator does, against a mock, through all layers and retries.
+
+use crate::{
+    common::{conforms, content, paths, read_all, write_all},
+    open, text,
+};
+use serde_json::json;
+use stores::FreedBytes;
+use testbed::{Identity, MockStore};
+
+/// The size of an object that is sent in three parts.
+const IN_PARTS: usize = 17 << 20;
+
+#[tokio::test]
+async fn oss_takes_the_signature_of_every_kind_of_request() {
+    let mock = MockStore::start(json!({}));
+    conforms(&open(&mock.url("oss"), Identity::Admin)).await;
+    assert!(open(&mock.url("oss"), Identity::WrongSecret).list("").await.unwrap_err().is_denied());
+}
+
+#[tokio::test]
+async fn large_objects_arrive_whatever_the_store_asks_for() {
+    let content = content(IN_PARTS);
+    for (scheme, settings, rules) in [
+        ("s3", "&sse=kms&sse-kms-key=k", json!({"sse": "aws:kms"})),
+        ("s3", "&sse=aes256&checksum=md5", json!({"sse": "AES256"})),
+        ("s3", "", json!({"locked": true, "lose_completion": true})),
+        ("oss", "", json!({"lose_completion": true})),
+    ] {
+        let mock = MockStore::start(rules.clone());
+        let store = open(&(mock.url(scheme) + settings), Identity::Admin);
+        let written = write_all(&store, "large", &content).await;
+        written.unwrap_or_else(|error| panic!("{scheme}, {rules}: {}", text(&error)));
+        assert!(read_all(&store, "large").await.unwrap() == content, "{scheme}, {rules}");
+    }
+}
+
+#[tokio::test]
+async fn a_store_without_conditions_is_found_out_and_nothing_is_overwritten() {
+    for (scheme, conditions) in [("oss", "ignored"), ("s3", "refused")] {
+        let mock = MockStore::start(json!({"conditions": conditions}));
+        let store = open(&mock.url(scheme), Identity::Admin);
+        store.create("x", "first".into()).await.unwrap();
+        assert!(!store.is_create_only(), "{scheme}");
+        assert!(store.create("x", "second".into()).await.unwrap_err().is_exists(), "{scheme}");
+        assert_eq!(store.read("x", 9).await.unwrap(), "first");
+    }
+}
+
+#[tokio::test]
+async fn the_cause_of_a_failure_is_named() {
+    let mock = MockStore::start(json!({}));
+    for (scheme, status, code, named, is_retryable) in [
+        ("s3", 400, "KMS.DisabledException", "refuses the request", false),
+        ("s3", 301, "PermanentRedirect", "refuses the request", false),
+        ("s3", 403, "InvalidObjectState", "refuses the request", false),
+        ("s3", 400, "BadDigest", "failed", true),
+        ("s3", 403, "QuotaExceeded", "no space left", true),
+        ("s3", 400, "XMinioAdminBucketQuotaExceeded", "no space left", true),
+        ("s3", 403, "RequestTimeTooSkewed", "clocks", false),
+        ("s3", 400, "ExpiredToken", "access denied", false),
+        ("s3", 503, "SlowDown", "answers with an error", true),
+        ("s3", 502, "", "answers with an error", true),
+        ("oss", 404, "NoSuchBucket", "no such bucket", false),
+        ("oss", 403, "RequestTimeTooSkewed", "clocks", false),
+        ("gcs", 429, "rateLimitExceeded", "answers with an error", true),
+        ("gcs", 400, "invalid", "refuses the request", false),
+        ("azblob", 403, "AuthenticationFailed", "access denied", false),
+        ("azblob", 409, "BlobArchived", "refuses the request", false),
+        ("azblob", 503, "ServerBusy", "answers with an error", true),
+    ] {
+        mock.set_rules(json!({"refuse": {"status": status, "code": code}}));
+        let store = open(&mock.url(scheme), Identity::Admin);
+        let error = store.create("x", "x".into()).await.unwrap_err();
+        assert!(error.to_string().contains(named), "{scheme}, {code}: {}", text(&error));
+        assert!(text(&error).contains(code), "{scheme}: {}", text(&error));
+        assert_eq!(error.is_retryable(), is_retryable, "{scheme}, {code}");
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_clock_is_told_by_the_date_where_no_code_tells_it() {
+    let date = "Sat, 01 Jan 2000 00:00:00 GMT";
+    let refusal = json!({"status": 403, "code": "AuthenticationFailed", "date": date});
+    let mock = MockStore::start(json!({"refuse": refusal}));
+    for scheme in ["s3", "azblob"] {
+        let error = open(&mock.url(scheme), Identity::Admin).size("x").await.unwrap_err();
+        assert!(error.to_string().contains("clocks"), "{scheme}: {}", text(&error));
+    }
+}
+
+#[tokio::test]
+async fn locks_and_holds_of_all_providers_are_known() {
+    let mock = MockStore::start(json!({}));
+    for (scheme, status, code) in [
+        ("gcs", 403, "retentionPolicyNotMet"),
+        ("gcs", 403, "objectUnderActiveHold"),
+        ("azblob", 409, "BlobImmutableDueToPolicy"),
+        ("azblob", 409, "BlobImmutableDueToLegalHold"),
+        ("oss", 409, "FileImmutable"),
+    ] {
+        mock.set_rules(json!({"refuse": {"status": status, "code": code}}));
+        let error = open(&mock.url(scheme), Identity::Admin).delete("x").await.unwrap_err();
+        assert!(error.to_string().contains("it is locked"), "{code}: {}", text(&error));
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_deleted_while_its_lock_cannot_be_asked_for() {
+    let mock = MockStore::start(json!({"locked": true}));
+    let store = open(&mock.url("s3"), Identity::Admin);
+    store.create("x", "x".into()).await.unwrap();
+    mock.set_rules(json!({"refuse": {"method": "HEAD", "status": 503, "code": "SlowDown"}}));
+    assert!(store.delete("x").await.unwrap_err().is_retryable());
+    assert_eq!(mock.count_requests("HEAD", "/x"), 2, "it is asked again");
+    assert_eq!(paths(&store, "").await, ["x"]);
+}
+
+#[tokio::test]
+async fn locks_are_asked_for_only_where_there_are_versions() {
+    for (versions, freed, asked) in [(false, FreedBytes::Space, 1), (true, FreedBytes::Nothing, 3)]
+    {
+        let mock = MockStore::start(json!({"versions": versions}));
+        let store = open(&mock.url("s3"), Identity::Admin);
+        for path in ["a", "b", "c"] {
+            store.create(path, "x".into()).await.unwrap();
+            assert_eq!(store.delete_freeing(path).await.unwrap(), freed);
+        }
+        assert_eq!(mock.count_requests("HEAD", ""), asked);
+    }
+}
