@@ -22,9 +22,11 @@ use std::{
     fmt,
 };
 use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
+use window::SearchWindow;
 
 mod find;
 pub mod order;
+mod window;
 
 pub use find::{FindError, FoundBackup, Target, TargetError, UnfitReason};
 pub use order::{FallenRevision, Timeline};
@@ -218,13 +220,25 @@ impl Repository {
         cluster: &ClusterName,
         parallel: usize,
     ) -> Result<Listing, RepositoryError> {
-        self.list_backups(cluster, Known::new(), parallel).await
+        self.list_backups(cluster, Known::new(), parallel, None).await
     }
 
     /// Lists again, and reads only manifests that are new since `before`.
     pub async fn backups_again(&self, before: Listing) -> Result<Listing, RepositoryError> {
         let cluster = before.cluster.clone();
-        self.list_backups(&cluster, before.into_known(), REQUESTS_PARALLEL).await
+        self.list_backups(&cluster, before.into_known(), REQUESTS_PARALLEL, None).await
+    }
+
+    /// Lists as many backups as [`Listing::find`] needs for this target. Names tell which those are, so in most repositories a
+    /// few manifests are read, however many there are. The listing is of no use for any other question.
+    pub async fn backups_near(
+        &self,
+        cluster: &ClusterName,
+        target: &Target,
+        now: Timestamp,
+    ) -> Result<Listing, RepositoryError> {
+        let window = SearchWindow::new(target, now);
+        self.list_backups(cluster, Known::new(), REQUESTS_PARALLEL, Some(window)).await
     }
 
     async fn list_backups(
@@ -232,6 +246,7 @@ impl Repository {
         cluster: &ClusterName,
         known: Known,
         parallel: usize,
+        window: Option<SearchWindow<'_>>,
     ) -> Result<Listing, RepositoryError> {
         let prefix = backups_folder(cluster);
         let (entries, checks, began_anew) = futures::try_join!(
@@ -241,30 +256,37 @@ impl Repository {
         )?;
         let last_verified = last_verified(&checks);
 
-        let folders: Vec<_> = into_folders(&prefix, entries).into_iter().collect();
-        let known = &known;
-        let read = folders
-            .into_iter()
-            .map(|(id, objects)| async move { self.read_folder(id, objects, known).await });
-        let mut folders = stream::iter(read).buffer_unordered(parallel.max(1));
-
+        let mut unread = into_folders(&prefix, entries);
         let (mut backups, mut orphans, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
-        while let Some(folder) = folders.next().await {
-            match folder? {
-                FolderContent::Backup(mut backup) => {
-                    backup.last_check = last_verified.get(&backup.id()).copied();
-                    backups.push(*backup);
+        let known = &known;
+        for round in 0.. {
+            let ids: Vec<_> = unread.keys().copied().collect();
+            let ids = match &window {
+                Some(window) => window.choose_next(ids, &backups, round),
+                None => ids,
+            };
+            if ids.is_empty() {
+                break;
+            }
+            let chosen: Vec<_> = ids.iter().filter_map(|id| unread.remove_entry(id)).collect();
+            let read = chosen
+                .into_iter()
+                .map(|(id, objects)| async move { self.read_folder(id, objects, known).await });
+            let mut folders = stream::iter(read).buffer_unordered(parallel.max(1));
+            while let Some(folder) = folders.next().await {
+                match folder? {
+                    FolderContent::Backup(backup) => backups.push(*backup),
+                    FolderContent::Orphan(orphan) => orphans.push(orphan),
+                    FolderContent::Unreadable(folder) => unreadable.push(folder),
+                    FolderContent::Gone => {}
                 }
-                FolderContent::Orphan(orphan) => orphans.push(orphan),
-                FolderContent::Unreadable(folder) => unreadable.push(folder),
-                FolderContent::Gone => {}
             }
         }
-        drop(folders);
         // Read last: a pin on a backup of this listing that was set meanwhile is seen.
         let pins = self.read_pins(cluster).await?;
         for backup in &mut backups {
             backup.pins = pins.on(backup.id());
+            backup.last_check = last_verified.get(&backup.id()).copied();
         }
         order::sort_newest_first(&mut backups, &began_anew);
         orphans.sort_by_key(|orphan| orphan.id);

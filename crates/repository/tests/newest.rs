@@ -260,3 +260,76 @@ fn a_manifest_without_doubt_and_one_of_a_later_version_are_read() {
         assert_eq!(manifest.etcd.doubt, Some(read));
     }
 }
+
+#[tokio::test]
+async fn one_backup_of_hundreds_is_found_by_a_few_manifests() {
+    let place = place().await;
+    let day = |n: u64| days_ago(301 - i64::try_from(n).unwrap());
+    let ids: Vec<_> = (1..=300).map(|n| live(&place, "c", n * 10, day(n))).collect();
+    for (target, expected, manifests) in [
+        (Target::Newest, ids[299], 4),
+        (Target::Name(ids[7].to_string()), ids[7], 1),
+        (Target::Revision(Revision(1005)), ids[99], 4),
+        (Target::Time(day(200)), ids[199], 4),
+    ] {
+        let (store, faults) = stores::testing::faulty(place.store.clone());
+        let repository = repository::Repository::open(store).await.unwrap();
+        let near = repository.backups_near(&place.cluster, &target, now()).await.unwrap();
+        assert_eq!(near.find(&target, now()).unwrap().backup.id(), expected, "{target:?}");
+        let read = faults.log().iter().filter(|line| line.ends_with("manifest.json")).count();
+        assert_eq!(read, manifests, "{target:?}");
+    }
+}
+
+/// Goal: to read fewer manifests changes no choice. Method: histories of a backup a day, in which something happens on one day
+/// and lasts for some; every kind of target is sought both ways.
+#[tokio::test]
+async fn a_few_manifests_lead_to_the_same_backup_as_all() {
+    type Mishap = fn(&Place, u64, Timestamp) -> BackupId;
+    let mishaps: [Mishap; 6] = [
+        |place, _, at| live(place, "c", 5, at),
+        |place, _, at| live(place, "other", 5, at),
+        |place, revision, at| live(place, "c", revision + 9000, at),
+        |place, revision, at| {
+            live(place, "c", revision + 5, at + jiff::SignedDuration::from_hours(9000))
+        },
+        |place, revision, at| changed(place, revision + 5, at, |it| it.object.stored.bytes += 1),
+        // Cut off behind the name of the backup before, but not as far as its data.
+        |place, revision, at| {
+            changed(place, revision + 1, at, |it| it.etcd.doubt = Some(SourceDoubt::NoLeader))
+        },
+    ];
+    for (kind, mishap) in mishaps.iter().enumerate() {
+        for days in [2..3, 5..15, 10..20, 19..20] {
+            let place = place().await;
+            let (mut revision, mut targets) =
+                (100, vec![Target::Newest, Target::Revision(Revision(1))]);
+            for day in 0..20 {
+                let at = days_ago(21 - day);
+                let id = if days.contains(&day) {
+                    mishap(&place, revision, at)
+                } else {
+                    revision += 10;
+                    changed(&place, revision, at, |it| it.etcd.revision.0 += 3)
+                };
+                if day % 3 == 1 {
+                    let revision =
+                        Target::Revision(Revision(i64::try_from(revision).unwrap() + day % 5));
+                    targets.extend([Target::Name(id.to_string()), Target::Time(at), revision]);
+                }
+            }
+            let all = list(&place).await;
+            for target in
+                targets.iter().chain([&Target::Name("1".into()), &Target::Name("x".into())])
+            {
+                let near = place.repository.backups_near(&place.cluster, target, now()).await;
+                let choice = |listing: &Listing| {
+                    let found = listing.find(target, now());
+                    found
+                        .map(|it| (it.backup.id(), it.backup.dated, it.skipped, it.fallen, it.next))
+                };
+                assert_eq!(choice(&near.unwrap()), choice(&all), "{kind}, {days:?}, {target:?}");
+            }
+        }
+    }
+}

@@ -106,7 +106,7 @@ impl KeepArgs {
         target: &Target,
         name: &PinName,
     ) -> Result<(), Failure> {
-        let listing = repository.backups(cluster).await?;
+        let listing = repository.backups_near(cluster, target, Timestamp::now()).await?;
         let found = listing.find(target, Timestamp::now())?;
         warn_fallen(found.fallen.as_ref());
         let backup = found.backup;

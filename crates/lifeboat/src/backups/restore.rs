@@ -128,11 +128,14 @@ impl RestoreArgs {
         let (repository, found, next, with_files) = context.block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let listing = repository.backups(&cluster).await?;
+            let listing = repository.backups_near(&cluster, &self.at, Timestamp::now()).await?;
             warn_unreadable(&listing);
             let FoundBackup { backup, is_exact, skipped, fallen, next } =
                 listing.find(&self.at, Timestamp::now())?;
-            let with_files = newest_with_files(&listing.backups);
+            let with_files = match self.include_to.is_some() && backup.manifest.include.is_none() {
+                true => newest_with_files(&repository.backups(&cluster).await?.backups),
+                false => None,
+            };
             Ok((repository, (backup.clone(), is_exact, skipped, fallen), next, with_files))
         })?;
         let (ListedBackup { manifest, dated, .. }, is_exact, skipped, fallen) = found;

@@ -37,7 +37,7 @@ impl ShowArgs {
         let (url, backup) = context.block_on(async {
             let repository = self.repository.open().await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let listing = repository.backups(&cluster).await?;
+            let listing = repository.backups_near(&cluster, &self.target, Timestamp::now()).await?;
             warn_unreadable(&listing);
             let found = listing.find(&self.target, Timestamp::now())?;
             warn_fallen(found.fallen.as_ref());

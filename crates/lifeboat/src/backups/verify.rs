@@ -205,7 +205,10 @@ impl VerifyArgs {
         sought: &mut Sought,
     ) -> Result<(usize, Option<Failure>), Failure> {
         let begun = Timestamp::now();
-        let mut listing = repository.backups(cluster).await?;
+        let mut listing = match self.single_target() {
+            Some(target) => repository.backups_near(cluster, target, begun).await?,
+            None => repository.backups(cluster).await?,
+        };
         listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));
         let mut failure = unreadable_failure(&listing);
         let SelectedBackups { share, backups } = self.choose(repository, &listing, sought).await?;
@@ -238,6 +241,16 @@ impl VerifyArgs {
         }
         let looked_at = checked.sound.len() + checked.damaged.len() + checked.unknown.len();
         told.map(|()| (looked_at, failure))
+    }
+
+    /// The one backup that is meant, if it can be found without the manifests of all.
+    fn single_target(&self) -> Option<&Target> {
+        match (self.targets.as_slice(), self.which()) {
+            _ if self.filter.since.is_some() || self.filter.until.is_some() => None,
+            ([], CheckSelection::Newest) => Some(&Target::Newest),
+            ([target], _) => Some(target),
+            _ => None,
+        }
     }
 
     fn which(&self) -> CheckSelection {

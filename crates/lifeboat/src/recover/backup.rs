@@ -410,7 +410,7 @@ impl BackupArgs {
                 }
             };
             let cluster = one_cluster(&repository, said.as_ref()).await?;
-            let listing = repository.backups(&cluster).await?;
+            let listing = repository.backups_near(&cluster, &target, Timestamp::now()).await?;
             warn_unreadable(&listing);
             let found = listing.find(&target, Timestamp::now()).map_err(|error| {
                 let help = match &error {

@@ -339,7 +339,10 @@ async fn find_backup(
     let at: listing::Target = at.parse().map_err(|e| wrong("spec.source.store.at", &e))?;
     let failed = |error: &repository::RepositoryError| Failure::caused_by(error);
     let repository = Repository::open(store).await.map_err(|error| failed(&error))?;
-    let listing = repository.backups(&cluster).await.map_err(|error| failed(&error))?;
+    let listing = repository
+        .backups_near(&cluster, &at, Timestamp::now())
+        .await
+        .map_err(|error| failed(&error))?;
     let found = listing.find(&at, Timestamp::now()).map_err(|error| {
         let remedy = "make an EtcdRestore of another; `lifeboat list` shows what is in the store";
         let failure = Failure::of_setting("spec.source", &error, remedy);

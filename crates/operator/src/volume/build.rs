@@ -129,8 +129,8 @@ impl SnapshotSource {
         match (&contents.backup, &contents.object) {
             (Some((cluster, id)), _) => {
                 let repository = Repository::open(store).await?;
-                let listing = repository.backups(cluster).await?;
                 let target = listing::Target::Name(id.to_string());
+                let listing = repository.backups_near(cluster, &target, Timestamp::now()).await?;
                 let found = listing.find(&target, Timestamp::now())?;
                 let manifest = Box::new(found.backup.manifest.clone());
                 let store = repository.store().clone();

@@ -15,8 +15,14 @@ pub const CLAIMS_KEPT: u64 = 4;
 
 const _: () = assert!(CLAIMS_KEPT >= 1, "the head itself must never be deleted");
 
-/// How many old claims are deleted from either end when a new one is written.
+/// How many of the newest claims that are no longer needed are deleted when a new one is written.
 const FORGOTTEN_AT_ONCE: usize = 4;
+
+/// How far back a writer at work looks in the chain.
+const RECENT_CLAIMS: u64 = CLAIMS_KEPT + FORGOTTEN_AT_ONCE as u64;
+
+/// How many of the oldest claims are deleted at a release: more than a backup of twenty minutes adds.
+const OLDEST_AT_ONCE: usize = 64;
 
 /// The most bytes of a claim.
 const CLAIM_BYTES_MAX: u64 = 64 << 10;
@@ -87,7 +93,7 @@ pub(super) async fn read_head_claim(
 ) -> Result<Option<WriterClaim>, LeaseError> {
     let mut highest = None;
     for _ in 0..READS_MAX {
-        highest = list_numbers(store, cluster).await?.pop();
+        highest = list_numbers(store, cluster, 0).await?.pop();
         let Some(number) = highest else { return Ok(None) };
         if let Some(claim) = read_claim(store, cluster, number).await? {
             return Ok(Some(claim));
@@ -121,7 +127,9 @@ pub(super) async fn append_claim(
             Ok(None) | Err(_) => return Err(LeaseError::store("say who writes", error)),
         }
     }
-    let numbers = list_numbers(store, cluster).await?;
+    // Where claims cannot be deleted there are thousands. All of them are listed only when the work is done.
+    let after = if claim.released { 0 } else { claim.number.saturating_sub(RECENT_CLAIMS) };
+    let numbers = list_numbers(store, cluster, after).await?;
     if numbers.last() != Some(&claim.number) {
         return Ok(AppendResult::Overtaken);
     }
@@ -149,17 +157,24 @@ async fn delete_old_claims(store: &Store, cluster: &ClusterName, numbers: &[u64]
             break;
         }
     }
-    for number in older.iter().take(FORGOTTEN_AT_ONCE) {
+    for number in older.iter().take(OLDEST_AT_ONCE) {
         if !delete(number).await {
             break;
         }
     }
 }
 
-/// The numbers that there are, sorted.
-async fn list_numbers(store: &Store, cluster: &ClusterName) -> Result<Vec<u64>, LeaseError> {
+/// The numbers above `after` that there are, sorted. The first claim has number 1.
+async fn list_numbers(
+    store: &Store,
+    cluster: &ClusterName,
+    after: u64,
+) -> Result<Vec<u64>, LeaseError> {
     let prefix = claims_folder(cluster);
-    let entries = store.list(&prefix).await;
+    let entries = match after {
+        0 => store.list(&prefix).await,
+        _ => store.list_after(&prefix, &claim_path(cluster, after)).await,
+    };
     let entries = entries.map_err(|source| LeaseError::store("see who writes", source))?;
     let number = |path: &str| {
         let digits = path.strip_prefix(&prefix)?.strip_suffix(".json")?;

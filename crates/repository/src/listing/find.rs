@@ -126,11 +126,8 @@ impl Listing {
         let mut matching: Vec<&ListedBackup> = match target {
             Target::Name(name) => return self.find_by_name(name),
             Target::Newest => self.newest_first(now),
-            Target::Revision(revision) => {
-                self.backups.iter().filter(|b| b.manifest.etcd.revision <= *revision).collect()
-            }
-            Target::Time(time) => {
-                self.backups.iter().filter(|b| b.manifest.started <= *time).collect()
+            Target::Revision(_) | Target::Time(_) => {
+                self.backups.iter().filter(|backup| target.admits(backup)).collect()
             }
         };
         if matching.is_empty() {
@@ -187,12 +184,8 @@ impl Listing {
         if let Some(backup) = self.backups.iter().find(|backup| backup.id().to_string() == name) {
             return Ok(self.named(backup));
         }
-        let short = name.trim_start_matches('0');
-        let begins_so =
-            |b: &&ListedBackup| b.id().to_string().trim_start_matches('0').starts_with(short);
-        let matching: Vec<_> = self.backups.iter().filter(begins_so).collect();
+        let matching: Vec<_> = self.backups.iter().filter(|b| is_called(b.id(), &name)).collect();
         match matching.as_slice() {
-            _ if short.is_empty() => Err(FindError::NoSuchName { cluster, name }),
             [] => Err(FindError::NoSuchName { cluster, name }),
             [backup] => Ok(self.named(backup)),
             several => {
@@ -215,7 +208,22 @@ impl ListedBackup {
     }
 }
 
+/// Whether the backup has this name, or one that begins so. Zeros in front may be left out.
+pub(super) fn is_called(id: BackupId, name: &str) -> bool {
+    let short = name.trim_start_matches('0');
+    !short.is_empty() && id.to_string().trim_start_matches('0').starts_with(short)
+}
+
 impl Target {
+    /// Whether the backup is not beyond the revision or the time that is asked for.
+    pub(super) fn admits(&self, backup: &ListedBackup) -> bool {
+        match self {
+            Self::Newest | Self::Name(_) => true,
+            Self::Revision(revision) => backup.manifest.etcd.revision <= *revision,
+            Self::Time(time) => backup.manifest.started <= *time,
+        }
+    }
+
     fn is_met_by(&self, backup: &ListedBackup) -> bool {
         match self {
             Self::Newest | Self::Name(_) => true,
