@@ -243,11 +243,37 @@ pub async fn find_object(
     let folder = if entries.iter().any(|e| e.path.starts_with(&v2)) { v2 } else { folder };
     let below = |entry: &str| entry.strip_prefix(&folder).map(str::to_owned);
     let names = entries.iter().filter_map(|entry| below(&entry.path)).collect();
-    let picked = import::pick_backup_file(&format!("{}/{folder}", store.url()), names)?;
+    let picked = pick_not_excluded(store, &folder, names, watcher).await?;
     tell_left_out(picked.left, watcher);
     let path = format!("{folder}{}", picked.name);
     let bytes = entries.iter().find(|entry| entry.path == path).map_or(0, |entry| entry.bytes);
     Ok((path, bytes))
+}
+
+/// Picks the backup among the objects of a folder, and passes over those that are marked as excluded.
+async fn pick_not_excluded(
+    store: &Store,
+    folder: &str,
+    mut names: Vec<String>,
+    watcher: &Watcher,
+) -> Result<import::PickedFile, FetchError> {
+    loop {
+        let mut picked =
+            import::pick_backup_file(&format!("{}/{folder}", store.url()), names.clone())?;
+        let name = picked.name.clone();
+        match store.read_label(&format!("{folder}{name}"), import::ETCDBR_EXCLUDE).await {
+            Ok(Some(value)) if value == "true" => {
+                names.retain(|other| *other != name);
+                watcher.tell(Event::LeftOut(LeftOut::Excluded { name }));
+                continue;
+            }
+            Ok(_) => {}
+            // In Azure, to read tags is a right of its own.
+            Err(error) if error.is_denied() => picked.left.push(LeftOut::Tags { name }),
+            Err(error) => return Err(error.into()),
+        }
+        return Ok(picked);
+    }
 }
 
 fn tell_left_out(left: Vec<LeftOut>, watcher: &Watcher) {

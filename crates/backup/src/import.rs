@@ -16,6 +16,7 @@ mod lzw;
 mod names;
 
 pub use layers::{Layer, LayerError};
+pub(crate) use names::ETCDBR_EXCLUDE;
 pub use names::{LeftOut, PickedFile};
 
 use advice::{Advice, Explain, advise};

@@ -221,6 +221,10 @@ fn only_file(archive: &mut zip::ZipArchive<BufReader<File>>) -> Result<usize, La
         let entry = archive.by_index_raw(place).map_err(LayerError::Zip)?;
         if entry.is_file() {
             let name = entry.name().map_err(LayerError::Zip)?;
+            // RKE1 packs the state of its cluster beside the snapshot.
+            if name.ends_with(".rkestate") {
+                continue;
+            }
             // Cut and escaped: it is printed.
             files.push((
                 place,

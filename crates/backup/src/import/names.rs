@@ -20,6 +20,9 @@ const ETCD_MANAGER_DATA: &str = "etcd.backup.gz";
 /// What etcd-manager writes beside a snapshot that is complete.
 const ETCD_MANAGER_META: &str = "_etcd_backup.meta";
 
+/// The label that keeps etcd-backup-restore from restoring a snapshot which cannot be deleted, if it is `true`.
+pub(crate) const ETCDBR_EXCLUDE: &str = "x-etcd-snapshot-exclude";
+
 /// Files that count although they are in a folder below the one that is searched.
 pub(super) const IN_FOLDERS: [&str; 2] = [ETCD_MANAGER_DATA, ETCD_MANAGER_META];
 
@@ -48,6 +51,16 @@ pub enum LeftOut {
         /// The newest revision in them.
         last_revision: u64,
     },
+    /// A newer snapshot that somebody has marked for etcd-backup-restore to pass over.
+    Excluded {
+        /// The name of the snapshot.
+        name: String,
+    },
+    /// The tags of the snapshot that is taken, which may not be read.
+    Tags {
+        /// The name of the snapshot.
+        name: String,
+    },
     /// Snapshots that are older.
     Older {
         /// How many older snapshots there are.
@@ -68,6 +81,15 @@ impl fmt::Display for LeftOut {
                 f,
                 "{files} incremental snapshots after it, up to revision {last_revision}, are not applied"
             ),
+            Self::Excluded { name } => {
+                write!(
+                    f,
+                    "{name} is marked {ETCDBR_EXCLUDE} and passed over; name the file to take it"
+                )
+            }
+            Self::Tags { name } => {
+                write!(f, "the tags of {name} may not be read, so {ETCDBR_EXCLUDE} is not heeded")
+            }
             Self::Older { files } => write!(f, "{files} older snapshots are left alone"),
         }
     }
@@ -94,6 +116,8 @@ pub(super) fn pick_by_name(names: &[String]) -> Result<PickedFile, NoPick> {
     }
     match names.as_slice() {
         [] => pick_etcd_manager(&deeper).ok_or(NoPick::None),
+        // Increments alone are no snapshot.
+        all if all.iter().all(|name| EtcdbrName::parse(name).is_some()) => Err(NoPick::None),
         [only] => Ok(PickedFile { name: only.clone(), left: Vec::new() }),
         several => Err(NoPick::Several(several.to_vec())),
     }

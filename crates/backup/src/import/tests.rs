@@ -114,6 +114,16 @@ fn an_archive_with_several_files_is_not_guessed_at() {
 }
 
 #[test]
+fn the_snapshot_in_an_archive_of_rke1_is_taken() {
+    let zip = "import zipfile as z; f = z.ZipFile('out', 'w'); f.write('s.db', 'backup/daily'); \
+               f.writestr('/etc/kubernetes/daily.rkestate', '{}'); f.close()";
+    let folder = made_by(&format!("python3 -c \"{zip}\""));
+    let (file, mut output) = (File::open(folder.path().join("out")).unwrap(), Vec::new());
+    unwrap("it", file, &mut output, u64::MAX, &Identities::none()).unwrap();
+    assert!(output == fs::read(folder.path().join("s.db")).unwrap());
+}
+
+#[test]
 fn no_more_is_written_than_there_is_room_for() {
     let folder = made_by("cat s.db /dev/zero | head -c 50000000 | gzip -c > out");
     let mut output = Vec::new();
