@@ -159,6 +159,19 @@ impl StatusBoard {
         }
     }
 
+    /// Records a sound verification from before this process, so that a restart does not silence the alert about its age.
+    pub fn record_earlier_verification(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        at: Timestamp,
+    ) {
+        let place = metric_labels(cluster, repository);
+        let mut places = self.places();
+        let newest = *places.entry(place.clone()).or_default().verified.get_or_insert(at);
+        self.metrics.last_verification.get_or_create(&place).set(seconds(newest));
+    }
+
     /// The verification for that slot was tried to its end. New settings do not bring it back.
     pub fn record_verification_slot(
         &self,
@@ -301,8 +314,17 @@ impl StatusBoard {
     pub fn set_min_backups(&self, cluster: &ClusterName, repository: &str, min_backups: u32) {
         let place = metric_labels(cluster, repository);
         self.metrics.min_backups.get_or_create(&place).set(i64::from(min_backups));
-        // At zero from the start: an increase is only seen from one value to the next.
-        drop(self.metrics.repositories_made.get_or_create(&place));
+    }
+
+    /// Shows a place before anything has happened there. Counters begin at zero, as an increase is only seen from one value to
+    /// the next.
+    pub fn add_place(&self, cluster: &ClusterName, repository: &str) {
+        let (place, metrics) = (metric_labels(cluster, repository), &self.metrics);
+        for counter in metrics.counters_of_places() {
+            drop(counter.get_or_create(&place));
+        }
+        drop(metrics.running.get_or_create(&ClusterLabels { cluster: cluster.to_string() }));
+        self.places().entry(place).or_default();
     }
 
     /// The status of every cluster in every repository, for `/status`.

@@ -253,7 +253,14 @@ impl Metrics {
         ] {
             gauge.remove(place);
         }
-        self.repositories_made.remove(place);
+        for counter in self.counters_of_places() {
+            counter.remove(place);
+        }
+    }
+
+    /// The counters that each cluster has in each repository.
+    pub(crate) fn counters_of_places(&self) -> [&Family<PlaceLabels, Counter>; 5] {
+        [&self.backups, &self.verified, &self.damaged, &self.pruned, &self.repositories_made]
     }
 
     /// The same of a cluster.

@@ -93,6 +93,7 @@ pub struct ClusterRunner {
     plan: ClusterPlan,
     shared: Arc<RunnerContext>,
     directive: watch::Receiver<RunnerDirective>,
+    started: Timestamp,
 }
 
 impl ClusterRunner {
@@ -102,7 +103,7 @@ impl ClusterRunner {
         shared: Arc<RunnerContext>,
         directive: watch::Receiver<RunnerDirective>,
     ) -> Self {
-        Self { plan, shared, directive }
+        Self { started: shared.clock.now(), plan, shared, directive }
     }
 
     /// Runs until it is told to stop.
@@ -297,6 +298,11 @@ impl ClusterRunner {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         match catch_panic(self.shared.jobs.survey(cluster, repository)).await {
             Ok(survey) => {
+                // Without a schedule of verifications, one that was run by hand must not raise an alert when it gets old.
+                let earlier = survey.last_verified.filter(|at| *at < self.started);
+                if let Some(at) = earlier.filter(|_| self.plan.verify.is_some()) {
+                    board.record_earlier_verification(cluster, repository, at);
+                }
                 board.record_survey(cluster, repository, &survey);
                 self.warn_if_revision_fell(repository, survey.fallen.as_ref());
                 Some(survey)

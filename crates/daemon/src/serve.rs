@@ -240,7 +240,7 @@ impl Daemon {
             backups: Semaphore::new(self.settings.parallel_backups),
             verifications: Semaphore::new(1),
         });
-        self.show_min_backups();
+        self.show_places();
         let mut before = std::mem::take(&mut self.runners);
         for running in before.values() {
             running.directive.send_replace(RunnerDirective::GiveWay);
@@ -262,9 +262,10 @@ impl Daemon {
         self.leaving.extend(before.into_values().map(|running| running.task));
     }
 
-    fn show_min_backups(&self) {
+    fn show_places(&self) {
         for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
+                self.board.add_place(&cluster.name, name);
                 let Some(policy) = self.settings.retention(cluster, name) else { continue };
                 // One is kept even where none is asked for.
                 self.board.set_min_backups(&cluster.name, name, policy.min_backups.max(1));

@@ -55,7 +55,7 @@ pub(super) struct OpenedRepository {
     access: RepositoryAccess,
     /// Where it is, as the settings say.
     pub(super) address: String,
-    probed: tokio::sync::OnceCell<bool>,
+    overwrite_warning: std::sync::Once,
 }
 
 impl Deref for OpenedRepository {
@@ -78,11 +78,14 @@ impl LiveJobs {
         let mut places = BTreeMap::new();
         for repository in &settings.repositories {
             let access = RepositoryAccess::open(repository, waiting_for(&repository.name))?;
-            let probed = tokio::sync::OnceCell::new();
+            let overwrite_warning = std::sync::Once::new();
             // One URL is another place at another endpoint.
             let endpoint = repository.options.get("endpoint").map_or("", String::as_str);
             let address = format!("{} {endpoint}", repository.url).trim_end().to_owned();
-            places.insert(repository.name.clone(), OpenedRepository { access, address, probed });
+            places.insert(
+                repository.name.clone(),
+                OpenedRepository { access, address, overwrite_warning },
+            );
         }
         Ok(Self {
             clusters: settings.clusters.iter().map(|c| (c.name.clone(), c.clone())).collect(),
@@ -131,11 +134,16 @@ impl LiveJobs {
             .map_err(|e| Failure::from(&e))?;
         let listing = repository.backups(cluster).await.map_err(|e| Failure::from(&e))?;
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
+        let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
+        let sound = checks.iter().filter(|check| {
+            check.share.is_some() && check.damaged.is_empty() && !check.verified.is_empty()
+        });
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
             newest: newest.map(describe_newest),
             backups: listing.backups.len() as u64,
             stored_bytes: listing.stored_bytes(),
+            last_verified: sound.map(|check| check.at).max(),
             fallen: listing.fallen_revision(self.clock.now()),
             create_only,
         })
@@ -376,17 +384,17 @@ pub async fn apart<T: Send + 'static>(
 
 impl OpenedRepository {
     async fn is_create_only(&self, name: &str) -> Result<bool, Failure> {
-        let probe = || async {
-            let create_only = self.store.probe().await.map_err(|error| Failure::from(&error))?;
-            if !create_only {
+        // A bucket is tried once. A folder finds it out when it is first written to, so the answer can change.
+        let create_only = self.store.probe().await.map_err(|error| Failure::from(&error))?;
+        if !create_only {
+            self.overwrite_warning.call_once(|| {
                 tracing::warn!(
                     repository = name,
                     "this store cannot refuse to overwrite: do not let two daemons back up one cluster into it"
                 );
-            }
-            Ok(create_only)
-        };
-        self.probed.get_or_try_init(probe).await.copied()
+            });
+        }
+        Ok(create_only)
     }
 }
 

@@ -22,21 +22,20 @@ impl ClusterRunner {
 
     /// Notices what does not happen.
     pub(super) async fn watch(&self) {
-        let since = self.shared.clock.now();
         while !self.is_stopped() {
             self.sleep(WAKE).await;
             if !self.is_stopped() {
-                self.check_staleness(since);
+                self.check_staleness();
             }
         }
     }
 
-    fn check_staleness(&self, since: Timestamp) {
+    fn check_staleness(&self) {
         let now = self.shared.clock.now();
         let Some(after) = self.stale_after(now) else { return };
         let cluster = &self.plan.cluster;
         for repository in &self.plan.repositories {
-            if self.shared.board.record_staleness(cluster, repository, (now, since), after) {
+            if self.shared.board.record_staleness(cluster, repository, (now, self.started), after) {
                 tracing::error!(%cluster, repository, longer_than = %after, "no backup has succeeded for too long");
                 let event = HookMessage {
                     repository: Some(repository.clone()),

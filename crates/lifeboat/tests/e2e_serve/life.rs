@@ -103,6 +103,16 @@ fn each_slot_becomes_a_backup_in_each_repository_and_is_pruned_verified_and_told
     }
     daemon.stop();
     assert_eq!(std::fs::read_dir(settings.path("spool")).unwrap().count(), 0);
+
+    // No verification can succeed any more, and a new process still knows when the last one did.
+    for backup in std::fs::read_dir(settings.path("repo/prod/snapshots")).unwrap() {
+        std::fs::write(backup.unwrap().path().join("db.zst"), "damaged").unwrap();
+    }
+    let mut daemon = Daemon::start_as(&settings, "http", "log-2");
+    daemon.wait_for_metric(
+        r#"lifeboat_verification_last_success_timestamp_seconds{cluster="prod",repository="disk"} 1"#,
+    );
+    daemon.stop();
 }
 
 #[test]

@@ -35,6 +35,7 @@ fn a_silent_store_holds_up_no_other_and_what_vanished_is_not_made_anew() {
     daemon.wait_for_metric(
         "lifeboat_repositories_created_total{cluster=\"c\",repository=\"well\"} 1",
     );
+    daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"silent\"} 0");
     // The next slot finds the silent one still waited for, or waiting to be tried again.
     daemon.reload(&settings, &yaml(&cluster, &silent.0, &minutes_ago(400)));
     let well = settings.path("well");
