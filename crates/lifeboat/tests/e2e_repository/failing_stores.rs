@@ -88,7 +88,11 @@ fn whoever_may_not_is_told_so_by_every_command() {
 
     let mut missing = repo.clone();
     missing.env.retain(|(name, _)| !name.contains("KEY"));
-    let case = Case { repo: missing, code: 1, words: denied.clone() };
+    let case = Case {
+        repo: missing,
+        code: 1,
+        words: vec!["s3://backups/etcd", "no credentials were found"],
+    };
     assert_all_refused(&case, false);
 
     // Whoever may read can do all that only reads.

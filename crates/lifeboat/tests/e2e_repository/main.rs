@@ -7,6 +7,7 @@
 
 mod ahead;
 mod configured;
+mod emulators;
 mod failing_stores;
 mod faults;
 mod flips;
@@ -16,6 +17,7 @@ mod imports;
 mod keys;
 mod killed;
 mod newest;
+mod poor_stores;
 mod round_trip;
 mod secrets;
 mod stock_tools;
