@@ -88,8 +88,10 @@ pub(super) fn connect_to_bucket(
     Ok(StoreConnection {
         operator: build_operator(&parts)?,
         with_checksums: is_s3.then(|| s3::build_operator(&parts, Some("crc32c"))).transpose()?,
-        // An upload in parts cannot be begun with MD5.
-        parts_with_checksums: is_s3 && location.setting("checksum") == Some("md5"),
+        // An upload in parts cannot be begun with MD5. Amazon is not probed, so a large object can be the first that a
+        // locking bucket gets, and it takes checksums in any bucket.
+        parts_with_checksums: is_s3
+            && (endpoint.is_none() || location.setting("checksum") == Some("md5")),
         tag_reader: is_azure.then(|| azblob::build_tag_reader(&parts)).transpose()?,
         // An endpoint of one's own can be anything: rclone, for one, ignores the condition. So do buckets of OSS that keep
         // versions.

@@ -77,8 +77,11 @@ pub(super) fn classify_error(at: StoreRequest, error: &opendal::Error) -> StoreE
 
 /// Whether the store wants to be sent a checksum, as Amazon and others do where objects are locked.
 pub(super) fn wants_checksum(error: &opendal::Error) -> bool {
-    let ErrorAnswer { status, code, .. } = ErrorAnswer::of(error);
-    status == Some(400) && matches!(code, "InvalidRequest" | "MissingContentMD5" | "InvalidDigest")
+    let ErrorAnswer { status, code, message, .. } = ErrorAnswer::of(error);
+    // Stores have codes of their own for that, but name the header.
+    let is_meant = matches!(code, "InvalidRequest" | "MissingContentMD5" | "InvalidDigest")
+        || message.contains("Content-MD5");
+    status == Some(400) && is_meant
 }
 
 /// Whether the request itself is what the store does not take.

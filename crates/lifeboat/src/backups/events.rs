@@ -98,7 +98,7 @@ impl PrinterState {
                 again_in.as_secs()
             ),
             Event::RepositoryFailed { repository, why } => {
-                stderr_line!("warning: no backup in {}: {why}", self.repositories[repository]);
+                stderr_line!("warning: failed in {}: {why}", self.repositories[repository]);
             }
             _ => {}
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use testbed::fixtures::fixture;
 use testbed::{Emulator, Run};
 
-use crate::{Random, Repo, lifeboat, observed, snapshot, text};
+use crate::{Random, Repo, lifeboat, observed, set_modified_now, snapshot, text};
 
 /// Snapshots of etcd-backup-restore, and the fixtures that they are. The second is the one to be excluded.
 const OF_ETCDBR: [(&str, &str); 2] = [
@@ -32,6 +32,7 @@ fn back_up_and_restore(emulator: &Emulator) -> Repo {
     let folder = tempfile::tempdir().unwrap();
     let large = write_large_file(folder.path());
     repo.backup(&fixture("3.5.30/base.db")).ok();
+    set_modified_now(&snapshot());
     let mut backup =
         repo.command(["backup", "--cluster", "prod", "--include-unencrypted", "--include"]);
     observed(backup.arg(&large).arg("--from-file").arg(snapshot())).ok();

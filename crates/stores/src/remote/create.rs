@@ -64,12 +64,12 @@ impl BucketState {
         bytes: Bytes,
         options: WriteOptions,
     ) -> opendal::Result<()> {
+        // Read before the request: another one beside it may learn meanwhile that checksums are needed.
+        let had_checksum = self.sends_checksums.load(Ordering::Relaxed);
         let sent =
             self.operator_for_objects().write_options(path, bytes.clone(), options.clone()).await;
         match (sent, &self.connection.with_checksums) {
-            (Err(error), Some(operator))
-                if wants_checksum(&error) && !self.sends_checksums.load(Ordering::Relaxed) =>
-            {
+            (Err(error), Some(operator)) if wants_checksum(&error) && !had_checksum => {
                 let again = operator.write_options(path, bytes, options).await.map(drop);
                 if again.as_ref().is_err_and(|again| !is_taken(again)) {
                     // Something else is wrong, and the first answer names it.
