@@ -306,7 +306,8 @@ pub struct LogSettings {
     /// `text` or `json`. A change of this and the level takes effect only at a restart. Default: `text`.
     #[serde(deserialize_with = "emptied::or_default")]
     pub format: LogFormat,
-    /// `error`, `warn`, `info`, `debug` or `trace`; also for one part, as `info,repository=debug`. Default: `info`.
+    /// `error`, `warn`, `info`, `debug` or `trace`; also for one part, as `info,repository=debug`. Frames of HTTP/2 are logged only
+    /// with `h2=debug`. Default: `info`.
     #[serde(deserialize_with = "emptied::or_info")]
     pub level: String,
 }

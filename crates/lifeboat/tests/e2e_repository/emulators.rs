@@ -62,7 +62,7 @@ fn assert_excluded_is_passed_over(emulator: &Emulator) {
     let mut restore = lifeboat().command(["restore", &emulator.url("backups/v2"), "--data-dir"]);
     let run = observed(restore.arg(folder.path().join("data")).envs(emulator.env())).ok();
     let run = run.stderr_has(&[&format!("{} is marked x-etcd-snapshot-exclude", OF_ETCDBR[1].0)]);
-    assert!(run.to_string().contains("revision 360"), "{run}");
+    assert!(run.stdout.contains("revision 1000000360"), "{run}");
 }
 
 #[test]

@@ -79,7 +79,7 @@ http: {{listen: '127.0.0.1:0', token-file: FOLDER/token}}
 hooks:
 - {{on: [success, failure], command: [/bin/sh, -c, 'cat >> \"$0\"; echo >> \"$0\"', FOLDER/told]}}
 - {{on: [success, failure], webhook-file: FOLDER/url, bearer-file: FOLDER/hook-token}}
-log: {{level: trace}}
+log: {{level: 'trace,h2=trace,hyper=trace,reqwest=trace,rustls=trace,tonic=trace,tower=trace'}}
 ",
             cluster.client_url(0),
             minutes_ago(minutes),

@@ -5,8 +5,8 @@ use super::{
     signing::{SigningTransport, credential_context},
 };
 use crate::{Secret, StoreError};
-use http::{HeaderValue, request::Parts};
-use opendal::{HttpTransporter, Operator, services::Azblob};
+use http::{HeaderValue, header::CONTENT_LENGTH, request::Parts};
+use opendal::{Buffer, HttpBody, HttpTransport, HttpTransporter, Operator, services::Azblob};
 use reqsign_azure_storage::{
     Credential, DefaultCredentialProvider, RequestSigner, StaticCredentialProvider,
 };
@@ -31,7 +31,8 @@ pub(super) fn build_tag_reader(parts: &OperatorParts<'_>) -> Result<Operator, St
         true => None,
         false => Some(Signer::new(context, build_credential_chain(parts)?, RequestSigner::new())),
     };
-    let signing = SigningTransport { amend: ask_for_tags, signer, inner: parts.transport.clone() };
+    let inner = HttpTransporter::new(BufferingTransport(parts.transport.clone()));
+    let signing = SigningTransport { amend: ask_for_tags, signer, inner };
     parts.assemble(configure_container(parts)?.skip_signature(), HttpTransporter::new(signing))
 }
 
@@ -39,6 +40,21 @@ fn ask_for_tags(request: &mut Parts) {
     let uri = format!("{}?comp=tags", request.uri);
     request.uri = uri.parse().expect("a URI stays one with this query");
     request.headers.insert("x-ms-version", HeaderValue::from_static(PROTOCOL_VERSION));
+}
+
+/// Reads each answer whole and states its length. Tags may come in chunks, and OpenDAL reads nothing of unknown length.
+struct BufferingTransport(HttpTransporter);
+
+impl HttpTransport for BufferingTransport {
+    async fn fetch(
+        &self,
+        request: http::Request<Buffer>,
+    ) -> opendal::Result<http::Response<HttpBody>> {
+        let (mut head, body) = self.0.send(request).await?.into_parts();
+        head.headers.insert(CONTENT_LENGTH, body.len().into());
+        let body = HttpBody::new(futures::stream::iter([Ok(body)]), None);
+        Ok(http::Response::from_parts(head, body))
+    }
 }
 
 fn configure_container(parts: &OperatorParts<'_>) -> Result<Azblob, StoreError> {
