@@ -317,7 +317,7 @@ mod tests {
             "From here on the cluster is down\n\n5. Stop what uses etcd\n   on m1, m2:\n",
             "systemctl stop etcd.service",
             "mv '/var/lib/my etcd/member' '/var/lib/my etcd/member.lifeboat-20261122t160000-12ab'",
-            "     if [ -e '/var/lib/my etcd/member' ] && !",
+            "     if ! [ -e '/var/lib/my etcd/member/lifeboat-20261122t160000-12ab' ]; then",
             "Restart kubelet",
             "chown -R etcd:etcd",
         ] {
