@@ -399,7 +399,7 @@ pub struct DecodeOptions<'a> {
     pub identities: Option<&'a Identities>,
     /// What it must turn out to be, if that is known.
     pub expected: Option<&'a ExpectedObject>,
-    /// Threads to decompress with; with 1, all is done by the caller.
+    /// With more than 1, a thread of its own decrypts and decompresses; else the caller does.
     pub workers: usize,
 }
 

@@ -33,17 +33,15 @@ fn slots_of(workers: usize) -> usize {
 pub(super) struct ConsumerStopped;
 
 /// Where a producer puts what it has.
-pub(super) trait OrderedFeed<I, O> {
+pub(super) trait OrderedFeed<I> {
     /// An item to be worked on.
     fn push(&mut self, item: I) -> Result<(), ConsumerStopped>;
-    /// A result that needs no work, in its place among the others.
-    fn pass(&mut self, result: O) -> Result<(), ConsumerStopped>;
 }
 
 /// Runs all three parts to their end. The first error in the order of items is the one that comes back.
 pub(super) fn map_in_order<I, O, E, W>(
     workers: usize,
-    produce: impl FnOnce(&mut dyn OrderedFeed<I, O>) -> Result<(), E> + Send,
+    produce: impl FnOnce(&mut dyn OrderedFeed<I>) -> Result<(), E> + Send,
     worker: impl Fn() -> W + Sync,
     mut consume: impl FnMut(O) -> Result<(), E>,
 ) -> Result<(), E>
@@ -113,18 +111,12 @@ struct ThreadedFeed<I, O> {
     slots: mpsc::SyncSender<mpsc::Receiver<O>>,
 }
 
-impl<I, O> OrderedFeed<I, O> for ThreadedFeed<I, O> {
+impl<I, O> OrderedFeed<I> for ThreadedFeed<I, O> {
     fn push(&mut self, item: I) -> Result<(), ConsumerStopped> {
         let (result, slot) = mpsc::sync_channel(1);
         // First the place, which waits while there is none: so the queue of jobs is bounded too.
         self.slots.send(slot).map_err(|_| ConsumerStopped)?;
         self.jobs.send(OrderedJob { item, result }).map_err(|_| ConsumerStopped)
-    }
-
-    fn pass(&mut self, result: O) -> Result<(), ConsumerStopped> {
-        let (sender, slot) = mpsc::sync_channel(1);
-        sender.send(result).map_err(|_| ConsumerStopped)?;
-        self.slots.send(slot).map_err(|_| ConsumerStopped)
     }
 }
 
@@ -134,17 +126,13 @@ struct InlineFeed<W, C, E> {
     failed: Option<E>,
 }
 
-impl<I, O, E, W, C> OrderedFeed<I, O> for InlineFeed<W, C, E>
+impl<I, O, E, W, C> OrderedFeed<I> for InlineFeed<W, C, E>
 where
     W: FnMut(I) -> O,
     C: FnMut(O) -> Result<(), E>,
 {
     fn push(&mut self, item: I) -> Result<(), ConsumerStopped> {
         let result = (self.work)(item);
-        self.pass(result)
-    }
-
-    fn pass(&mut self, result: O) -> Result<(), ConsumerStopped> {
         (self.consume)(result).map_err(|error| {
             self.failed = Some(error);
             ConsumerStopped
@@ -176,8 +164,7 @@ mod tests {
             workers,
             |feed| {
                 for n in 0..until {
-                    let fed = if n % 3 == 0 { feed.pass(n * n) } else { feed.push(n) };
-                    fed.map_err(|ConsumerStopped| Failure::Producer)?;
+                    feed.push(n).map_err(|ConsumerStopped| Failure::Producer)?;
                 }
                 if until == 50 { Err(Failure::Producer) } else { Ok(()) }
             },

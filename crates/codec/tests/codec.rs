@@ -145,7 +145,11 @@ async fn progress_counts_the_content_to_its_end() {
     let none = Identities::none();
     codec::download(&folder.store, "x.zst", &expected, &none, io::sink(), progress).await.unwrap();
     let frames = [1, 2, 3].map(|n| n * FRAME_BYTES as u64);
-    assert_eq!(*seen.lock().unwrap(), [frames, frames].concat());
+    let seen = seen.lock().unwrap();
+    let (uploaded, downloaded) = seen.split_at(frames.len());
+    assert_eq!(uploaded, frames);
+    assert!(downloaded.is_sorted() && downloaded.last() == frames.last(), "{downloaded:?}");
+    assert!(frames.iter().all(|end| downloaded.contains(end)), "{downloaded:?}");
 }
 
 /// Goal: with the stock commands alone, any object becomes its content again. Method: they do it.

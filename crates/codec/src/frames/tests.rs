@@ -2,6 +2,8 @@ use super::*;
 use proptest::prelude::*;
 use std::process::{Command, Stdio};
 
+const MAGIC: u32 = 0xFD2F_B528;
+
 fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     let mut out = Vec::with_capacity(bytes + 8);
@@ -122,8 +124,7 @@ fn frames_of_every_kind_may_follow_each_other() {
 fn a_window_or_a_dictionary_that_we_do_not_have_is_refused_with_its_place() {
     let content = data(20 << 20);
     let stored = stock("zstd", &["-qc", "-3", "--long=27"], &content);
-    let expected =
-        "the zstd frame at offset 0 needs a window of 134217728 bytes, more than 8388608";
+    let expected = "the zstd frame at offset 0 needs a window of more than 8388608 bytes";
     assert_eq!(unpacked(&stored, 2).unwrap_err().to_string(), expected);
 
     // Single segment, a dictionary's id of one byte, content of one byte.
@@ -135,13 +136,18 @@ fn a_window_or_a_dictionary_that_we_do_not_have_is_refused_with_its_place() {
 fn a_small_file_cannot_ask_for_much_memory() {
     // A single segment that claims 2^60 bytes: its window would be as large.
     let claim = [&MAGIC.to_le_bytes()[..], &[0xE0], &(1_u64 << 60).to_le_bytes()].concat();
-    assert!(
-        matches!(unpacked(&claim, 1), Err(FrameError::Window { bytes, .. }) if bytes == 1 << 60)
-    );
+    assert!(matches!(unpacked(&claim, 1), Err(FrameError::Window { offset: 0 })));
     // A megabyte of empty blocks in a frame of one byte.
     let mut blocks = [&MAGIC.to_le_bytes()[..], &[0x20, 1]].concat();
     blocks.resize(1 << 20, 0);
-    assert!(matches!(unpacked(&blocks, 1), Err(FrameError::Malformed { offset: 0, .. })));
+    assert!(matches!(unpacked(&blocks, 1), Err(FrameError::CutShort { offset: 0, .. })));
+}
+
+#[test]
+fn other_bytes_behind_a_frame_are_refused_with_their_place() {
+    let frame = packed(b"hello", 1);
+    let error = unpacked(&[&frame, &b"no frame at all"[..]].concat(), 2).unwrap_err();
+    assert!(matches!(error, FrameError::NotZstd { offset } if offset == frame.len() as u64));
 }
 
 #[test]
