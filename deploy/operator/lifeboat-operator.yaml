@@ -53,22 +53,21 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A place for backups: a bucket, with its credentials and its
-          encryption.'
+        description: 'A place for backups: a bucket with its credentials and encryption.'
         properties:
           spec:
             description: What is wanted.
             properties:
               bandwidthLimit:
-                description: 'The most bytes per second that go there: `20MiB/s`.'
+                description: 'The most bytes per second to upload: `20MiB/s`.'
                 pattern: ^[0-9]+ ?([kKMG]i?)?B?(/s)?$
                 type: string
               ca:
-                description: 'CA certificates of the store, PEM. Default: those of
-                  the system.'
+                description: 'Certificate authorities for the store, as PEM. Default:
+                  those of the system.'
                 properties:
                   key:
-                    description: The key in it.
+                    description: The key in that Secret.
                     minLength: 1
                     type: string
                   secretName:
@@ -81,36 +80,37 @@ spec:
                 type: object
               compressionLevel:
                 default: 1
-                description: zstd's level.
+                description: The zstd compression level.
                 format: int32
                 maximum: 19
                 minimum: 1
                 type: integer
               credentials:
-                description: 'Credentials. Default: the operator''s own identity (IRSA,
-                  workload identity), unless it runs with `--no-ambient-credentials`;
-                  a Job''s is that of its pod.'
+                description: 'Credentials for the store. Default: the operator''s
+                  own cloud identity (IRSA, workload identity), unless it runs with
+                  `--no-ambient-credentials`. A Job uses the identity of its pod.'
                 properties:
                   secretName:
-                    description: Name of a Secret in the object's namespace, with
-                      `access-key-id` and `secret-access-key`, and `session-token`
-                      if there is one; `AWS_ACCESS_KEY_ID` and the like are understood,
-                      and `credentials` as in `~/.aws`.
+                    description: Name of a Secret in the object's namespace with `access-key-id`
+                      and `secret-access-key`, and `session-token` if there is one.
+                      Names such as `AWS_ACCESS_KEY_ID` work too, and so does a file
+                      `credentials` as in `~/.aws`.
                     minLength: 1
                     type: string
                 required:
                 - secretName
                 type: object
               encryption:
-                description: 'Encryption. Default: none.'
+                description: 'Who can decrypt the backups. Default: backups are not
+                  encrypted.'
                 properties:
                   identities:
-                    description: 'The private keys, for restores alone; backups are
-                      made without. One must belong to one of `recipients`: see the
-                      condition `Decryptable`.'
+                    description: 'The private keys, which are needed for restores
+                      only. One must belong to one of `recipients`: the condition
+                      `Decryptable` tells whether it does.'
                     properties:
                       key:
-                        description: The key in it.
+                        description: The key in that Secret.
                         minLength: 1
                         type: string
                       secretName:
@@ -123,9 +123,8 @@ spec:
                     type: object
                   recipients:
                     description: 'Public keys (`age1…`) that backups are encrypted
-                      to. Never write a private key here: everybody who may read the
-                      object reads it, and so does who sees the API server refuse
-                      it.'
+                      to. Never write a private key here: everybody who can read the
+                      object can read it.'
                     items:
                       pattern: ^age1[a-z0-9]{20,}$
                       type: string
@@ -137,85 +136,73 @@ spec:
               options:
                 additionalProperties:
                   type: string
-                description: 'Options of the store: `endpoint`, `region`, `path-style`,
-                  `sse` and the like. None that names a file.'
+                description: Options of the store, such as `endpoint`, `region`, `path-style`
+                  and `sse`. Options that name a file are not allowed.
                 type: object
               sync:
                 default: false
-                description: Whether each backup of the store is shown as an EtcdBackup,
-                  those that others made too, so that a lost cluster's backups reappear.
-                  Removing such an object deletes no backup.
+                description: Create an EtcdBackup object for every backup in the store,
+                  whoever made it, so that the backups of a lost cluster show up again.
+                  Deleting such an object deletes no backup.
                 type: boolean
               unencrypted:
                 default: false
-                description: Whether backups may be stored unencrypted although the
-                  newest one there is encrypted. Without, a list of recipients that
-                  was lost makes no open backup.
+                description: Allow unencrypted backups although the newest backup
+                  in the store is encrypted. Without this, a lost list of recipients
+                  cannot lead to an unencrypted backup.
                 type: boolean
               url:
-                description: '`s3://bucket/prefix`, `gcs://…`, `azblob://…`, `oss://…`,
-                  without credentials; `file:///…` only below a folder that the operator
-                  was given by `--file-stores`.'
+                description: '`s3://bucket/prefix`, `gcs://…`, `azblob://…` or `oss://…`,
+                  without credentials. `file:///…` is allowed only below a folder
+                  that the operator was given with `--file-stores`.'
                 pattern: ^(s3|gcs|azblob|oss|file)://[^@?#]+$
                 type: string
             required:
             - url
             type: object
           status:
-            description: What the operator found.
+            description: The state of the store when it was last checked.
             properties:
               backups:
-                description: How many backups there were when it was last looked at,
-                  which is every ten minutes.
+                description: How many backups the store had when it was last checked.
+                  It is checked every ten minutes.
                 format: int64
                 minimum: 0
                 type: integer
               checkedAt:
-                description: When it was last looked at.
+                description: When the store was last checked.
                 format: date-time
                 type: string
               conditions:
-                description: '`Ready`: reachable and writable. `CreateOnly`: a second
-                  creation of one object is refused, so that two writers can''t harm
-                  each other. `ObjectLock`: new objects can''t be deleted before their
-                  time, so that pruning waits for it; told by the newest object. `Decryptable`:
-                  the private key that is named opens what is encrypted now.'
+                description: '`Ready`: whether the store is reachable and writable.
+                  `CreateOnly`: whether the store refuses to create an object twice,
+                  which keeps two writers from harming each other. `ObjectLock`: whether
+                  new objects are locked against deletion for some time, which delays
+                  pruning. `Decryptable`: whether the private key here can decrypt
+                  new backups.'
                 items:
-                  description: Condition contains details for one aspect of the current
-                    state of this API Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition
-                        transitioned from one status to another. This should be when
-                        the underlying condition changed. If that is not known, then
-                        using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating
-                        details about the transition. This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation
-                        that the condition was set based upon. For instance, if .metadata.generation
-                        is currently 12, but the .status.conditions[x].observedGeneration
-                        is 9, the condition is out of date with respect to the current
-                        state of the instance.
+                      description: The generation of the object that this condition
+                        describes.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating
-                        the reason for the condition's last transition. Producers
-                        of specific condition types may define expected values and
-                        meanings for this field, and whether the values are considered
-                        a guaranteed API. The value should be a CamelCase string.
-                        This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -229,15 +216,15 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the object that this was found for.
+                description: The generation of the object that this status describes.
                 format: int64
                 type: integer
               repositoryId:
-                description: 'The id of the repository that is there. Backups go to
-                  this one alone: none is made in its place if it is gone, as when
-                  a disk is not mounted, and none goes to another. The annotation
-                  `lifeboat.dev/forget-repository` with this id says that another
-                  is meant.'
+                description: The id of the repository in the store. Backups are written
+                  only to this repository. If it is gone, for example because a disk
+                  is not mounted, no new one is created in its place. To accept another
+                  repository, set the annotation `lifeboat.dev/forget-repository`
+                  to this id.
                 type: string
             type: object
         required:
@@ -301,21 +288,22 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One verified backup of one cluster. What is changed in its spec
-          once it has begun is ignored, and told.
+        description: One verified backup of one cluster. Once the backup has started,
+          changes to the spec are ignored, and the condition `SpecChanged` says so.
         properties:
           spec:
             description: What is wanted.
             properties:
               attempts:
                 default: 3
-                description: How often it is tried before it has failed.
+                description: How many attempts are made before the backup counts as
+                  failed.
                 format: int64
                 maximum: 20
                 minimum: 1
                 type: integer
               cluster:
-                description: The cluster.
+                description: The etcd cluster to back up.
                 oneOf:
                 - required:
                   - endpoints
@@ -326,41 +314,42 @@ spec:
                 properties:
                   authSecretName:
                     description: Name of a Secret with `username` and `password`,
-                      if etcd has users.
+                      if etcd's authentication is on.
                     minLength: 1
                     type: string
                   endpoints:
-                    description: URLs of members, `https://etcd-0.etcd.prod.svc:2379`,
-                      without user and path. A healthy member is chosen, the others
-                      are tried next.
+                    description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
+                      without user and path. The backup is taken from a healthy one;
+                      if that fails, from the next.
                     items:
                       pattern: ^https?://[^/@?#]+/?$
                       type: string
                     minItems: 1
                     type: array
                   name:
-                    description: 'The name of the cluster in the store: its backups
-                      lie under it. Two clusters must not share one.'
+                    description: The name of the cluster in the store. Its backups
+                      are stored under this name, so no two clusters may share one.
                     pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                     type: string
                   service:
-                    description: 'A Service in the object''s namespace: its endpoints
-                      are members.'
+                    description: A Service in the object's namespace whose endpoints
+                      are the members.
                     properties:
                       name:
-                        description: Its name.
+                        description: The name of the Service or StatefulSet.
                         minLength: 1
                         type: string
                       port:
                         default: 2379
-                        description: The port for clients.
+                        description: The port that etcd serves clients on.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       scheme:
                         default: http
-                        description: '`http` or `https`.'
+                        description: Whether the members are reached by `http` or
+                          `https`.
                         enum:
                         - http
                         - https
@@ -369,23 +358,25 @@ spec:
                     - name
                     type: object
                   statefulSet:
-                    description: 'A StatefulSet in the object''s namespace: each of
-                      its pods is a member, by its name in the headless Service.'
+                    description: A StatefulSet in the object's namespace whose pods
+                      are the members. They are reached by their names in its headless
+                      Service.
                     properties:
                       name:
-                        description: Its name.
+                        description: The name of the Service or StatefulSet.
                         minLength: 1
                         type: string
                       port:
                         default: 2379
-                        description: The port for clients.
+                        description: The port that etcd serves clients on.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       scheme:
                         default: http
-                        description: '`http` or `https`.'
+                        description: Whether the members are reached by `http` or
+                          `https`.
                         enum:
                         - http
                         - https
@@ -394,23 +385,24 @@ spec:
                     - name
                     type: object
                   tls:
-                    description: 'Certificates. Default: those of the system.'
+                    description: 'Certificates for the connection. Default: the system''s
+                      certificate authorities, and no client certificate.'
                     properties:
                       insecureSkipVerify:
                         default: false
-                        description: Whether any certificate is accepted. Whoever
-                          is in between can then read everything.
+                        description: Accept any server certificate. Anybody on the
+                          network path can then read all data.
                         type: boolean
                       secretName:
-                        description: Name of a Secret in the object's namespace, with
-                          `ca.crt`, `tls.crt`, `tls.key`, or with `etcd-client-ca.crt`,
-                          `etcd-client.crt`, `etcd-client.key`. Without certificate
-                          and key, only the servers are verified.
+                        description: Name of a Secret in the object's namespace with
+                          `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                          `etcd-client.crt` and `etcd-client.key`. `ca.crt` alone
+                          is enough if etcd asks for no client certificate.
                         minLength: 1
                         type: string
                       serverName:
-                        description: The name that the members' certificates must
-                          have, in place of the host in the URL.
+                        description: The host name to expect in the members' certificates,
+                          if it is not the one in their URLs.
                         type: string
                     required:
                     - secretName
@@ -420,126 +412,109 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: Whether the backup in the store stays when the object
-                  is removed, or goes with it.
+                description: Whether the backup in the store is kept or deleted when
+                  this object is deleted.
                 enum:
                 - Retain
                 - Delete
                 type: string
               hashMismatch:
                 default: Warn
-                description: What to do when members disagree on HashKV.
+                description: What to do when the members' HashKV values differ.
                 enum:
                 - Warn
                 - Fail
                 type: string
               job:
-                description: How that pod runs.
+                description: Options for that pod, if `runAs` is `Job`.
                 properties:
                   image:
-                    description: 'Their image. Default: the operator''s own.'
+                    description: 'The image of the pods. Default: the operator''s
+                      own image.'
                     type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels of the nodes that they may run on.
+                    description: Labels that a node must have to run the pods.
                     type: object
                   resources:
-                    description: Their resources.
+                    description: Resource requests and limits of the pods.
                     properties:
                       limits:
                         additionalProperties:
                           description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'Limits describes the maximum amount of compute
-                          resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: The most that a pod may use of each resource.
                         type: object
                       requests:
                         additionalProperties:
                           description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'Requests describes the minimum amount of compute
-                          resources required. If Requests is omitted for a container,
-                          it defaults to Limits if that is explicitly specified, otherwise
-                          to an implementation-defined value. Requests cannot exceed
-                          Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'What is reserved for a pod of each resource.
+                          Default: its limit.'
                         type: object
                     type: object
                   securityContext:
-                    description: 'As whom they run. Default: in a restore to a StatefulSet
-                      as etcd does, else in a restore as root, which may write whatever
-                      lies in a volume; in a backup as the image''s user.'
+                    description: 'The user that the pods run as. Default for backups:
+                      the image''s user. Default for restores: the user of etcd''s
+                      container if the target is a StatefulSet, otherwise root, which
+                      can write any volume.'
                     properties:
                       fsGroup:
-                        description: The group that Kubernetes gives the volume to,
-                          where its kind knows that.
+                        description: The group that gets access to the volume, if
+                          the volume's type supports that.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsGroup:
-                        description: The group's number.
+                        description: The group id.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsUser:
-                        description: 'The user''s number: who owns the data, in a
-                          restore.'
+                        description: The user id. In a restore it owns the new data.
                         format: int64
                         minimum: 0
                         type: integer
                     type: object
                   serviceAccountName:
-                    description: Their ServiceAccount, which needs no rights in Kubernetes;
-                      its cloud identity is what a store without credentials uses.
+                    description: The pods' ServiceAccount. It needs no rights in Kubernetes;
+                      its cloud identity is used for a store without credentials.
                     type: string
                   tolerations:
-                    description: Taints that they bear.
+                    description: Taints of nodes that the pods tolerate.
                     items:
-                      description: The pod this Toleration is attached to tolerates
-                        any taint that matches the triple <key,value,effect> using
-                        the matching operator <operator>.
+                      description: A toleration, as in the spec of a pod.
                       properties:
                         effect:
-                          description: Effect indicates the taint effect to match.
-                            Empty means match all taint effects. When specified, allowed
-                            values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
+                            Default: all of them.'
                           type: string
                         key:
-                          description: Key is the taint key that the toleration applies
-                            to. Empty means match all taint keys. If the key is empty,
-                            operator must be Exists; this combination means to match
-                            all values and all keys.
+                          description: 'The key of the taint. Default: all keys, which
+                            needs the operator `Exists`.'
                           type: string
                         operator:
-                          description: Operator represents a key's relationship to
-                            the value. Valid operators are Exists and Equal. Defaults
-                            to Equal. Exists is equivalent to wildcard for value,
-                            so that a pod can tolerate all taints of a particular
-                            category.
+                          description: '`Equal` for one value, `Exists` for any. Default:
+                            `Equal`.'
                           type: string
                         tolerationSeconds:
-                          description: TolerationSeconds represents the period of
-                            time the toleration (which must be of effect NoExecute,
-                            otherwise this field is ignored) tolerates the taint.
-                            By default, it is not set, which means tolerate the taint
-                            forever (do not evict). Zero and negative values will
-                            be treated as 0 (evict immediately) by the system.
+                          description: 'How long a `NoExecute` taint is tolerated.
+                            Default: for ever.'
                           format: int64
                           type: integer
                         value:
-                          description: Value is the taint value the toleration matches
-                            to. If the operator is Exists, the value should be empty,
-                            otherwise just a regular string.
+                          description: The value of the taint, for the operator `Equal`.
                           type: string
                       type: object
                     type: array
                 type: object
               runAs:
                 default: Operator
-                description: Whether the operator makes it, or a pod of its own, near
-                  the cluster.
+                description: 'Where the backup is made: in the operator, or in a Job''s
+                  pod near the cluster.'
                 enum:
                 - Operator
                 - Job
@@ -549,8 +524,9 @@ spec:
                 minLength: 1
                 type: string
               ttlSecondsAfterFinished:
-                description: The object is removed so many seconds after it has ended;
-                  by `deletionPolicy`, the backup may outlive it.
+                description: Delete this object so many seconds after the backup has
+                  succeeded or failed. Whether the backup in the store goes too is
+                  up to `deletionPolicy`.
                 format: int64
                 minimum: 0
                 type: integer
@@ -559,29 +535,31 @@ spec:
             - storeName
             type: object
           status:
-            description: What was made.
+            description: The state of the backup, and what was stored.
             properties:
               attempts:
-                description: How often it was tried.
+                description: How many attempts were made.
                 format: int64
                 minimum: 0
                 type: integer
               backup:
-                description: The backup's name in the store.
+                description: The name of the backup in the store.
                 type: string
               begunWith:
-                description: The spec as it was when the first attempt began. All
-                  goes by it, the deletion too; what was changed since is ignored.
+                description: The spec at the time of the first attempt. It applies
+                  until the object is gone, also to the deletion; later changes are
+                  ignored.
                 properties:
                   attempts:
                     default: 3
-                    description: How often it is tried before it has failed.
+                    description: How many attempts are made before the backup counts
+                      as failed.
                     format: int64
                     maximum: 20
                     minimum: 1
                     type: integer
                   cluster:
-                    description: The cluster.
+                    description: The etcd cluster to back up.
                     oneOf:
                     - required:
                       - endpoints
@@ -592,41 +570,43 @@ spec:
                     properties:
                       authSecretName:
                         description: Name of a Secret with `username` and `password`,
-                          if etcd has users.
+                          if etcd's authentication is on.
                         minLength: 1
                         type: string
                       endpoints:
-                        description: URLs of members, `https://etcd-0.etcd.prod.svc:2379`,
-                          without user and path. A healthy member is chosen, the others
-                          are tried next.
+                        description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
+                          without user and path. The backup is taken from a healthy
+                          one; if that fails, from the next.
                         items:
                           pattern: ^https?://[^/@?#]+/?$
                           type: string
                         minItems: 1
                         type: array
                       name:
-                        description: 'The name of the cluster in the store: its backups
-                          lie under it. Two clusters must not share one.'
+                        description: The name of the cluster in the store. Its backups
+                          are stored under this name, so no two clusters may share
+                          one.
                         pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                         type: string
                       service:
-                        description: 'A Service in the object''s namespace: its endpoints
-                          are members.'
+                        description: A Service in the object's namespace whose endpoints
+                          are the members.
                         properties:
                           name:
-                            description: Its name.
+                            description: The name of the Service or StatefulSet.
                             minLength: 1
                             type: string
                           port:
                             default: 2379
-                            description: The port for clients.
+                            description: The port that etcd serves clients on.
                             format: int32
                             maximum: 65535
                             minimum: 1
                             type: integer
                           scheme:
                             default: http
-                            description: '`http` or `https`.'
+                            description: Whether the members are reached by `http`
+                              or `https`.
                             enum:
                             - http
                             - https
@@ -635,23 +615,25 @@ spec:
                         - name
                         type: object
                       statefulSet:
-                        description: 'A StatefulSet in the object''s namespace: each
-                          of its pods is a member, by its name in the headless Service.'
+                        description: A StatefulSet in the object's namespace whose
+                          pods are the members. They are reached by their names in
+                          its headless Service.
                         properties:
                           name:
-                            description: Its name.
+                            description: The name of the Service or StatefulSet.
                             minLength: 1
                             type: string
                           port:
                             default: 2379
-                            description: The port for clients.
+                            description: The port that etcd serves clients on.
                             format: int32
                             maximum: 65535
                             minimum: 1
                             type: integer
                           scheme:
                             default: http
-                            description: '`http` or `https`.'
+                            description: Whether the members are reached by `http`
+                              or `https`.
                             enum:
                             - http
                             - https
@@ -660,23 +642,24 @@ spec:
                         - name
                         type: object
                       tls:
-                        description: 'Certificates. Default: those of the system.'
+                        description: 'Certificates for the connection. Default: the
+                          system''s certificate authorities, and no client certificate.'
                         properties:
                           insecureSkipVerify:
                             default: false
-                            description: Whether any certificate is accepted. Whoever
-                              is in between can then read everything.
+                            description: Accept any server certificate. Anybody on
+                              the network path can then read all data.
                             type: boolean
                           secretName:
-                            description: Name of a Secret in the object's namespace,
-                              with `ca.crt`, `tls.crt`, `tls.key`, or with `etcd-client-ca.crt`,
-                              `etcd-client.crt`, `etcd-client.key`. Without certificate
-                              and key, only the servers are verified.
+                            description: Name of a Secret in the object's namespace
+                              with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                              `etcd-client.crt` and `etcd-client.key`. `ca.crt` alone
+                              is enough if etcd asks for no client certificate.
                             minLength: 1
                             type: string
                           serverName:
-                            description: The name that the members' certificates must
-                              have, in place of the host in the URL.
+                            description: The host name to expect in the members' certificates,
+                              if it is not the one in their URLs.
                             type: string
                         required:
                         - secretName
@@ -686,129 +669,112 @@ spec:
                     type: object
                   deletionPolicy:
                     default: Retain
-                    description: Whether the backup in the store stays when the object
-                      is removed, or goes with it.
+                    description: Whether the backup in the store is kept or deleted
+                      when this object is deleted.
                     enum:
                     - Retain
                     - Delete
                     type: string
                   hashMismatch:
                     default: Warn
-                    description: What to do when members disagree on HashKV.
+                    description: What to do when the members' HashKV values differ.
                     enum:
                     - Warn
                     - Fail
                     type: string
                   job:
-                    description: How that pod runs.
+                    description: Options for that pod, if `runAs` is `Job`.
                     properties:
                       image:
-                        description: 'Their image. Default: the operator''s own.'
+                        description: 'The image of the pods. Default: the operator''s
+                          own image.'
                         type: string
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: Labels of the nodes that they may run on.
+                        description: Labels that a node must have to run the pods.
                         type: object
                       resources:
-                        description: Their resources.
+                        description: Resource requests and limits of the pods.
                         properties:
                           limits:
                             additionalProperties:
                               description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: 'Limits describes the maximum amount of compute
-                              resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                            description: The most that a pod may use of each resource.
                             type: object
                           requests:
                             additionalProperties:
                               description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: 'Requests describes the minimum amount of
-                              compute resources required. If Requests is omitted for
-                              a container, it defaults to Limits if that is explicitly
-                              specified, otherwise to an implementation-defined value.
-                              Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                            description: 'What is reserved for a pod of each resource.
+                              Default: its limit.'
                             type: object
                         type: object
                       securityContext:
-                        description: 'As whom they run. Default: in a restore to a
-                          StatefulSet as etcd does, else in a restore as root, which
-                          may write whatever lies in a volume; in a backup as the
-                          image''s user.'
+                        description: 'The user that the pods run as. Default for backups:
+                          the image''s user. Default for restores: the user of etcd''s
+                          container if the target is a StatefulSet, otherwise root,
+                          which can write any volume.'
                         properties:
                           fsGroup:
-                            description: The group that Kubernetes gives the volume
-                              to, where its kind knows that.
+                            description: The group that gets access to the volume,
+                              if the volume's type supports that.
                             format: int64
                             minimum: 0
                             type: integer
                           runAsGroup:
-                            description: The group's number.
+                            description: The group id.
                             format: int64
                             minimum: 0
                             type: integer
                           runAsUser:
-                            description: 'The user''s number: who owns the data, in
-                              a restore.'
+                            description: The user id. In a restore it owns the new
+                              data.
                             format: int64
                             minimum: 0
                             type: integer
                         type: object
                       serviceAccountName:
-                        description: Their ServiceAccount, which needs no rights in
-                          Kubernetes; its cloud identity is what a store without credentials
-                          uses.
+                        description: The pods' ServiceAccount. It needs no rights
+                          in Kubernetes; its cloud identity is used for a store without
+                          credentials.
                         type: string
                       tolerations:
-                        description: Taints that they bear.
+                        description: Taints of nodes that the pods tolerate.
                         items:
-                          description: The pod this Toleration is attached to tolerates
-                            any taint that matches the triple <key,value,effect> using
-                            the matching operator <operator>.
+                          description: A toleration, as in the spec of a pod.
                           properties:
                             effect:
-                              description: Effect indicates the taint effect to match.
-                                Empty means match all taint effects. When specified,
-                                allowed values are NoSchedule, PreferNoSchedule and
-                                NoExecute.
+                              description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
+                                Default: all of them.'
                               type: string
                             key:
-                              description: Key is the taint key that the toleration
-                                applies to. Empty means match all taint keys. If the
-                                key is empty, operator must be Exists; this combination
-                                means to match all values and all keys.
+                              description: 'The key of the taint. Default: all keys,
+                                which needs the operator `Exists`.'
                               type: string
                             operator:
-                              description: Operator represents a key's relationship
-                                to the value. Valid operators are Exists and Equal.
-                                Defaults to Equal. Exists is equivalent to wildcard
-                                for value, so that a pod can tolerate all taints of
-                                a particular category.
+                              description: '`Equal` for one value, `Exists` for any.
+                                Default: `Equal`.'
                               type: string
                             tolerationSeconds:
-                              description: TolerationSeconds represents the period
-                                of time the toleration (which must be of effect NoExecute,
-                                otherwise this field is ignored) tolerates the taint.
-                                By default, it is not set, which means tolerate the
-                                taint forever (do not evict). Zero and negative values
-                                will be treated as 0 (evict immediately) by the system.
+                              description: 'How long a `NoExecute` taint is tolerated.
+                                Default: for ever.'
                               format: int64
                               type: integer
                             value:
-                              description: Value is the taint value the toleration
-                                matches to. If the operator is Exists, the value should
-                                be empty, otherwise just a regular string.
+                              description: The value of the taint, for the operator
+                                `Equal`.
                               type: string
                           type: object
                         type: array
                     type: object
                   runAs:
                     default: Operator
-                    description: Whether the operator makes it, or a pod of its own,
-                      near the cluster.
+                    description: 'Where the backup is made: in the operator, or in
+                      a Job''s pod near the cluster.'
                     enum:
                     - Operator
                     - Job
@@ -818,8 +784,9 @@ spec:
                     minLength: 1
                     type: string
                   ttlSecondsAfterFinished:
-                    description: The object is removed so many seconds after it has
-                      ended; by `deletionPolicy`, the backup may outlive it.
+                    description: Delete this object so many seconds after the backup
+                      has succeeded or failed. Whether the backup in the store goes
+                      too is up to `deletionPolicy`.
                     format: int64
                     minimum: 0
                     type: integer
@@ -828,52 +795,39 @@ spec:
                 - storeName
                 type: object
               cluster:
-                description: 'The cluster''s name in the store: where the backup is,
-                  whatever the spec says now.'
+                description: The cluster's name in the store. The backup is there,
+                  whatever the spec says now.
                 type: string
               conditions:
-                description: '`Succeeded`: false until it is, with the reason. `Ended`:
-                  true when it has succeeded or failed. `Stored`: whether its backup
-                  is in the store still. `ClusterChanged`: backups of that name were
-                  of another cluster before. `SpecChanged`: a change of the spec is
-                  ignored. `Deleted`: why an object that is to go with its backup
-                  is still there.'
+                description: '`Succeeded`: whether the backup was stored, with the
+                  reason if not. `Ended`: true once the backup has succeeded or failed.
+                  `Stored`: whether the backup is still in the store. `ClusterChanged`:
+                  earlier backups under this name are of another cluster. `SpecChanged`:
+                  a change of the spec is ignored. `Deleted`: why an object that is
+                  being deleted is still there.'
                 items:
-                  description: Condition contains details for one aspect of the current
-                    state of this API Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition
-                        transitioned from one status to another. This should be when
-                        the underlying condition changed. If that is not known, then
-                        using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating
-                        details about the transition. This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation
-                        that the condition was set based upon. For instance, if .metadata.generation
-                        is currently 12, but the .status.conditions[x].observedGeneration
-                        is 9, the condition is out of date with respect to the current
-                        state of the instance.
+                      description: The generation of the object that this condition
+                        describes.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating
-                        the reason for the condition's last transition. Producers
-                        of specific condition types may define expected values and
-                        meanings for this field, and whether the values are considered
-                        a guaranteed API. The value should be a CamelCase string.
-                        This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -887,24 +841,24 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               etcdVersion:
-                description: The version of etcd.
+                description: The version of etcd that the snapshot is from.
                 type: string
               finishedAt:
-                description: When it had ended.
+                description: When the backup succeeded or failed.
                 format: date-time
                 type: string
               leftNothing:
-                description: How many of these attempts are sure to have left nothing
-                  in the store.
+                description: How many of these attempts certainly left nothing in
+                  the store.
                 format: int64
                 minimum: 0
                 type: integer
               observedGeneration:
-                description: The generation of the object that this is about.
+                description: The generation of the object that this status describes.
                 format: int64
                 type: integer
               phase:
-                description: How far a backup has come.
+                description: The phase of a backup.
                 enum:
                 - Pending
                 - Running
@@ -912,60 +866,61 @@ spec:
                 - Failed
                 type: string
               retryAt:
-                description: When it is tried again.
+                description: When the next attempt is made.
                 format: date-time
                 type: string
               revision:
-                description: The newest revision in it.
+                description: The newest revision in the snapshot.
                 format: int64
                 type: integer
               sha256:
-                description: SHA-256 of the snapshot, hexadecimal.
+                description: The SHA-256 digest of the snapshot, in hexadecimal.
                 type: string
               size:
-                description: Bytes of the snapshot, as a person reads them.
+                description: The size of the snapshot in readable units.
                 type: string
               sizeBytes:
-                description: Bytes of the snapshot.
+                description: The size of the snapshot in bytes.
                 format: int64
                 minimum: 0
                 type: integer
               startedAt:
-                description: When the backup began.
+                description: When the backup started.
                 format: date-time
                 type: string
               storeName:
-                description: 'The BackupStore: where the backup is, whatever the spec
-                  says now.'
+                description: The BackupStore that holds the backup, whatever the spec
+                  says now.
                 type: string
               storedBytes:
-                description: Bytes in the store.
+                description: How many bytes the backup takes in the store.
                 format: int64
                 minimum: 0
                 type: integer
               uri:
-                description: Where the snapshot lies.
+                description: The URL of the snapshot.
                 type: string
               verification:
-                description: What was proved.
+                description: How the snapshot compares with the members.
                 properties:
                   agreed:
-                    description: Members that said the same.
+                    description: Members with the same HashKV.
                     items:
                       type: string
                     type: array
                   differed:
-                    description: 'Members that said something else: their data differ.'
+                    description: 'Members with another HashKV: their data differ from
+                      the snapshot.'
                     items:
                       type: string
                     type: array
                   hashKv:
-                    description: HashKV at its revision, computed from the snapshot.
+                    description: The HashKV of the snapshot at its revision.
                     format: int64
                     minimum: 0
                     type: integer
                   unasked:
-                    description: Members that could not be asked.
+                    description: Members that did not answer.
                     items:
                       type: string
                     type: array
@@ -1033,121 +988,123 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Backups that recur, and which of them are kept. Runs of one
-          schedule never overlap: one that is due while the last still runs is skipped.
-          The annotation `lifeboat.dev/run-now`, whenever its value changes, makes
-          one at once.'
+        description: 'Makes backups on a schedule, and deletes those that retention
+          does not keep. Backups of one schedule never overlap: one that is due while
+          the last still runs is skipped. Changing the value of the annotation `lifeboat.dev/run-now`
+          starts a backup at once.'
         properties:
           spec:
             description: What is wanted.
             properties:
               failedHistoryLimit:
                 default: 10
-                description: How many EtcdBackups that failed are kept as objects.
+                description: How many failed EtcdBackup objects are kept.
                 format: int64
                 maximum: 1000
                 minimum: 0
                 type: integer
               jitterSeconds:
                 default: 0
-                description: The longest delay of a start, in seconds. Each schedule
-                  has its own, always the same, so that hundreds do not begin at once.
+                description: Delay each start by up to this many seconds. Every schedule
+                  has its own fixed delay, so that hundreds of them do not start at
+                  once.
                 format: int64
                 maximum: 86400
                 minimum: 0
                 type: integer
               retention:
                 description: 'Which backups of the cluster are kept in the store.
-                  Default: all. It goes for all backups of that cluster there, those
-                  of other schedules, and those made by hand, too: of two schedules
-                  with different policies the stricter wins.'
+                  Default: all. This applies to all backups of the cluster in that
+                  store, also to manual ones and those of other schedules: if policies
+                  differ, the stricter one wins.'
                 properties:
                   keepDaily:
                     default: 0
-                    description: The newest of each of the newest N days that have
-                      one.
+                    description: Keep the newest backup of each of the last N days
+                      that have one.
                     format: int64
                     minimum: 0
                     type: integer
                   keepHourly:
                     default: 0
-                    description: The newest of each of the newest N hours that have
-                      one.
+                    description: Keep the newest backup of each of the last N hours
+                      that have one.
                     format: int64
                     minimum: 0
                     type: integer
                   keepLast:
                     default: 0
-                    description: The newest N.
+                    description: Keep the newest N backups.
                     format: int64
                     minimum: 0
                     type: integer
                   keepMonthly:
                     default: 0
-                    description: The newest of each of the newest N months that have
-                      one.
+                    description: Keep the newest backup of each of the last N months
+                      that have one.
                     format: int64
                     minimum: 0
                     type: integer
                   keepWeekly:
                     default: 0
-                    description: The newest of each of the newest N ISO weeks that
-                      have one.
+                    description: Keep the newest backup of each of the last N ISO
+                      weeks that have one.
                     format: int64
                     minimum: 0
                     type: integer
                   keepWithin:
-                    description: 'All that are no older than this, counted back from
-                      the newest: `36h`, `15d`, `4w`, `6mo`, `1y`.'
+                    description: 'Keep all backups that are at most this much older
+                      than the newest one: `36h`, `15d`, `4w`, `6mo`, `1y`.'
                     pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?)
                       ?)+$
                     type: string
                   keepYearly:
                     default: 0
-                    description: The newest of each of the newest N years that have
-                      one.
+                    description: Keep the newest backup of each of the last N years
+                      that have one.
                     format: int64
                     minimum: 0
                     type: integer
                   maxTotalSize:
-                    description: 'The most bytes that all backups of the cluster may
-                      have in the store together: `50GiB`.'
+                    description: 'The most space that all backups of the cluster may
+                      take in the store together: `50GiB`.'
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   minBackups:
                     default: 1
-                    description: So many verified backups are never gone below.
+                    description: Always keep at least this many verified backups.
                     format: int64
                     minimum: 1
                     type: integer
                 type: object
               schedule:
-                description: 'Five fields: minute, hour, day, month, weekday; or `@hourly`,
-                  `@daily`, `@weekly`, `@monthly`, `@yearly`.'
+                description: When to make backups, as a cron expression with minute,
+                  hour, day, month and weekday, or `@hourly`, `@daily`, `@weekly`,
+                  `@monthly`, `@yearly`.
                 pattern: ^(@(hourly|daily|weekly|monthly|yearly|annually)|[^ @][^
                   ]*( +[^ ]+){4})$
                 type: string
               startingDeadlineSeconds:
-                description: 'How many seconds late a backup may begin; a run missed
-                  by more is skipped. Default: the newest missed one is always made
-                  up for.'
+                description: 'How many seconds late a backup may start; one that is
+                  later is skipped. Default: no limit, so the newest missed backup
+                  is always made up for.'
                 format: int64
                 minimum: 0
                 type: integer
               successfulHistoryLimit:
                 default: 10
-                description: How many EtcdBackups that succeeded are kept as objects.
-                  Backups in the store are `retention`'s.
+                description: How many successful EtcdBackup objects are kept. Backups
+                  in the store are kept as `retention` says.
                 format: int64
                 maximum: 1000
                 minimum: 0
                 type: integer
               suspend:
                 default: false
-                description: Whether no new backups are made.
+                description: Make no new backups for now.
                 type: boolean
               template:
-                description: The backups to make.
+                description: The EtcdBackups to create.
                 properties:
                   annotations:
                     additionalProperties:
@@ -1164,13 +1121,14 @@ spec:
                     properties:
                       attempts:
                         default: 3
-                        description: How often it is tried before it has failed.
+                        description: How many attempts are made before the backup
+                          counts as failed.
                         format: int64
                         maximum: 20
                         minimum: 1
                         type: integer
                       cluster:
-                        description: The cluster.
+                        description: The etcd cluster to back up.
                         oneOf:
                         - required:
                           - endpoints
@@ -1181,41 +1139,43 @@ spec:
                         properties:
                           authSecretName:
                             description: Name of a Secret with `username` and `password`,
-                              if etcd has users.
+                              if etcd's authentication is on.
                             minLength: 1
                             type: string
                           endpoints:
-                            description: URLs of members, `https://etcd-0.etcd.prod.svc:2379`,
-                              without user and path. A healthy member is chosen, the
-                              others are tried next.
+                            description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
+                              without user and path. The backup is taken from a healthy
+                              one; if that fails, from the next.
                             items:
                               pattern: ^https?://[^/@?#]+/?$
                               type: string
                             minItems: 1
                             type: array
                           name:
-                            description: 'The name of the cluster in the store: its
-                              backups lie under it. Two clusters must not share one.'
+                            description: The name of the cluster in the store. Its
+                              backups are stored under this name, so no two clusters
+                              may share one.
                             pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                             type: string
                           service:
-                            description: 'A Service in the object''s namespace: its
-                              endpoints are members.'
+                            description: A Service in the object's namespace whose
+                              endpoints are the members.
                             properties:
                               name:
-                                description: Its name.
+                                description: The name of the Service or StatefulSet.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port for clients.
+                                description: The port that etcd serves clients on.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: '`http` or `https`.'
+                                description: Whether the members are reached by `http`
+                                  or `https`.
                                 enum:
                                 - http
                                 - https
@@ -1224,24 +1184,25 @@ spec:
                             - name
                             type: object
                           statefulSet:
-                            description: 'A StatefulSet in the object''s namespace:
-                              each of its pods is a member, by its name in the headless
-                              Service.'
+                            description: A StatefulSet in the object's namespace whose
+                              pods are the members. They are reached by their names
+                              in its headless Service.
                             properties:
                               name:
-                                description: Its name.
+                                description: The name of the Service or StatefulSet.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port for clients.
+                                description: The port that etcd serves clients on.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: '`http` or `https`.'
+                                description: Whether the members are reached by `http`
+                                  or `https`.
                                 enum:
                                 - http
                                 - https
@@ -1250,23 +1211,25 @@ spec:
                             - name
                             type: object
                           tls:
-                            description: 'Certificates. Default: those of the system.'
+                            description: 'Certificates for the connection. Default:
+                              the system''s certificate authorities, and no client
+                              certificate.'
                             properties:
                               insecureSkipVerify:
                                 default: false
-                                description: Whether any certificate is accepted.
-                                  Whoever is in between can then read everything.
+                                description: Accept any server certificate. Anybody
+                                  on the network path can then read all data.
                                 type: boolean
                               secretName:
-                                description: Name of a Secret in the object's namespace,
-                                  with `ca.crt`, `tls.crt`, `tls.key`, or with `etcd-client-ca.crt`,
-                                  `etcd-client.crt`, `etcd-client.key`. Without certificate
-                                  and key, only the servers are verified.
+                                description: Name of a Secret in the object's namespace
+                                  with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                                  `etcd-client.crt` and `etcd-client.key`. `ca.crt`
+                                  alone is enough if etcd asks for no client certificate.
                                 minLength: 1
                                 type: string
                               serverName:
-                                description: The name that the members' certificates
-                                  must have, in place of the host in the URL.
+                                description: The host name to expect in the members'
+                                  certificates, if it is not the one in their URLs.
                                 type: string
                             required:
                             - secretName
@@ -1276,32 +1239,33 @@ spec:
                         type: object
                       deletionPolicy:
                         default: Retain
-                        description: Whether the backup in the store stays when the
-                          object is removed, or goes with it.
+                        description: Whether the backup in the store is kept or deleted
+                          when this object is deleted.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       hashMismatch:
                         default: Warn
-                        description: What to do when members disagree on HashKV.
+                        description: What to do when the members' HashKV values differ.
                         enum:
                         - Warn
                         - Fail
                         type: string
                       job:
-                        description: How that pod runs.
+                        description: Options for that pod, if `runAs` is `Job`.
                         properties:
                           image:
-                            description: 'Their image. Default: the operator''s own.'
+                            description: 'The image of the pods. Default: the operator''s
+                              own image.'
                             type: string
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: Labels of the nodes that they may run on.
+                            description: Labels that a node must have to run the pods.
                             type: object
                           resources:
-                            description: Their resources.
+                            description: Resource requests and limits of the pods.
                             properties:
                               limits:
                                 additionalProperties:
@@ -1309,8 +1273,7 @@ spec:
                                     `512Mi`.'
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: 'Limits describes the maximum amount
-                                  of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                                description: The most that a pod may use of each resource.
                                 type: object
                               requests:
                                 additionalProperties:
@@ -1318,92 +1281,72 @@ spec:
                                     `512Mi`.'
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: 'Requests describes the minimum amount
-                                  of compute resources required. If Requests is omitted
-                                  for a container, it defaults to Limits if that is
-                                  explicitly specified, otherwise to an implementation-defined
-                                  value. Requests cannot exceed Limits. More info:
-                                  https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                                description: 'What is reserved for a pod of each resource.
+                                  Default: its limit.'
                                 type: object
                             type: object
                           securityContext:
-                            description: 'As whom they run. Default: in a restore
-                              to a StatefulSet as etcd does, else in a restore as
-                              root, which may write whatever lies in a volume; in
-                              a backup as the image''s user.'
+                            description: 'The user that the pods run as. Default for
+                              backups: the image''s user. Default for restores: the
+                              user of etcd''s container if the target is a StatefulSet,
+                              otherwise root, which can write any volume.'
                             properties:
                               fsGroup:
-                                description: The group that Kubernetes gives the volume
-                                  to, where its kind knows that.
+                                description: The group that gets access to the volume,
+                                  if the volume's type supports that.
                                 format: int64
                                 minimum: 0
                                 type: integer
                               runAsGroup:
-                                description: The group's number.
+                                description: The group id.
                                 format: int64
                                 minimum: 0
                                 type: integer
                               runAsUser:
-                                description: 'The user''s number: who owns the data,
-                                  in a restore.'
+                                description: The user id. In a restore it owns the
+                                  new data.
                                 format: int64
                                 minimum: 0
                                 type: integer
                             type: object
                           serviceAccountName:
-                            description: Their ServiceAccount, which needs no rights
-                              in Kubernetes; its cloud identity is what a store without
-                              credentials uses.
+                            description: The pods' ServiceAccount. It needs no rights
+                              in Kubernetes; its cloud identity is used for a store
+                              without credentials.
                             type: string
                           tolerations:
-                            description: Taints that they bear.
+                            description: Taints of nodes that the pods tolerate.
                             items:
-                              description: The pod this Toleration is attached to
-                                tolerates any taint that matches the triple <key,value,effect>
-                                using the matching operator <operator>.
+                              description: A toleration, as in the spec of a pod.
                               properties:
                                 effect:
-                                  description: Effect indicates the taint effect to
-                                    match. Empty means match all taint effects. When
-                                    specified, allowed values are NoSchedule, PreferNoSchedule
-                                    and NoExecute.
+                                  description: '`NoSchedule`, `PreferNoSchedule` or
+                                    `NoExecute`. Default: all of them.'
                                   type: string
                                 key:
-                                  description: Key is the taint key that the toleration
-                                    applies to. Empty means match all taint keys.
-                                    If the key is empty, operator must be Exists;
-                                    this combination means to match all values and
-                                    all keys.
+                                  description: 'The key of the taint. Default: all
+                                    keys, which needs the operator `Exists`.'
                                   type: string
                                 operator:
-                                  description: Operator represents a key's relationship
-                                    to the value. Valid operators are Exists and Equal.
-                                    Defaults to Equal. Exists is equivalent to wildcard
-                                    for value, so that a pod can tolerate all taints
-                                    of a particular category.
+                                  description: '`Equal` for one value, `Exists` for
+                                    any. Default: `Equal`.'
                                   type: string
                                 tolerationSeconds:
-                                  description: TolerationSeconds represents the period
-                                    of time the toleration (which must be of effect
-                                    NoExecute, otherwise this field is ignored) tolerates
-                                    the taint. By default, it is not set, which means
-                                    tolerate the taint forever (do not evict). Zero
-                                    and negative values will be treated as 0 (evict
-                                    immediately) by the system.
+                                  description: 'How long a `NoExecute` taint is tolerated.
+                                    Default: for ever.'
                                   format: int64
                                   type: integer
                                 value:
-                                  description: Value is the taint value the toleration
-                                    matches to. If the operator is Exists, the value
-                                    should be empty, otherwise just a regular string.
+                                  description: The value of the taint, for the operator
+                                    `Equal`.
                                   type: string
                               type: object
                             type: array
                         type: object
                       runAs:
                         default: Operator
-                        description: Whether the operator makes it, or a pod of its
-                          own, near the cluster.
+                        description: 'Where the backup is made: in the operator, or
+                          in a Job''s pod near the cluster.'
                         enum:
                         - Operator
                         - Job
@@ -1413,8 +1356,9 @@ spec:
                         minLength: 1
                         type: string
                       ttlSecondsAfterFinished:
-                        description: The object is removed so many seconds after it
-                          has ended; by `deletionPolicy`, the backup may outlive it.
+                        description: Delete this object so many seconds after the
+                          backup has succeeded or failed. Whether the backup in the
+                          store goes too is up to `deletionPolicy`.
                         format: int64
                         minimum: 0
                         type: integer
@@ -1427,7 +1371,7 @@ spec:
                 type: object
               timeZone:
                 default: UTC
-                description: The zone whose clock is meant, as `Europe/Berlin`.
+                description: The time zone of the schedule, such as `Europe/Berlin`.
                 minLength: 1
                 type: string
             required:
@@ -1435,52 +1379,39 @@ spec:
             - template
             type: object
           status:
-            description: What the schedule has done.
+            description: The state of the schedule.
             properties:
               active:
-                description: The EtcdBackup that runs.
+                description: The EtcdBackup that is running.
                 type: string
               conditions:
-                description: '`Ready`: whether the schedule can be followed, and its
-                  last backup was made. `Retained`: whether retention has cleared
-                  the store after the last backup. `RevisionFallen`: the newest backup
-                  is of a lower revision than one before it.'
+                description: '`Ready`: whether backups can be made on schedule and
+                  the last one succeeded. `Retained`: whether old backups were deleted
+                  after the last backup. `RevisionFallen`: the newest backup has a
+                  lower revision than an earlier one.'
                 items:
-                  description: Condition contains details for one aspect of the current
-                    state of this API Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition
-                        transitioned from one status to another. This should be when
-                        the underlying condition changed. If that is not known, then
-                        using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating
-                        details about the transition. This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation
-                        that the condition was set based upon. For instance, if .metadata.generation
-                        is currently 12, but the .status.conditions[x].observedGeneration
-                        is 9, the condition is out of date with respect to the current
-                        state of the instance.
+                      description: The generation of the object that this condition
+                        describes.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating
-                        the reason for the condition's last transition. Producers
-                        of specific condition types may define expected values and
-                        meanings for this field, and whether the values are considered
-                        a guaranteed API. The value should be a CamelCase string.
-                        This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -1494,33 +1425,33 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lastFailureTime:
-                description: When a backup last failed, after all its attempts.
+                description: When a backup last failed for good, after all its attempts.
                 format: date-time
                 type: string
               lastRunNow:
-                description: The value of `lifeboat.dev/run-now` that was last answered.
+                description: The last value of `lifeboat.dev/run-now` that was handled.
                 type: string
               lastScheduleTime:
-                description: The instant of the schedule that was last answered.
+                description: The last scheduled time that was handled.
                 format: date-time
                 type: string
               lastSuccessBackup:
-                description: The name in the store of the backup that last succeeded.
+                description: The name of the last successful backup in the store.
                 type: string
               lastSuccessRevision:
-                description: The revision of the backup that last succeeded.
+                description: The revision of the last successful backup.
                 format: int64
                 type: integer
               lastSuccessTime:
-                description: When a backup last succeeded.
+                description: When the last successful backup finished.
                 format: date-time
                 type: string
               nextScheduleTime:
-                description: The instant of the schedule that comes next.
+                description: The next scheduled time.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The generation of the object that this is about.
+                description: The generation of the object that this status describes.
                 format: int64
                 type: integer
             type: object
@@ -1575,141 +1506,124 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A backup brought back into a running cluster''s place, or into
-          a volume. It begins only when `confirm` is the target''s name. The old data
-          are renamed, never deleted. Once it has begun, only `job` and `readySeconds`
-          may be changed: other changes are ignored, and the condition `SpecChanged`
-          says so. Deleting the object stops it, and puts the old data back.'
+        description: Restores a backup into a running cluster or into a volume. Nothing
+          starts until `confirm` holds the target's name. Old data are renamed, never
+          deleted. Once the restore has started, only `job` and `readySeconds` can
+          be changed; other changes are ignored, and the condition `SpecChanged` says
+          so. Deleting the object stops the restore and puts the old data back.
         properties:
           spec:
             description: What is wanted.
             properties:
               bumpRevision:
                 default: Auto
-                description: By how much revisions are raised, so that no client sees
-                  one come back.
+                description: How far revisions are raised, so that no client sees
+                  an old revision again.
                 enum:
                 - Auto
                 - None
                 type: string
               confirm:
-                description: The name of the StatefulSet or claim that is written
-                  to. Nothing happens until it stands here.
+                description: The name of the StatefulSet or PersistentVolumeClaim
+                  that will be written to. Nothing happens until it is set.
                 type: string
               job:
-                description: 'How the pods run that write the volumes. May be corrected
-                  at any time: a pod that has not begun is made anew.'
+                description: 'Options for the pods that write the volumes. Can be
+                  changed at any time: a pod that has not started yet is then replaced.'
                 properties:
                   image:
-                    description: 'Their image. Default: the operator''s own.'
+                    description: 'The image of the pods. Default: the operator''s
+                      own image.'
                     type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels of the nodes that they may run on.
+                    description: Labels that a node must have to run the pods.
                     type: object
                   resources:
-                    description: Their resources.
+                    description: Resource requests and limits of the pods.
                     properties:
                       limits:
                         additionalProperties:
                           description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'Limits describes the maximum amount of compute
-                          resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: The most that a pod may use of each resource.
                         type: object
                       requests:
                         additionalProperties:
                           description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'Requests describes the minimum amount of compute
-                          resources required. If Requests is omitted for a container,
-                          it defaults to Limits if that is explicitly specified, otherwise
-                          to an implementation-defined value. Requests cannot exceed
-                          Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        description: 'What is reserved for a pod of each resource.
+                          Default: its limit.'
                         type: object
                     type: object
                   securityContext:
-                    description: 'As whom they run. Default: in a restore to a StatefulSet
-                      as etcd does, else in a restore as root, which may write whatever
-                      lies in a volume; in a backup as the image''s user.'
+                    description: 'The user that the pods run as. Default for backups:
+                      the image''s user. Default for restores: the user of etcd''s
+                      container if the target is a StatefulSet, otherwise root, which
+                      can write any volume.'
                     properties:
                       fsGroup:
-                        description: The group that Kubernetes gives the volume to,
-                          where its kind knows that.
+                        description: The group that gets access to the volume, if
+                          the volume's type supports that.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsGroup:
-                        description: The group's number.
+                        description: The group id.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsUser:
-                        description: 'The user''s number: who owns the data, in a
-                          restore.'
+                        description: The user id. In a restore it owns the new data.
                         format: int64
                         minimum: 0
                         type: integer
                     type: object
                   serviceAccountName:
-                    description: Their ServiceAccount, which needs no rights in Kubernetes;
-                      its cloud identity is what a store without credentials uses.
+                    description: The pods' ServiceAccount. It needs no rights in Kubernetes;
+                      its cloud identity is used for a store without credentials.
                     type: string
                   tolerations:
-                    description: Taints that they bear.
+                    description: Taints of nodes that the pods tolerate.
                     items:
-                      description: The pod this Toleration is attached to tolerates
-                        any taint that matches the triple <key,value,effect> using
-                        the matching operator <operator>.
+                      description: A toleration, as in the spec of a pod.
                       properties:
                         effect:
-                          description: Effect indicates the taint effect to match.
-                            Empty means match all taint effects. When specified, allowed
-                            values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
+                            Default: all of them.'
                           type: string
                         key:
-                          description: Key is the taint key that the toleration applies
-                            to. Empty means match all taint keys. If the key is empty,
-                            operator must be Exists; this combination means to match
-                            all values and all keys.
+                          description: 'The key of the taint. Default: all keys, which
+                            needs the operator `Exists`.'
                           type: string
                         operator:
-                          description: Operator represents a key's relationship to
-                            the value. Valid operators are Exists and Equal. Defaults
-                            to Equal. Exists is equivalent to wildcard for value,
-                            so that a pod can tolerate all taints of a particular
-                            category.
+                          description: '`Equal` for one value, `Exists` for any. Default:
+                            `Equal`.'
                           type: string
                         tolerationSeconds:
-                          description: TolerationSeconds represents the period of
-                            time the toleration (which must be of effect NoExecute,
-                            otherwise this field is ignored) tolerates the taint.
-                            By default, it is not set, which means tolerate the taint
-                            forever (do not evict). Zero and negative values will
-                            be treated as 0 (evict immediately) by the system.
+                          description: 'How long a `NoExecute` taint is tolerated.
+                            Default: for ever.'
                           format: int64
                           type: integer
                         value:
-                          description: Value is the taint value the toleration matches
-                            to. If the operator is Exists, the value should be empty,
-                            otherwise just a regular string.
+                          description: The value of the taint, for the operator `Equal`.
                           type: string
                       type: object
                     type: array
                 type: object
               readySeconds:
                 default: 300
-                description: How many seconds the restored cluster may take until
-                  it serves; then the old data are put back. May be changed at any
+                description: How many seconds the restored cluster may take to become
+                  healthy before the old data are put back. Can be changed at any
                   time.
                 format: int64
                 minimum: 10
                 type: integer
               source:
-                description: What is brought back.
+                description: The backup to restore.
                 oneOf:
                 - required:
                   - backupName
@@ -1723,12 +1637,12 @@ spec:
                     minLength: 1
                     type: string
                   store:
-                    description: A point in a store.
+                    description: A backup in a BackupStore.
                     properties:
                       at:
                         default: latest
-                        description: '`latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
-                          or a backup''s name.'
+                        description: 'Which backup: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
+                          or the name of a backup.'
                         minLength: 1
                         type: string
                       cluster:
@@ -1745,18 +1659,18 @@ spec:
                     type: object
                   url:
                     description: 'URL of a plain snapshot in an object store, with
-                      the store''s options behind a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
+                      the store''s options after a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
                     pattern: ^(s3|gcs|azblob|oss)://[^@]+$
                     type: string
                   urlCredentials:
-                    description: 'Credentials for that URL. Default: the identity
-                      of the pods, by `job.serviceAccountName`.'
+                    description: 'Credentials for that URL. Default: the cloud identity
+                      of the pods, set by `job.serviceAccountName`.'
                     properties:
                       secretName:
-                        description: Name of a Secret in the object's namespace, with
+                        description: Name of a Secret in the object's namespace with
                           `access-key-id` and `secret-access-key`, and `session-token`
-                          if there is one; `AWS_ACCESS_KEY_ID` and the like are understood,
-                          and `credentials` as in `~/.aws`.
+                          if there is one. Names such as `AWS_ACCESS_KEY_ID` work
+                          too, and so does a file `credentials` as in `~/.aws`.
                         minLength: 1
                         type: string
                     required:
@@ -1764,7 +1678,7 @@ spec:
                     type: object
                 type: object
               target:
-                description: Where to.
+                description: Where to restore it.
                 oneOf:
                 - required:
                   - statefulSet
@@ -1774,7 +1688,7 @@ spec:
                   - files
                 properties:
                   files:
-                    description: The snapshot itself, as a file in a volume.
+                    description: The snapshot itself as a file in a volume.
                     properties:
                       claimName:
                         description: Name of a PersistentVolumeClaim in the object's
@@ -1783,14 +1697,14 @@ spec:
                         type: string
                       path:
                         default: snapshot.db
-                        description: The file in it.
+                        description: The path of the file in the volume.
                         pattern: ^([^/.]|\.[^/.])[^/]*(/([^/.]|\.[^/.])[^/]*)*$
                         type: string
                     required:
                     - claimName
                     type: object
                   pvc:
-                    description: Data directories in a volume that nothing uses.
+                    description: New data directories in a volume that no pod uses.
                     properties:
                       claimName:
                         description: Name of a PersistentVolumeClaim in the object's
@@ -1798,17 +1712,17 @@ spec:
                         minLength: 1
                         type: string
                       members:
-                        description: The members to make a data directory for, each
-                          in a folder of its name.
+                        description: The members to create data directories for, each
+                          in a folder with the member's name.
                         items:
                           description: A member of the restored cluster.
                           properties:
                             name:
-                              description: 'Its name: etcd''s `--name`.'
+                              description: 'The name of the member: etcd''s `--name`.'
                               pattern: ^[^,=/\s]+$
                               type: string
                             peerUrls:
-                              description: 'Its URLs for peers: etcd''s `--initial-advertise-peer-urls`.'
+                              description: 'The peer URLs of the member: etcd''s `--initial-advertise-peer-urls`.'
                               items:
                                 pattern: ^https?://[^/@?#]+$
                                 type: string
@@ -1825,11 +1739,12 @@ spec:
                     - members
                     type: object
                   statefulSet:
-                    description: 'A StatefulSet whose pods run etcd, with a volume
-                      each: stopped, written, started, and proved.'
+                    description: A StatefulSet whose pods run etcd, each with its
+                      own volume. It is stopped, gets the new data, and is started
+                      and verified.
                     properties:
                       cluster:
-                        description: How the cluster is reached once it runs again.
+                        description: How to reach the cluster once it runs again.
                         oneOf:
                         - required:
                           - endpoints
@@ -1840,41 +1755,43 @@ spec:
                         properties:
                           authSecretName:
                             description: Name of a Secret with `username` and `password`,
-                              if etcd has users.
+                              if etcd's authentication is on.
                             minLength: 1
                             type: string
                           endpoints:
-                            description: URLs of members, `https://etcd-0.etcd.prod.svc:2379`,
-                              without user and path. A healthy member is chosen, the
-                              others are tried next.
+                            description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
+                              without user and path. The backup is taken from a healthy
+                              one; if that fails, from the next.
                             items:
                               pattern: ^https?://[^/@?#]+/?$
                               type: string
                             minItems: 1
                             type: array
                           name:
-                            description: 'The name of the cluster in the store: its
-                              backups lie under it. Two clusters must not share one.'
+                            description: The name of the cluster in the store. Its
+                              backups are stored under this name, so no two clusters
+                              may share one.
                             pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                             type: string
                           service:
-                            description: 'A Service in the object''s namespace: its
-                              endpoints are members.'
+                            description: A Service in the object's namespace whose
+                              endpoints are the members.
                             properties:
                               name:
-                                description: Its name.
+                                description: The name of the Service or StatefulSet.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port for clients.
+                                description: The port that etcd serves clients on.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: '`http` or `https`.'
+                                description: Whether the members are reached by `http`
+                                  or `https`.
                                 enum:
                                 - http
                                 - https
@@ -1883,24 +1800,25 @@ spec:
                             - name
                             type: object
                           statefulSet:
-                            description: 'A StatefulSet in the object''s namespace:
-                              each of its pods is a member, by its name in the headless
-                              Service.'
+                            description: A StatefulSet in the object's namespace whose
+                              pods are the members. They are reached by their names
+                              in its headless Service.
                             properties:
                               name:
-                                description: Its name.
+                                description: The name of the Service or StatefulSet.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port for clients.
+                                description: The port that etcd serves clients on.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: '`http` or `https`.'
+                                description: Whether the members are reached by `http`
+                                  or `https`.
                                 enum:
                                 - http
                                 - https
@@ -1909,23 +1827,25 @@ spec:
                             - name
                             type: object
                           tls:
-                            description: 'Certificates. Default: those of the system.'
+                            description: 'Certificates for the connection. Default:
+                              the system''s certificate authorities, and no client
+                              certificate.'
                             properties:
                               insecureSkipVerify:
                                 default: false
-                                description: Whether any certificate is accepted.
-                                  Whoever is in between can then read everything.
+                                description: Accept any server certificate. Anybody
+                                  on the network path can then read all data.
                                 type: boolean
                               secretName:
-                                description: Name of a Secret in the object's namespace,
-                                  with `ca.crt`, `tls.crt`, `tls.key`, or with `etcd-client-ca.crt`,
-                                  `etcd-client.crt`, `etcd-client.key`. Without certificate
-                                  and key, only the servers are verified.
+                                description: Name of a Secret in the object's namespace
+                                  with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                                  `etcd-client.crt` and `etcd-client.key`. `ca.crt`
+                                  alone is enough if etcd asks for no client certificate.
                                 minLength: 1
                                 type: string
                               serverName:
-                                description: The name that the members' certificates
-                                  must have, in place of the host in the URL.
+                                description: The host name to expect in the members'
+                                  certificates, if it is not the one in their URLs.
                                 type: string
                             required:
                             - secretName
@@ -1935,26 +1855,26 @@ spec:
                         type: object
                       container:
                         description: 'The container that runs etcd. Default: the only
-                          one, or the one called `etcd`.'
+                          container, or the one named `etcd`.'
                         type: string
                       dataDir:
                         description: 'etcd''s `--data-dir` in that container. Default:
-                          what its arguments or variables say.'
+                          what its arguments or environment variables say.'
                         pattern: ^/
                         type: string
                       members:
-                        description: 'The members'' names and URLs, each name as etcd''s
-                          `--name` in its pod says. Default: those in the backup,
-                          if their names are the pods'' names.'
+                        description: 'All members with their peer URLs, in the order
+                          of the pods. Each name is etcd''s `--name` in its pod. Default:
+                          the members in the backup, if they are named like the pods.'
                         items:
                           description: A member of the restored cluster.
                           properties:
                             name:
-                              description: 'Its name: etcd''s `--name`.'
+                              description: 'The name of the member: etcd''s `--name`.'
                               pattern: ^[^,=/\s]+$
                               type: string
                             peerUrls:
-                              description: 'Its URLs for peers: etcd''s `--initial-advertise-peer-urls`.'
+                              description: 'The peer URLs of the member: etcd''s `--initial-advertise-peer-urls`.'
                               items:
                                 pattern: ^https?://[^/@?#]+$
                                 type: string
@@ -1966,20 +1886,20 @@ spec:
                           type: object
                         type: array
                       name:
-                        description: Its name.
+                        description: The name of the StatefulSet.
                         minLength: 1
                         type: string
                       replicas:
-                        description: 'How many members there will be. Default: as
-                          many as the StatefulSet has replicas.'
+                        description: 'How many members the restored cluster has. Default:
+                          the replicas of the StatefulSet.'
                         format: int32
                         maximum: 9
                         minimum: 1
                         type: integer
                       suspendDeployment:
-                        description: 'Whether an owner that would scale it up again
-                          (another operator) may be told to keep still, by scaling
-                          that Deployment to 0 meanwhile: its name.'
+                        description: 'Name of a Deployment to scale to 0 during the
+                          restore: another operator that would otherwise scale the
+                          StatefulSet up again.'
                         type: string
                     required:
                     - cluster
@@ -1987,8 +1907,8 @@ spec:
                     type: object
                 type: object
               targetVersion:
-                description: 'The release of etcd that will run on the data, as `3.6`.
-                  Default: what the backup says.'
+                description: 'The version of etcd that will run on the data, such
+                  as `3.6`. Default: the version in the backup.'
                 pattern: ^v?[0-9]+\.[0-9]+
                 type: string
             required:
@@ -1996,57 +1916,44 @@ spec:
             - target
             type: object
           status:
-            description: What was done.
+            description: The state of the restore, and what it needs to remember.
             properties:
               backup:
-                description: The backup that is brought back, chosen once it is confirmed,
-                  and the one that would be, before; or the object of `source.url`.
+                description: The backup that is restored. Before the restore is confirmed,
+                  the one that would be restored now. For `source.url`, that URL.
                 type: string
               begunWith:
-                description: 'The spec as it was when the restore began to change
-                  something, as JSON: it goes by that.'
+                description: The spec at the time when the restore started to change
+                  something, as JSON. It applies until the end.
                 type: string
               conditions:
-                description: '`Succeeded`: false until it is, with the reason. `SpecChanged`:
-                  a change came too late, and is ignored. `RevisionFallen`: the backup
-                  that was made last is of a lower revision than one before it, and
-                  the condition names both.'
+                description: '`Succeeded`: whether the restore succeeded, with the
+                  reason if not. `SpecChanged`: a change of the spec came too late
+                  and is ignored. `RevisionFallen`: the latest backup has a lower
+                  revision than an earlier one; the message names both.'
                 items:
-                  description: Condition contains details for one aspect of the current
-                    state of this API Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: lastTransitionTime is the last time the condition
-                        transitioned from one status to another. This should be when
-                        the underlying condition changed. If that is not known, then
-                        using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: message is a human readable message indicating
-                        details about the transition. This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: observedGeneration represents the .metadata.generation
-                        that the condition was set based upon. For instance, if .metadata.generation
-                        is currently 12, but the .status.conditions[x].observedGeneration
-                        is 9, the condition is out of date with respect to the current
-                        state of the instance.
+                      description: The generation of the object that this condition
+                        describes.
                       format: int64
                       type: integer
                     reason:
-                      description: reason contains a programmatic identifier indicating
-                        the reason for the condition's last transition. Producers
-                        of specific condition types may define expected values and
-                        meanings for this field, and whether the values are considered
-                        a guaranteed API. The value should be a CamelCase string.
-                        This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -2063,10 +1970,10 @@ spec:
                 description: Why the old data are put back.
                 properties:
                   message:
-                    description: What happened.
+                    description: What happened, as a sentence.
                     type: string
                   phase:
-                    description: In which phase.
+                    description: The phase in which the restore failed.
                     enum:
                     - Pending
                     - Checking
@@ -2080,7 +1987,7 @@ spec:
                     - Failed
                     type: string
                   reason:
-                    description: One word.
+                    description: The reason as one word.
                     type: string
                 required:
                 - message
@@ -2088,20 +1995,20 @@ spec:
                 - reason
                 type: object
               finishedAt:
-                description: When it had ended.
+                description: When the restore succeeded or failed.
                 format: date-time
                 type: string
               hashKv:
-                description: What each member's HashKV must be there.
+                description: The HashKV that each member must have at that revision.
                 format: int64
                 minimum: 0
                 type: integer
               observedGeneration:
-                description: The generation of the object that this is about.
+                description: The generation of the object that this status describes.
                 format: int64
                 type: integer
               phase:
-                description: How far a restore has come.
+                description: The phase of a restore.
                 enum:
                 - Pending
                 - Checking
@@ -2115,27 +2022,27 @@ spec:
                 - Failed
                 type: string
               phaseSince:
-                description: Since when it is in its phase.
+                description: When the current phase started.
                 format: date-time
                 type: string
               replicas:
-                description: The replicas that the StatefulSet had.
+                description: How many replicas the StatefulSet had before.
                 format: int32
                 type: integer
               restoredRevision:
-                description: The revision that the restored cluster begins at.
+                description: The revision that the restored cluster starts with.
                 format: int64
                 type: integer
               revision:
-                description: The backup's revision.
+                description: The revision of the backup.
                 format: int64
                 type: integer
               run:
-                description: 'This restore''s name on the volumes: old data are kept
-                  under it.'
+                description: The name of this restore on the volumes. Old data are
+                  kept under it.
                 type: string
               source:
-                description: The source, as it was understood once.
+                description: The source with the exact backup that was chosen.
                 oneOf:
                 - required:
                   - backupName
@@ -2149,12 +2056,12 @@ spec:
                     minLength: 1
                     type: string
                   store:
-                    description: A point in a store.
+                    description: A backup in a BackupStore.
                     properties:
                       at:
                         default: latest
-                        description: '`latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
-                          or a backup''s name.'
+                        description: 'Which backup: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
+                          or the name of a backup.'
                         minLength: 1
                         type: string
                       cluster:
@@ -2171,18 +2078,18 @@ spec:
                     type: object
                   url:
                     description: 'URL of a plain snapshot in an object store, with
-                      the store''s options behind a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
+                      the store''s options after a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
                     pattern: ^(s3|gcs|azblob|oss)://[^@]+$
                     type: string
                   urlCredentials:
-                    description: 'Credentials for that URL. Default: the identity
-                      of the pods, by `job.serviceAccountName`.'
+                    description: 'Credentials for that URL. Default: the cloud identity
+                      of the pods, set by `job.serviceAccountName`.'
                     properties:
                       secretName:
-                        description: Name of a Secret in the object's namespace, with
+                        description: Name of a Secret in the object's namespace with
                           `access-key-id` and `secret-access-key`, and `session-token`
-                          if there is one; `AWS_ACCESS_KEY_ID` and the like are understood,
-                          and `credentials` as in `~/.aws`.
+                          if there is one. Names such as `AWS_ACCESS_KEY_ID` work
+                          too, and so does a file `credentials` as in `~/.aws`.
                         minLength: 1
                         type: string
                     required:
@@ -2190,46 +2097,48 @@ spec:
                     type: object
                 type: object
               startedAgainAt:
-                description: Since when etcd is started on the old data again.
+                description: When etcd was started again on the old data.
                 format: date-time
                 type: string
               startedAt:
-                description: When it began.
+                description: When the restore started.
                 format: date-time
                 type: string
               suspendedReplicas:
-                description: The replicas that `suspendDeployment` had.
+                description: How many replicas the Deployment in `suspendDeployment`
+                  had before.
                 format: int32
                 type: integer
               target:
-                description: What is written to, as `statefulset/etcd`.
+                description: The object that is written to, such as `statefulset/etcd`.
                 type: string
               volumes:
-                description: The volumes.
+                description: The volumes that are written.
                 items:
-                  description: A volume.
+                  description: A volume that is written, and the member it belongs
+                    to.
                   properties:
                     claim:
-                      description: The claim.
+                      description: The name of the PersistentVolumeClaim.
                       type: string
                     claimUid:
-                      description: 'Its uid when the restore began: another claim
-                        of that name has other data.'
+                      description: The claim's uid when the restore started. A claim
+                        of the same name with another uid has other data.
                       type: string
                     member:
-                      description: The member whose data are in it.
+                      description: The member whose data are in the volume.
                       type: string
                     path:
-                      description: etcd's data directory in the volume when the restore
-                        began.
+                      description: The path of etcd's data directory in the volume
+                        when the restore started.
                       type: string
                     peerUrls:
-                      description: Where its peers will reach it.
+                      description: The peer URLs of that member.
                       items:
                         type: string
                       type: array
                     phase:
-                      description: How far it has come.
+                      description: The phase of the volume.
                       enum:
                       - Untouched
                       - Building

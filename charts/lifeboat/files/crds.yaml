@@ -160,42 +160,27 @@ spec:
               conditions:
                 description: "`Ready`: whether the store is reachable and writable. `CreateOnly`: whether the store refuses to create an object twice, which keeps two writers from harming each other. `ObjectLock`: whether new objects are locked against deletion for some time, which delays pruning. `Decryptable`: whether the private key here can decrypt new backups."
                 items:
-                  description: >-
-                    Condition contains details for one aspect of the current state of this API
-                    Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: >-
-                        lastTransitionTime is the last time the condition transitioned from one status
-                        to another. This should be when the underlying condition changed. If that is not
-                        known, then using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: >-
-                        message is a human readable message indicating details about the transition.
-                        This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: >-
-                        observedGeneration represents the .metadata.generation that the condition was
-                        set based upon. For instance, if .metadata.generation is currently 12, but the
-                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
-                        respect to the current state of the instance.
+                      description: The generation of the object that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: >-
-                        reason contains a programmatic identifier indicating the reason for the
-                        condition's last transition. Producers of specific condition types may define expected
-                        values and meanings for this field, and whether the values are considered a
-                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: "`True`, `False` or `Unknown`."
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -433,14 +418,14 @@ spec:
                           description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        description: The most that a pod may use of each resource.
                         type: object
                       requests:
                         additionalProperties:
                           description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        description: "What is reserved for a pod of each resource. Default: its limit."
                         type: object
                     type: object
                   securityContext:
@@ -470,39 +455,23 @@ spec:
                   tolerations:
                     description: Taints of nodes that the pods tolerate.
                     items:
-                      description: >-
-                        The pod this Toleration is attached to tolerates any taint that matches the
-                        triple <key,value,effect> using the matching operator <operator>.
+                      description: A toleration, as in the spec of a pod.
                       properties:
                         effect:
-                          description: >-
-                            Effect indicates the taint effect to match. Empty means match all taint
-                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
                           type: string
                         key:
-                          description: >-
-                            Key is the taint key that the toleration applies to. Empty means match all
-                            taint keys. If the key is empty, operator must be Exists; this combination means to
-                            match all values and all keys.
+                          description: "The key of the taint. Default: all keys, which needs the operator `Exists`."
                           type: string
                         operator:
-                          description: >-
-                            Operator represents a key's relationship to the value. Valid operators are
-                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
-                            that a pod can tolerate all taints of a particular category.
+                          description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
                           type: string
                         tolerationSeconds:
-                          description: >-
-                            TolerationSeconds represents the period of time the toleration (which must be
-                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
-                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
-                            and negative values will be treated as 0 (evict immediately) by the system.
+                          description: "How long a `NoExecute` taint is tolerated. Default: for ever."
                           format: int64
                           type: integer
                         value:
-                          description: >-
-                            Value is the taint value the toleration matches to. If the operator is Exists,
-                            the value should be empty, otherwise just a regular string.
+                          description: The value of the taint, for the operator `Equal`.
                           type: string
                       type: object
                     type: array
@@ -691,14 +660,14 @@ spec:
                               description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                            description: The most that a pod may use of each resource.
                             type: object
                           requests:
                             additionalProperties:
                               description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                            description: "What is reserved for a pod of each resource. Default: its limit."
                             type: object
                         type: object
                       securityContext:
@@ -728,39 +697,23 @@ spec:
                       tolerations:
                         description: Taints of nodes that the pods tolerate.
                         items:
-                          description: >-
-                            The pod this Toleration is attached to tolerates any taint that matches the
-                            triple <key,value,effect> using the matching operator <operator>.
+                          description: A toleration, as in the spec of a pod.
                           properties:
                             effect:
-                              description: >-
-                                Effect indicates the taint effect to match. Empty means match all taint
-                                effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                              description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
                               type: string
                             key:
-                              description: >-
-                                Key is the taint key that the toleration applies to. Empty means match all
-                                taint keys. If the key is empty, operator must be Exists; this combination means to
-                                match all values and all keys.
+                              description: "The key of the taint. Default: all keys, which needs the operator `Exists`."
                               type: string
                             operator:
-                              description: >-
-                                Operator represents a key's relationship to the value. Valid operators are
-                                Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
-                                that a pod can tolerate all taints of a particular category.
+                              description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
                               type: string
                             tolerationSeconds:
-                              description: >-
-                                TolerationSeconds represents the period of time the toleration (which must be
-                                of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
-                                default, it is not set, which means tolerate the taint forever (do not evict). Zero
-                                and negative values will be treated as 0 (evict immediately) by the system.
+                              description: "How long a `NoExecute` taint is tolerated. Default: for ever."
                               format: int64
                               type: integer
                             value:
-                              description: >-
-                                Value is the taint value the toleration matches to. If the operator is Exists,
-                                the value should be empty, otherwise just a regular string.
+                              description: The value of the taint, for the operator `Equal`.
                               type: string
                           type: object
                         type: array
@@ -795,42 +748,27 @@ spec:
               conditions:
                 description: "`Succeeded`: whether the backup was stored, with the reason if not. `Ended`: true once the backup has succeeded or failed. `Stored`: whether the backup is still in the store. `ClusterChanged`: earlier backups under this name are of another cluster. `SpecChanged`: a change of the spec is ignored. `Deleted`: why an object that is being deleted is still there."
                 items:
-                  description: >-
-                    Condition contains details for one aspect of the current state of this API
-                    Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: >-
-                        lastTransitionTime is the last time the condition transitioned from one status
-                        to another. This should be when the underlying condition changed. If that is not
-                        known, then using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: >-
-                        message is a human readable message indicating details about the transition.
-                        This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: >-
-                        observedGeneration represents the .metadata.generation that the condition was
-                        set based upon. For instance, if .metadata.generation is currently 12, but the
-                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
-                        respect to the current state of the instance.
+                      description: The generation of the object that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: >-
-                        reason contains a programmatic identifier indicating the reason for the
-                        condition's last transition. Producers of specific condition types may define expected
-                        values and meanings for this field, and whether the values are considered a
-                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: "`True`, `False` or `Unknown`."
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -1248,14 +1186,14 @@ spec:
                                   description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                                description: The most that a pod may use of each resource.
                                 type: object
                               requests:
                                 additionalProperties:
                                   description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                                description: "What is reserved for a pod of each resource. Default: its limit."
                                 type: object
                             type: object
                           securityContext:
@@ -1285,39 +1223,23 @@ spec:
                           tolerations:
                             description: Taints of nodes that the pods tolerate.
                             items:
-                              description: >-
-                                The pod this Toleration is attached to tolerates any taint that matches the
-                                triple <key,value,effect> using the matching operator <operator>.
+                              description: A toleration, as in the spec of a pod.
                               properties:
                                 effect:
-                                  description: >-
-                                    Effect indicates the taint effect to match. Empty means match all taint
-                                    effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                                  description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
                                   type: string
                                 key:
-                                  description: >-
-                                    Key is the taint key that the toleration applies to. Empty means match all
-                                    taint keys. If the key is empty, operator must be Exists; this combination means to
-                                    match all values and all keys.
+                                  description: "The key of the taint. Default: all keys, which needs the operator `Exists`."
                                   type: string
                                 operator:
-                                  description: >-
-                                    Operator represents a key's relationship to the value. Valid operators are
-                                    Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
-                                    that a pod can tolerate all taints of a particular category.
+                                  description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
                                   type: string
                                 tolerationSeconds:
-                                  description: >-
-                                    TolerationSeconds represents the period of time the toleration (which must be
-                                    of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
-                                    default, it is not set, which means tolerate the taint forever (do not evict). Zero
-                                    and negative values will be treated as 0 (evict immediately) by the system.
+                                  description: "How long a `NoExecute` taint is tolerated. Default: for ever."
                                   format: int64
                                   type: integer
                                 value:
-                                  description: >-
-                                    Value is the taint value the toleration matches to. If the operator is Exists,
-                                    the value should be empty, otherwise just a regular string.
+                                  description: The value of the taint, for the operator `Equal`.
                                   type: string
                               type: object
                             type: array
@@ -1365,42 +1287,27 @@ spec:
               conditions:
                 description: "`Ready`: whether backups can be made on schedule and the last one succeeded. `Retained`: whether old backups were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier one."
                 items:
-                  description: >-
-                    Condition contains details for one aspect of the current state of this API
-                    Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: >-
-                        lastTransitionTime is the last time the condition transitioned from one status
-                        to another. This should be when the underlying condition changed. If that is not
-                        known, then using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: >-
-                        message is a human readable message indicating details about the transition.
-                        This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: >-
-                        observedGeneration represents the .metadata.generation that the condition was
-                        set based upon. For instance, if .metadata.generation is currently 12, but the
-                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
-                        respect to the current state of the instance.
+                      description: The generation of the object that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: >-
-                        reason contains a programmatic identifier indicating the reason for the
-                        condition's last transition. Producers of specific condition types may define expected
-                        values and meanings for this field, and whether the values are considered a
-                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: "`True`, `False` or `Unknown`."
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
@@ -1535,14 +1442,14 @@ spec:
                           description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        description: The most that a pod may use of each resource.
                         type: object
                       requests:
                         additionalProperties:
                           description: "An amount, in quotes: `\"1\"`, `250m`, `512Mi`."
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
+                        description: "What is reserved for a pod of each resource. Default: its limit."
                         type: object
                     type: object
                   securityContext:
@@ -1572,39 +1479,23 @@ spec:
                   tolerations:
                     description: Taints of nodes that the pods tolerate.
                     items:
-                      description: >-
-                        The pod this Toleration is attached to tolerates any taint that matches the
-                        triple <key,value,effect> using the matching operator <operator>.
+                      description: A toleration, as in the spec of a pod.
                       properties:
                         effect:
-                          description: >-
-                            Effect indicates the taint effect to match. Empty means match all taint
-                            effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them."
                           type: string
                         key:
-                          description: >-
-                            Key is the taint key that the toleration applies to. Empty means match all
-                            taint keys. If the key is empty, operator must be Exists; this combination means to
-                            match all values and all keys.
+                          description: "The key of the taint. Default: all keys, which needs the operator `Exists`."
                           type: string
                         operator:
-                          description: >-
-                            Operator represents a key's relationship to the value. Valid operators are
-                            Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so
-                            that a pod can tolerate all taints of a particular category.
+                          description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
                           type: string
                         tolerationSeconds:
-                          description: >-
-                            TolerationSeconds represents the period of time the toleration (which must be
-                            of effect NoExecute, otherwise this field is ignored) tolerates the taint. By
-                            default, it is not set, which means tolerate the taint forever (do not evict). Zero
-                            and negative values will be treated as 0 (evict immediately) by the system.
+                          description: "How long a `NoExecute` taint is tolerated. Default: for ever."
                           format: int64
                           type: integer
                         value:
-                          description: >-
-                            Value is the taint value the toleration matches to. If the operator is Exists,
-                            the value should be empty, otherwise just a regular string.
+                          description: The value of the taint, for the operator `Equal`.
                           type: string
                       type: object
                     type: array
@@ -1910,42 +1801,27 @@ spec:
               conditions:
                 description: "`Succeeded`: whether the restore succeeded, with the reason if not. `SpecChanged`: a change of the spec came too late and is ignored. `RevisionFallen`: the latest backup has a lower revision than an earlier one; the message names both."
                 items:
-                  description: >-
-                    Condition contains details for one aspect of the current state of this API
-                    Resource.
+                  description: One aspect of the object's state.
                   properties:
                     lastTransitionTime:
-                      description: >-
-                        lastTransitionTime is the last time the condition transitioned from one status
-                        to another. This should be when the underlying condition changed. If that is not
-                        known, then using the time when the API field changed is acceptable.
+                      description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: >-
-                        message is a human readable message indicating details about the transition.
-                        This may be an empty string.
+                      description: The details, for people. It may be empty.
                       type: string
                     observedGeneration:
-                      description: >-
-                        observedGeneration represents the .metadata.generation that the condition was
-                        set based upon. For instance, if .metadata.generation is currently 12, but the
-                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
-                        respect to the current state of the instance.
+                      description: The generation of the object that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: >-
-                        reason contains a programmatic identifier indicating the reason for the
-                        condition's last transition. Producers of specific condition types may define expected
-                        values and meanings for this field, and whether the values are considered a
-                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      description: The cause of the status, as one word for programs.
                       type: string
                     status:
-                      description: status of the condition, one of True, False, Unknown.
+                      description: "`True`, `False` or `Unknown`."
                       type: string
                     type:
-                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      description: The name of the condition.
                       type: string
                   required:
                   - lastTransitionTime
