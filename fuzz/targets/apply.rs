@@ -8,7 +8,7 @@ use std::io::Cursor;
 use std::sync::LazyLock;
 
 use bolt::{Builder, Db, Options};
-use etcd_apply::{Applied, UpTo};
+use etcd_apply::{Change, RaftLog, apply, salvage};
 use etcd_raftfiles::raftpb::{Entry, EntryType, HardState, Metadata};
 use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
 use etcd_schema::{KeyValue, Lease, Meta, Revision, RevisionKey, lease_key};
@@ -24,34 +24,33 @@ fuzz_target!(|input: &[u8]| {
     let name = SegmentName { seq: 0, first_index: 0 };
     let wal = Wal::read(&[Segment { name, bytes: &log }], APPLIED).expect("we wrote it");
     let db = Db::open(&DATABASE).expect("we wrote it");
-    let Ok(applied) = etcd_apply::apply(&db, &wal, &etcd_apply::Options::default()) else { return };
-    check_committed(&db, &wal, &applied);
+    let log = RaftLog::of(&wal);
+    let (salvaged, _) = salvage(&DATABASE, Some(&log), true).expect("the database is sound");
+    salvaged.write(&mut std::io::empty(), &|| false).expect("keys ascend");
+    let mut changes = Vec::new();
+    let Ok(applied) = apply(&db, log.entries, &mut |_, made| changes.extend_from_slice(made))
+    else {
+        return;
+    };
+    check_committed(&db, &wal, &changes);
     let mut last = Revision { main: 4, sub: 0 };
-    for record in &applied.records {
-        let revision = record.key.revision;
+    for change in &changes {
+        let revision = change.id.revision;
         let next_sub = Revision { main: last.main, sub: last.sub + 1 };
         let next_main = Revision { main: last.main + 1, sub: 0 };
         assert!(revision == next_sub || revision == next_main, "{last} is followed by {revision}");
         last = revision;
     }
     assert!(applied.revision >= last.main);
-    for bucket in applied.buckets(&db).expect("the database is sound") {
-        let pairs = applied.pairs(&db, &bucket).expect("the database is sound");
-        let keys: Vec<_> = pairs.map(|pair| pair.expect("the database is sound").0).collect();
-        assert!(keys.is_sorted_by(|a, b| a < b), "keys ascend");
-    }
-    let records = applied.records(&db).collect::<Result<Vec<_>, _>>().expect("they can be read");
-    assert!(records.len() >= 3);
+    applied.write(&mut std::io::empty(), &|| false).expect("keys ascend");
 });
 
 /// What is applied up to the commit is the beginning of the whole.
-fn check_committed(db: &Db<'_>, wal: &Wal<'_>, whole: &Applied) {
-    let mut options = etcd_apply::Options::default();
-    options.up_to = UpTo::Commit;
-    let committed = etcd_apply::apply(db, wal, &options).expect("a part of what was applied");
-    assert!(whole.records.starts_with(&committed.records));
-    assert_eq!(committed.entries + whole.beyond_commit, whole.entries);
-    assert_eq!(committed.beyond_commit, 0);
+fn check_committed(db: &Db<'_>, wal: &Wal<'_>, whole: &[Change<'_>]) {
+    let mut committed = Vec::new();
+    apply(db, wal.committed(), &mut |_, made| committed.extend_from_slice(made))
+        .expect("a part of what was applied");
+    assert!(whole.starts_with(&committed));
 }
 
 fn log(mut input: &[u8]) -> Vec<u8> {

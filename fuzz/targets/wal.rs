@@ -2,7 +2,7 @@
 #![no_main]
 
 use etcd_raftfiles::raftpb::Entry;
-use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
+use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal, WalParts};
 use libfuzzer_sys::fuzz_target;
 
 const FIRST: SegmentName = SegmentName { seq: 0, first_index: 0 };
@@ -17,8 +17,11 @@ fuzz_target!(|input: &[u8]| {
     } else {
         vec![Segment { name: FIRST, bytes: left }, Segment { name: SECOND, bytes: right }]
     };
+    for part in WalParts::read(&segments).iter().flat_map(|read| &read.parts) {
+        assert_eq!(part.entries.iter().count(), part.entries.len());
+    }
     let Ok(wal) = Wal::read(&segments, 0) else { return };
-    assert!(wal.entries.windows(2).all(|pair| pair[0].index + 1 == pair[1].index), "no gaps");
+    assert!(wal.entries.iter().is_sorted_by(|a, b| a.index + 1 == b.index), "no gaps");
     assert!(wal.committed().len() <= wal.entries.len());
 
     let written = write(&wal);
@@ -35,13 +38,8 @@ fn write(wal: &Wal) -> Vec<u8> {
     for snapshot in &wal.snapshots {
         encoder.snapshot(snapshot);
     }
-    for entry in &wal.entries {
-        encoder.entry(&Entry {
-            entry_type: entry.entry_type.into(),
-            term: entry.term,
-            index: entry.index,
-            data: entry.data.map(<[u8]>::to_vec),
-        });
+    for entry in wal.entries.iter() {
+        encoder.entry(&Entry::from(entry));
     }
     if let Some(state) = wal.hard_state {
         encoder.state(state);

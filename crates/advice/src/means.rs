@@ -33,6 +33,14 @@ means! {
     WalDir,
     /// Taking a member's database without its write-ahead log.
     DatabaseOnly,
+    /// A backup that a member's log continues.
+    BaseBackup,
+    /// The data directory of another member of the same cluster.
+    OtherMember,
+    /// Taking what the pages of a damaged database still hold.
+    Salvage,
+    /// Where a repair builds new files and keeps the old ones.
+    AsideDir,
     /// Replacing a file that is there.
     Force,
     /// Taking a snapshot that has no digest.

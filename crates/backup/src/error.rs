@@ -3,9 +3,10 @@
 use crate::{import::ImportError, include::IncludeError, spool::SpoolError};
 use advice::{Advice, Explain, FailureKind, advise};
 use codec::{CodecError, ContentDigest};
+use data_dir::OfflineError;
 use etcd_live::LiveError;
 use repository::{ClusterName, RepositoryError, lease::LeaseError};
-use snapshot::{OfflineError, SaveError, SnapshotError};
+use snapshot::{SaveError, SnapshotError};
 use std::path::PathBuf;
 use stores::StoreError;
 use units::Revision;

@@ -1,9 +1,10 @@
 //! What happens while a backup is made, for those who watch.
 
 use crate::{import::LeftOut, names::NameDoubt};
+use data_dir::StateReport;
 use etcd_live::{Endpoint, one_line};
 use repository::{Manifest, listing::FallenRevision};
-use snapshot::{Finding, Replayed, SaveError};
+use snapshot::{Finding, SaveError};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 use units::Revision;
 
@@ -36,7 +37,7 @@ pub enum Event {
     /// What stands beside a file that another tool has made, and is not taken.
     LeftOut(LeftOut),
     /// The log of a stopped member was applied.
-    Replayed(Replayed),
+    Replayed(Box<StateReport>),
     /// All is there; it is being proved.
     Verifying,
     /// Something was found wrong.

@@ -83,6 +83,14 @@ impl<'a> Bucket<'a> {
         }
     }
 
+    /// The page at the top of its tree, if that can be read.
+    pub(crate) fn root_page(&self) -> Option<Page<'a>> {
+        match self.tree {
+            Tree::Pages { root, parent } => self.db.page(root, parent).ok(),
+            Tree::Inline(page) => Some(page),
+        }
+    }
+
     /// The header, and the page image of an inline bucket.
     pub(crate) fn value(&self) -> &'a [u8] {
         self.value

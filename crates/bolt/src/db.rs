@@ -26,7 +26,18 @@ impl<'a> Db<'a> {
             return Err(BoltError::TooShort { len });
         }
         let selection = meta::select(bytes)?;
-        let meta = selection.meta;
+        Ok(Db { spare_defect: selection.spare_defect, ..Db::with_meta(bytes, selection.meta)? })
+    }
+
+    /// Opens a file as the commit before the last one left it, if the other meta is valid and has a tree of its own.
+    pub fn open_previous(bytes: &'a [u8]) -> Option<Db<'a>> {
+        let selection = meta::select(bytes).ok()?;
+        let spare = selection.spare.filter(|spare| spare.root != selection.meta.root)?;
+        Db::with_meta(bytes, spare).ok()
+    }
+
+    pub(crate) fn with_meta(bytes: &'a [u8], meta: Meta) -> Result<Db<'a>, BoltError> {
+        let len = bytes.len() as u64;
         let used = meta
             .high_water_mark
             .offset(meta.page_size)
@@ -37,7 +48,7 @@ impl<'a> Db<'a> {
                 pages: meta.high_water_mark.0,
                 needed: u128::from(meta.high_water_mark.0) * u128::from(meta.page_size.bytes_u64()),
             })?;
-        Ok(Db { used, meta, spare_defect: selection.spare_defect })
+        Ok(Db { used, meta, spare_defect: None })
     }
 
     /// The meta in force.

@@ -14,6 +14,7 @@
 //!   the same [`Visitor`], so that hashing or copying a file costs no second pass.
 //! * [`Builder`] writes a file from sorted pairs in one sequential pass, or makes the [`Patch`] that gives a file other
 //!   buckets.
+//! * [`Remains`] finds the leaves of a file whose tree is broken.
 //! * [`Mapped`] maps a file. It is the only module with `unsafe`; all the others work on `&[u8]` and
 //!   open nothing.
 //!
@@ -28,6 +29,7 @@ mod error;
 mod map;
 mod meta;
 mod page;
+mod remains;
 
 pub use bucket::{Bucket, Buckets, Pair, Pairs};
 pub use builder::{
@@ -42,3 +44,4 @@ pub use page::{
     BUCKET_HEADER_BYTES, DEPTH_MAX, ELEMENT_BYTES, ELEMENTS_MAX, KEY_BYTES_MAX, PAGE_HEADER_BYTES,
     PageSize, Pgid, Txid, VALUE_BYTES_MAX,
 };
+pub use remains::{Leaf, LeafPair, Remains, TreePart};

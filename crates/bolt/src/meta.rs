@@ -129,6 +129,8 @@ impl Meta {
 /// The meta in force, and what is wrong with the other one.
 pub(crate) struct Selection {
     pub(crate) meta: Meta,
+    /// The other meta, if both are valid.
+    pub(crate) spare: Option<Meta>,
     /// Slot and defect.
     pub(crate) spare_defect: Option<(u64, MetaDefect)>,
 }
@@ -147,7 +149,8 @@ pub(crate) fn select(bytes: &[u8]) -> Result<Selection, BoltError> {
         (Err(defect), Ok(second)) => (second, Some((0, defect))),
         (Err(meta0), Err(meta1)) => return Err(BoltError::NoValidMeta { meta0, meta1 }),
     };
-    Ok(Selection { meta, spare_defect })
+    let spare = [first, second].into_iter().flatten().find(|other| *other != meta);
+    Ok(Selection { meta, spare, spare_defect })
 }
 
 /// The second meta, one page of this size into the file.

@@ -1,114 +1,195 @@
-//! What applying entries gives: the difference to the database, and the database with it.
+//! What applying entries gives: a database, the entries on top of it, and the rows that they have changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bolt::{BoltError, Db};
-use etcd_schema::{Lease, ReadError, Record, RevisionKey, bucket};
+use etcd_raftfiles::wal::{Entries, EntryRef};
+use etcd_schema::{Lease, Member, Meta, ReadError, bucket, lease_key};
 
-/// A record to be appended to the bucket `key`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewRecord {
-    /// Its revision, and whether it is a tombstone.
-    pub key: RevisionKey,
-    /// `key` as stored.
-    pub raw_key: Vec<u8>,
-    /// The value as stored: an encoded `mvccpb.KeyValue`.
-    pub value: Vec<u8>,
-}
+use crate::apply::{apply, read_revision};
+use crate::change::Change;
+use crate::error::ApplyError;
+use crate::request::Request;
 
-impl NewRecord {
-    pub(crate) fn new(key: RevisionKey, value: Vec<u8>) -> Self {
-        Self { key, raw_key: key.encode(), value }
-    }
-}
+/// The TTL of a lease that must be there, though nothing tells for how long it was granted.
+pub const GUESSED_TTL_SECONDS: i64 = 60;
 
 /// Rows of a bucket that changed: the new value, or `None` if the row is gone.
-pub(crate) type Rows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+type Rows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// What the log adds to a database.
+/// The state of a member after some entries.
 ///
-/// The records are greater than all in the database, so they are appended. [`pairs`](Self::pairs)
-/// gives a bucket as it is afterwards, ready to be written; [`records`](Self::records) the same of
-/// the bucket `key`, for hashing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Applied {
-    /// Records to append to `key`, ascending.
-    pub records: Vec<NewRecord>,
-    /// Leases that changed; `None` for one that was revoked.
-    pub leases: BTreeMap<i64, Option<Lease>>,
+/// The records that the entries add are not kept: they are made again for whoever asks, so that memory does not grow with
+/// the log.
+#[derive(Clone, Debug)]
+pub struct Applied<'a> {
+    /// The database that it began with.
+    pub base: Db<'a>,
+    /// The entries that were applied.
+    pub entries: Entries<'a>,
     /// Index of the last entry whose effects are in the result.
     pub consistent_index: u64,
-    /// Term of that entry; `None` if neither log nor database tells.
-    pub term: Option<u64>,
     /// The store's revision.
     pub revision: i64,
-    /// The store's compact revision; `None` if it was never compacted. A compaction from the log is
-    /// only scheduled: the records it deletes are still there, and etcd deletes them when it starts.
+    /// The store's compact revision; `None` if it was never compacted.
     pub compact_revision: Option<i64>,
-    /// How many entries were applied.
-    pub entries: usize,
-    /// How many of them lay beyond the commit that the log has: a client may have been told that they
-    /// are done, or not.
-    pub beyond_commit: usize,
-    /// How many of them etcd answered with an error, so that they changed nothing.
+    /// How many entries etcd answered with an error, so that they changed nothing.
     pub refused: usize,
     pub(crate) rows: BTreeMap<&'static [u8], Rows>,
+    /// Records that were salvaged, ascending. There are no others beside them.
+    pub(crate) salvaged: Vec<Change<'a>>,
 }
 
-impl Applied {
-    /// The names of all buckets that the result has, ascending: those of the database, and those in
-    /// which there are new rows.
+impl<'a> Applied<'a> {
+    pub(crate) fn unchanged(base: Db<'a>) -> Self {
+        Self {
+            base,
+            entries: Entries::default(),
+            consistent_index: 0,
+            revision: 1,
+            compact_revision: None,
+            refused: 0,
+            rows: BTreeMap::new(),
+            salvaged: Vec::new(),
+        }
+    }
+
+    /// The oldest revision whose state is known: the log has all that was compacted after the base was written.
     ///
     /// # Errors
     /// When the database is damaged.
-    pub fn buckets(&self, db: &Db<'_>) -> Result<Vec<Vec<u8>>, BoltError> {
-        let mut names: Vec<Vec<u8>> = self.rows.keys().map(|name| name.to_vec()).collect();
-        if !self.records.is_empty() {
-            names.push(bucket::KEY.to_vec());
-        }
-        for bucket in db.buckets() {
-            names.push(bucket?.name().to_vec());
-        }
-        names.sort_unstable();
-        names.dedup();
-        Ok(names)
+    pub fn oldest_revision(&self) -> Result<i64, ReadError> {
+        Ok(Meta::of(&self.base)?.compact_revision().unwrap_or(1).max(1))
     }
 
-    /// The pairs of a bucket as they are afterwards, in key order. `db` is the database that the
-    /// entries were applied to.
+    /// Visits the records of the base and then those of the entries, each of the latter with its entry.
+    ///
+    /// # Errors
+    /// When the database is damaged.
+    pub fn visit_changes(
+        &self,
+        visit: &mut dyn FnMut(&Change<'a>, Option<&EntryRef<'a>>),
+    ) -> Result<(), ApplyError> {
+        for change in Change::all_in(&self.base)?.chain(self.salvaged.iter().copied().map(Ok)) {
+            let change = change?;
+            if change.revision() <= self.revision {
+                visit(&change, None);
+            }
+        }
+        let on_entry = &mut |entry: &EntryRef<'a>, changes: &[Change<'a>]| {
+            changes.iter().for_each(|change| visit(change, Some(entry)));
+        };
+        apply(&self.base, self.entries.clone(), on_entry).map(drop)
+    }
+
+    /// The state at an earlier revision, which is not below [`oldest_revision`](Self::oldest_revision); and how many of its
+    /// leases have a [guessed TTL](GUESSED_TTL_SECONDS), as they ended before the base was written and `log` lacks their grant.
+    ///
+    /// # Errors
+    /// When the database is damaged.
+    pub fn rewind(&self, revision: i64, log: &Entries<'_>) -> Result<(Self, usize), ApplyError> {
+        let mut last = 0;
+        apply(&self.base, self.entries.clone(), &mut |entry, changes| {
+            if changes.first().is_some_and(|change| change.revision() <= revision) {
+                last = entry.index;
+            }
+        })?;
+        let mut earlier = apply(&self.base, self.entries.up_to(last), &mut |_, _| {})?;
+        if revision >= read_revision(&self.base)? {
+            return Ok((earlier, 0));
+        }
+        earlier.revision = revision;
+        earlier.move_to_entry(0, 1)?;
+        let mut leases = HashMap::new();
+        earlier.visit_changes(&mut |Change { kv, .. }, _| match kv.lease {
+            0 => _ = leases.remove(kv.key),
+            lease => _ = leases.insert(kv.key, lease),
+        })?;
+        let guessed = earlier.add_missing_leases(leases.into_values().collect(), log)?;
+        Ok((earlier, guessed))
+    }
+
+    /// Lets the database say that it ends at another raft entry. A state that is not the outcome of a known entry says 0, so
+    /// that no log is ever taken to continue it.
+    ///
+    /// # Errors
+    /// When the database is damaged.
+    pub fn move_to_entry(&mut self, index: u64, term: u64) -> Result<(), ReadError> {
+        self.consistent_index = index;
+        self.set_row(bucket::META, Meta::CONSISTENT_INDEX, Some(index.to_be_bytes().to_vec()));
+        if self.changed_row(bucket::META, Meta::TERM).is_some()
+            || Meta::of(&self.base)?.term.is_some()
+        {
+            self.set_row(bucket::META, Meta::TERM, Some(term.to_be_bytes().to_vec()));
+        }
+        Ok(())
+    }
+
+    /// The members of the cluster.
+    ///
+    /// # Errors
+    /// When the database is damaged.
+    pub fn members(&self) -> Result<Vec<Member>, ReadError> {
+        self.pairs(bucket::MEMBERS)?.map(|pair| Ok(Member::parse(pair?.1)?)).collect()
+    }
+
+    /// The pairs of any bucket but `key` as they are afterwards, in key order.
     ///
     /// # Errors
     /// When the database is damaged; each pair can be an error too.
-    pub fn pairs<'x>(
-        &'x self,
-        db: &Db<'x>,
+    pub fn pairs(
+        &self,
         bucket: &[u8],
-    ) -> Result<impl Iterator<Item = Result<Pair<'x>, BoltError>> + use<'x>, BoltError> {
-        let base = db.bucket(bucket)?.map(|bucket| bucket.iter());
-        let changes = if bucket == bucket::KEY {
-            self.records.iter().map(|r| (&r.raw_key[..], Some(&r.value[..]))).collect()
-        } else {
-            let rows = self.rows.get(bucket);
-            rows.into_iter().flatten().map(|(k, v)| (k.as_slice(), v.as_deref())).collect()
-        };
+    ) -> Result<impl Iterator<Item = Result<Pair<'_>, BoltError>> + use<'_>, BoltError> {
+        let base = self.base.bucket(bucket)?.map(|bucket| bucket.iter());
+        let rows = self.rows.get(bucket).into_iter().flatten();
+        let changes = rows.map(|(key, value)| (key.as_slice(), value.as_deref())).collect();
         Ok(Merged { base: base.into_iter().flatten().peekable(), changes, next_change: 0 })
     }
 
-    /// The records of the bucket `key` as they are afterwards: those of `db`, then the new ones.
-    pub fn records<'x>(
-        &'x self,
-        db: &Db<'x>,
-    ) -> impl Iterator<Item = Result<Record<'x>, ReadError>> + use<'x> {
-        let (base, damage) = match db.bucket(bucket::KEY) {
-            Ok(base) => (base, None),
-            Err(error) => (None, Some(Err(error.into()))),
-        };
-        let new = self
-            .records
-            .iter()
-            .map(|new| Ok(Record { key: new.key, raw_key: &new.raw_key, value: &new.value }));
-        let base = base.into_iter().flat_map(|base| etcd_schema::records(&base));
-        damage.into_iter().chain(base).chain(new)
+    /// The names of all buckets that the result has.
+    pub(crate) fn buckets(&self) -> Result<BTreeSet<&[u8]>, BoltError> {
+        let of_base = self.base.buckets().map(|bucket| Ok(bucket?.name()));
+        of_base.chain(self.rows.keys().chain([&bucket::KEY]).map(|name| Ok(*name))).collect()
+    }
+
+    pub(crate) fn lease_ids(&self) -> Result<BTreeSet<i64>, ReadError> {
+        self.pairs(bucket::LEASE)?.map(|pair| Ok(Lease::parse(pair?.1)?.id)).collect()
+    }
+
+    /// Sees to it that these leases exist, as a key without its lease would never expire. Says of how many the TTL is a guess.
+    pub(crate) fn add_missing_leases(
+        &mut self,
+        needed: BTreeSet<i64>,
+        log: &Entries<'_>,
+    ) -> Result<usize, ReadError> {
+        let mut missing = &needed - &self.lease_ids()?;
+        for entry in log.iter_back() {
+            if let Ok(Request::LeaseGrant(grant)) = Request::of(&entry)
+                && missing.remove(&grant.id)
+            {
+                self.set_lease(
+                    grant.id,
+                    Some(Lease { id: grant.id, ttl: grant.ttl, remaining_ttl: 0 }),
+                );
+            }
+        }
+        for &id in &missing {
+            self.set_lease(id, Some(Lease { id, ttl: GUESSED_TTL_SECONDS, remaining_ttl: 0 }));
+        }
+        Ok(missing.len())
+    }
+
+    pub(crate) fn set_lease(&mut self, id: i64, lease: Option<Lease>) {
+        self.set_row(bucket::LEASE, &lease_key(id), lease.as_ref().map(Lease::encode_value));
+    }
+
+    pub(crate) fn set_row(&mut self, bucket: &'static [u8], key: &[u8], value: Option<Vec<u8>>) {
+        self.rows.entry(bucket).or_default().insert(key.to_vec(), value);
+    }
+
+    pub(crate) fn changed_row(&self, bucket: &[u8], key: &[u8]) -> Option<&[u8]> {
+        self.rows.get(bucket)?.get(key)?.as_deref()
     }
 }
 

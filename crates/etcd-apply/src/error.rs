@@ -45,16 +45,6 @@ pub enum ApplyError {
         "the database holds raft entries up to {consistent_index}, but the WAL ends with {last}"
     )]
     LogBehindDatabase { consistent_index: u64, last: u64 },
-    /// The member got a newer database from its leader and stopped before it was put in place.
-    #[error(
-        "a raft snapshot stands at entry {snapshot}, but the database only holds entries up to \
-         {consistent_index}"
-    )]
-    SnapshotAhead {
-        /// Index of the raft snapshot.
-        snapshot: u64,
-        consistent_index: u64,
-    },
     /// Versions of etcd disagree on what is refused while two kinds of alarm are raised.
     #[error(
         "at raft entry {index} a NOSPACE and a CORRUPT alarm meet: etcds differ in the outcome"
@@ -117,14 +107,8 @@ impl ApplyError {
             Self::MissingEntries { .. } => {
                 advise!(
                     "bring the missing WAL segments",
+                "name a backup that the log continues" => BaseBackup,
                     "take the database without the newest writes" => DatabaseOnly,
-                )
-            }
-            Self::SnapshotAhead { .. } => {
-                advise!(
-                    "use the .snap.db file of that index as the database",
-                    "use another member's data directory",
-                    "take the old database" => DatabaseOnly,
                 )
             }
             Self::ForeignLog { .. }

@@ -3,59 +3,44 @@
 use std::collections::HashSet;
 
 use crate::range::KeyRange;
-use crate::request::{Op, Request, RequestOp, TxnRequest};
+use crate::request::{Op, Request};
 
 /// Keys, ranges of keys, and leases.
 #[derive(Debug, Default)]
-pub(crate) struct Interest {
-    keys: HashSet<Vec<u8>>,
+pub(crate) struct Interest<'a> {
+    keys: HashSet<&'a [u8]>,
     /// `(from, to)`; no `to` means all greater keys. Sorted and merged by [`finish`](Self::finish).
-    ranges: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    ranges: Vec<(&'a [u8], Option<&'a [u8]>)>,
     /// Leases that are revoked: their keys are deleted, wherever they are.
     leases: HashSet<i64>,
 }
 
-impl Interest {
-    pub(crate) fn add(&mut self, request: &Request) {
-        match request {
-            Request::Put(put) => self.add_range(KeyRange::Single(&put.key)),
-            Request::DeleteRange(delete) => {
-                self.add_range(KeyRange::new(&delete.key, &delete.range_end));
-            }
-            Request::Txn(txn) => self.add_txn(txn),
-            Request::LeaseRevoke(revoke) => {
-                self.leases.insert(revoke.id);
-            }
-            _ => {}
-        }
+impl<'a> Interest<'a> {
+    /// All keys there are.
+    pub(crate) fn everything() -> Self {
+        Self { ranges: vec![(b"", None)], ..Self::default() }
     }
 
-    fn add_txn(&mut self, txn: &TxnRequest) {
-        for compare in &txn.compare {
-            self.add_range(KeyRange::new(&compare.key, &compare.range_end));
+    pub(crate) fn add(&mut self, request: &Request<'a>) {
+        if let Request::LeaseRevoke(revoke) = request {
+            self.leases.insert(revoke.id);
         }
-        for RequestOp { op } in txn.success.iter().chain(&txn.failure) {
-            match op {
-                Some(Op::Put(put)) => self.add_range(KeyRange::Single(&put.key)),
-                Some(Op::DeleteRange(delete)) => {
-                    self.add_range(KeyRange::new(&delete.key, &delete.range_end));
-                }
-                Some(Op::Txn(nested)) => self.add_txn(nested),
-                Some(Op::Range(_)) | None => {}
-            }
-        }
+        request.visit_operations(&mut |op| match op {
+            Op::Put(put) => self.add_range(KeyRange::Single(put.key)),
+            Op::Delete(range) => self.add_range(*range),
+            Op::Txn(txn) => txn.compares.iter().for_each(|compare| self.add_range(compare.range)),
+            Op::Range { .. } => {}
+        });
     }
 
-    fn add_range(&mut self, range: KeyRange<'_>) {
+    fn add_range(&mut self, range: KeyRange<'a>) {
         match range {
             KeyRange::Single(key) => {
-                if !self.keys.contains(key) {
-                    self.keys.insert(key.to_vec());
-                }
+                self.keys.insert(key);
             }
-            KeyRange::From(key) => self.ranges.push((key.to_vec(), None)),
+            KeyRange::From(key) => self.ranges.push((key, None)),
             KeyRange::Between(key, end) if key < end => {
-                self.ranges.push((key.to_vec(), Some(end.to_vec())));
+                self.ranges.push((key, Some(end)));
             }
             KeyRange::Between(..) => {}
         }
@@ -64,7 +49,7 @@ impl Interest {
     /// To be called once all is added, before anything is asked.
     pub(crate) fn finish(&mut self) {
         self.ranges.sort_unstable();
-        let mut merged: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
+        let mut merged: Vec<(&'a [u8], Option<&'a [u8]>)> = Vec::new();
         for (from, to) in self.ranges.drain(..) {
             match merged.last_mut() {
                 Some((_, end)) if end.as_ref().is_none_or(|end| *end >= from) => {
@@ -94,27 +79,29 @@ impl Interest {
     }
 
     fn in_range(&self, key: &[u8]) -> bool {
-        let after = self.ranges.partition_point(|(from, _)| from.as_slice() <= key);
+        let after = self.ranges.partition_point(|(from, _)| from <= &key);
         let Some((_, to)) = after.checked_sub(1).map(|at| &self.ranges[at]) else {
             return false;
         };
-        to.as_ref().is_none_or(|to| key < to.as_slice())
+        to.as_ref().is_none_or(|to| key < *to)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::request::build::*;
+    use super::{Interest, KeyRange};
+    use crate::tests::build::*;
     use proptest::prelude::*;
+    use std::slice::from_ref;
 
     #[test]
     fn compares_and_both_branches_at_any_depth_are_of_interest() {
         let inner = txn(vec![], vec![], vec![Op::DeleteRange(delete("m", "n"))]);
-        let compared = compare("c", 0, 0, crate::request::Target::Version(1));
+        let compared = compare("c", 0, 0, Target::Version(1));
         let outer = txn(vec![compared], vec![Op::Put(put("p", ""))], vec![Op::Txn(inner)]);
+        let data = entry(Request::Txn(outer));
         let mut interest = Interest::default();
-        interest.add(&Request::Txn(outer));
+        interest.add(&crate::request::Request::decode(&data).unwrap());
         interest.finish();
         for key in ["c", "p", "m", "mm"] {
             assert!(interest.has_key(key.as_bytes()), "{key}");
@@ -131,10 +118,10 @@ mod tests {
         ) {
             let mut interest = Interest::default();
             for (from, to) in &ranges {
-                interest.add_range(KeyRange::Between(&[*from], &[*to]));
+                interest.add_range(KeyRange::Between(from_ref(from), from_ref(to)));
             }
-            if let Some(from) = open {
-                interest.add_range(KeyRange::From(&[from]));
+            if let Some(from) = &open {
+                interest.add_range(KeyRange::From(from_ref(from)));
             }
             interest.finish();
             for key in 0u8..25 {

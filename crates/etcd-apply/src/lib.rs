@@ -13,46 +13,55 @@
 //! ```
 //!
 //! The commit in the log is no bound of what was acknowledged: raft writes it down with later
-//! records, and a member that is killed has answered clients beyond it. So all entries are applied,
-//! unless [`UpTo::Commit`] is asked for. One that was still in flight is as good as one whose answer
+//! records, and a member that is killed has answered clients beyond it. So callers apply all entries,
+//! unless a member goes back among others. One that was still in flight is as good as one whose answer
 //! was lost: its client may find it done. Only among the logs of a majority can be seen that an entry
 //! was dropped: raft elects the log whose last entry has the greatest term, then the greatest index.
-//! [`Applied`] tells both of this one.
+//! [`RaftLog::join`] puts logs in that order.
 //!
 //! It is exact or it refuses. Every entry must be understood to the last byte; the rules of puts,
 //! deletions, transactions, leases, alarms and compaction are those of etcd's own state machine,
 //! down to the order of sub revisions. What depends on more than the database and the log (users and
 //! permissions), or differs between versions of etcd, is a typed [`ApplyError`].
 //!
-//! What is best effort, because a restore writes it anew and HashKV does not see it: the rows of
-//! `members`, `members_removed` and `cluster`, and `meta/confState`.
+//! A database that was torn by a power cut may look sound. [`compare_with_replay`] holds all of it against an older state
+//! and the log since, [`check_newest_records`] its end against the log alone. One that is damaged still has [`Witnesses`] of
+//! its history, and what else is left in its pages is for [`salvage()`], the one thing here that is not exact, and says so of
+//! each key.
 //!
-//! [`find_lost_write`] holds a database against the log up to there, as one that was torn by a power cut may
-//! look sound; [`apply_whole`] makes the state of the log alone, where that has every entry.
-//!
-//! Memory grows with the log after `consistent_index` and with the live keys its ranges cover, not
-//! with the database: entries are looked at first, to see which keys and leases matter, and then one
-//! pass over the bucket `key` gathers just those.
+//! Memory grows with the keys that the log touches, and neither with its length nor with the database: keys and values stay
+//! where they are, and one pass over the bucket `key` gathers just the keys and leases that matter.
 
 mod alarms;
 mod applied;
 mod apply;
+mod change;
+mod compare;
+mod database;
 mod error;
 mod interest;
 mod leases;
 mod lost;
 mod membership;
 mod origin;
+mod raft_log;
 mod range;
 mod request;
+mod salvage;
 mod store;
 #[cfg(test)]
 mod tests;
 mod txn;
-mod whole;
+mod witnesses;
 
-pub use applied::{Applied, NewRecord};
-pub use apply::{Options, UpTo, apply, consistent_index};
+pub use applied::{Applied, GUESSED_TTL_SECONDS};
+pub use apply::{apply, consistent_index};
+pub use change::Change;
+pub use compare::{Comparison, Mismatch, compare_with_replay};
+pub use database::{DatabaseFile, WriteError, empty_database};
 pub use error::{ApplyError, Impossible};
-pub use lost::{LostWrite, find_lost_write};
-pub use whole::{apply_whole, empty_database};
+pub use lost::check_newest_records;
+pub use raft_log::RaftLog;
+pub use request::request_id;
+pub use salvage::{Doubt, KeyVerdict, SalvageReport, salvage};
+pub use witnesses::Witnesses;

@@ -1,168 +1,158 @@
-//! Whether a database lacks writes that, by its own account, are in it.
-//!
-//! A power cut on a disk that answers a flush too early leaves a database of which some pages are old.
-//! Mostly its tree is broken, but it may look sound and be that of another moment. The log beside it has
-//! what was asked for, up to the entry that the database says is its last one, and it is synced before
-//! anything is applied. There are two ways to hold them against each other:
+//! The newest records of a database, held against a log that does not reach back to any other state.
 //!
 //! ```text
-//!   WAL   e1 e2 e3 ............................ e | e e      from the cluster's first entry on:
-//!   db    ----------------------------------------|          all of it is made again, and compared
-//!
-//!   WAL              e e e e W e e e ........ e e | e e      from later on:
-//!   db    ----------------------------------------|          W is the last that can have made the newest
-//!                              `-- must write nothing --'    record; what follows it is tried
+//!   WAL   e e e e W e e e ........ e e | e e
+//!   db    -----------------------------|          W is the last entry that can have made the newest record;
+//!                   `- writes nothing -'          what follows it is tried
 //! ```
 //!
-//! Both are exact: nothing is taken for lost that etcd itself might not have written. Where that is not
-//! certain (authentication, alarms, entries that are not known here), nothing is claimed.
+//! Nothing is taken for lost that etcd itself might not have written. Where that is not certain (authentication, alarms,
+//! entries that are not known here), nothing is claimed.
+
+use std::collections::{HashMap, HashSet};
 
 use bolt::Db;
-use etcd_raftfiles::wal::{EntryRef, Wal};
-use etcd_schema::{KeyValue, Meta, ReadError, Record, bucket};
+use etcd_raftfiles::wal::Entries;
+use etcd_schema::{Meta, ReadError};
 
-use crate::apply::{Action, Options, State, check_auth};
+use crate::apply::{StateMachine, check_auth, read_revision};
+use crate::change::Change;
+use crate::compare::Mismatch;
 use crate::error::ApplyError;
-use crate::range::KeyRange;
-use crate::request::{Op, PutRequest, Request, TxnRequest};
-use crate::{origin, whole};
+use crate::request::{Op, Request};
 
-/// A write that the log has, and that the database should have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LostWrite {
-    /// The newest revision that the database has.
-    pub newest: i64,
-    /// A revision that it should have, and has not.
-    pub lost: i64,
-}
+/// The values of so many revisions are looked for in the log. A disk loses the writes of its last seconds.
+const RECENT_REVISIONS: i64 = 50_000;
 
-/// Looks for a write that `db` lacks though its log says that it was there. `wal` has been read from its
-/// first segment on.
+/// So many records must be found in the log before all later ones are expected there. A single one may be matched by a
+/// request that repeated it, and failed.
+const MATCHES_MIN: usize = 8;
+
+/// Looks for a write that `db` lacks, or has otherwise, though its log says that it was there.
 ///
 /// # Errors
 /// When the database is damaged.
-pub fn find_lost_write(db: &Db<'_>, wal: &Wal<'_>) -> Result<Option<LostWrite>, ReadError> {
+pub fn check_newest_records<'a>(
+    db: &Db<'a>,
+    log: &Entries<'a>,
+) -> Result<Option<Mismatch>, ReadError> {
     let meta = Meta::of(db)?;
     let consistent_index = meta.consistent_index.unwrap_or(0);
-    let entries = wal.unbroken();
-    let (past, later) =
-        entries.split_at(entries.partition_point(|entry| entry.index <= consistent_index));
-    if wal.last_index < consistent_index || origin::check(db, &meta, wal, later).is_err() {
-        return Ok(None); // another database's log
-    }
-    let result = match whole::made_of(wal, past) {
-        Some(whole) => match whole::compare(db, &whole)? {
-            whole::Difference::None => return Ok(None),
-            whole::Difference::Missing(lost) => return Ok(Some(lost)),
-            whole::Difference::OtherHistory => after_the_newest_record(db, meta, past, later),
-        },
-        None => after_the_newest_record(db, meta, past, later),
+    let (past, later) = (log.up_to(consistent_index), log.after(consistent_index));
+    let found = match find_lost_write(db, &meta, &past, &later) {
+        Ok(None) => find_altered_value(db, &meta, &past),
+        found => found,
     };
-    match result {
-        Ok(lost) => Ok(lost),
+    match found {
         Err(ApplyError::Read(error)) => Err(error),
-        Err(_) => Ok(None), // what cannot be applied with certainty proves nothing
+        // What cannot be applied with certainty proves nothing.
+        found => Ok(found.unwrap_or_default()),
     }
 }
 
-/// Applies what comes after the entry that made the newest record to the database as it is. etcd did so too, and the
-/// database has no later record, so it must change nothing.
-fn after_the_newest_record(
-    db: &Db<'_>,
-    meta: Meta,
-    past: &[EntryRef<'_>],
-    later: &[EntryRef<'_>],
-) -> Result<Option<LostWrite>, ApplyError> {
-    check_auth(db)?;
-    let Some(rest) = after_last_known_write(db, &meta, past, later)? else { return Ok(None) };
-    // While an alarm is raised, writes are refused, and the database only tells of those at its end.
-    let changes_alarm = |request: &Request| matches!(request, Request::Alarm(a) if a.changes());
-    let rest = &rest[last_position(rest, changes_alarm)?.map_or(0, |at| at + 1)..];
-    let mut state = State::before(db, meta, rest, &Options::default())?;
-    // A lease that is in the database now may have come after a put that was refused for want of it.
-    let granted = rest.iter().filter_map(|entry| match Action::of(entry) {
-        Ok(Action::Request(Request::LeaseGrant(grant))) => Some(grant.id),
-        _ => None,
-    });
-    state.forget_leases(granted);
-    let newest = state.revision();
-    for entry in rest {
-        state.apply(entry)?;
-        if state.revision() > newest {
-            return Ok(Some(LostWrite { newest, lost: state.revision() }));
+/// Looks for a recent record that no request has asked for. A value that lies on several pages may be old in part, and bbolt
+/// has no checksum for it.
+fn find_altered_value<'a>(
+    db: &Db<'a>,
+    meta: &Meta,
+    past: &Entries<'a>,
+) -> Result<Option<Mismatch>, ApplyError> {
+    let after = (read_revision(db)? - RECENT_REVISIONS).max(meta.compact_revision().unwrap_or(0));
+    let mut recent = Change::all_after(db, after)?.collect::<Result<Vec<_>, _>>()?;
+    recent.retain(|change| !change.id.tombstone);
+    // For each key and value, how many records and how many requests have it.
+    let mut counts = HashMap::<_, (u32, u32)>::new();
+    recent
+        .iter()
+        .for_each(|change| counts.entry((change.kv.key, change.kv.value)).or_default().0 += 1);
+    let mut keys_with_kept_value = HashSet::new();
+    for entry in past.iter() {
+        Request::of(&entry)?.visit_operations(&mut |op| match op {
+            Op::Put(put) if put.ignore_value => _ = keys_with_kept_value.insert(put.key),
+            Op::Put(put) => _ = counts.entry((put.key, put.value)).and_modify(|count| count.1 += 1),
+            _ => {}
+        });
+    }
+    let mut matches = 0;
+    for Change { kv, .. } in recent {
+        match counts[&(kv.key, kv.value)] {
+            (1, 1) => matches += 1,
+            (_, 0) if matches >= MATCHES_MIN && !keys_with_kept_value.contains(kv.key) => {
+                return Ok(Some(Mismatch::Altered { revision: kv.mod_revision }));
+            }
+            _ => {}
         }
     }
     Ok(None)
 }
 
-/// The entries after the last one that may have written what the database has; `None` if that cannot be told.
-fn after_last_known_write<'e, 'a>(
-    db: &Db<'_>,
+/// Applies what comes after the entry that made the newest record to the database as it is. etcd did so too, and the
+/// database has no later record, so it must change nothing.
+fn find_lost_write<'a>(
+    db: &Db<'a>,
     meta: &Meta,
-    past: &'e [EntryRef<'a>],
-    later: &[EntryRef<'a>],
-) -> Result<Option<&'e [EntryRef<'a>]>, ApplyError> {
-    let compacted = meta.compact_revision().unwrap_or(0);
-    let newest = match db.bucket(bucket::KEY)? {
-        Some(keys) => keys.last()?.map(|(key, value)| Record::parse(key, value)).transpose()?,
-        None => None,
-    };
-    if let Some(newest) = newest.filter(|newest| newest.main() >= compacted) {
-        let made = last_position(past, |request| may_have_made(request, &newest))?;
-        return Ok(Some(&past[made.map_or(0, |at| at + 1)..]));
+    past: &Entries<'a>,
+    later: &Entries<'a>,
+) -> Result<Option<Mismatch>, ApplyError> {
+    check_auth(db)?;
+    let Some(last_write) = find_last_known_write(db, meta, past, later)? else { return Ok(None) };
+    let rest = past.after(last_write);
+    // While an alarm is raised, writes are refused, and the database only tells of those at its end.
+    let changes_alarm = |request: &Request<'_>| matches!(request, Request::Alarm(a) if a.changes());
+    let rest = rest.after(find_last(&rest, changes_alarm)?.unwrap_or(0));
+    let mut state = StateMachine::before(db, &rest)?;
+    // A lease that is in the database now may have come after a put that was refused for want of it.
+    for entry in rest.iter() {
+        if let Request::LeaseGrant(grant) = Request::of(&entry)? {
+            state.store.leases.remove(grant.id);
+        }
     }
-    // The newest records are gone, as they were tombstones: nothing was written since that compaction.
-    let compacts =
-        |request: &Request| matches!(request, Request::Compaction(c) if c.revision == compacted);
-    if compacted == 0 {
-        return Ok(Some(past));
+    for entry in rest.iter() {
+        if let Some(lost) = state.apply(&entry)?.first() {
+            return Ok(Some(Mismatch::Lacks { revision: lost.revision() }));
+        }
     }
-    let at = last_position(past, compacts)?;
-    // 3.4 stores a compaction before it counts its entry.
-    let is_later = at.is_none() && last_position(later, compacts)?.is_some();
-    Ok((!is_later).then(|| &past[at.map_or(0, |at| at + 1)..]))
+    Ok(None)
 }
 
-fn last_position(
-    entries: &[EntryRef<'_>],
-    wanted: impl Fn(&Request) -> bool,
-) -> Result<Option<usize>, ApplyError> {
-    for (at, entry) in entries.iter().enumerate().rev() {
-        if matches!(Action::of(entry)?, Action::Request(request) if wanted(&request)) {
-            return Ok(Some(at));
+/// The index of the last entry that may have written what the database has, or 0 if it is before the log; `None` if that
+/// cannot be told.
+fn find_last_known_write(
+    db: &Db<'_>,
+    meta: &Meta,
+    past: &Entries<'_>,
+    later: &Entries<'_>,
+) -> Result<Option<u64>, ApplyError> {
+    let compacted = meta.compact_revision().unwrap_or(0);
+    if let Some(newest) = Change::newest_in(db)?.filter(|newest| newest.revision() >= compacted) {
+        return Ok(find_last(past, |request| may_have_made(request, &newest))?.or(Some(0)));
+    }
+    if compacted == 0 {
+        return Ok(Some(0));
+    }
+    // The newest records are gone, as they were tombstones: nothing was written since that compaction.
+    let compacts = |request: &Request<'_>| matches!(request, Request::Compaction(c) if c.revision == compacted);
+    let index = find_last(past, compacts)?;
+    // 3.4 stores a compaction before it counts its entry.
+    let is_later = index.is_none() && find_last(later, compacts)?.is_some();
+    Ok((!is_later).then_some(index.unwrap_or(0)))
+}
+
+fn find_last(
+    entries: &Entries<'_>,
+    wanted: impl Fn(&Request<'_>) -> bool,
+) -> Result<Option<u64>, ApplyError> {
+    for entry in entries.iter_back() {
+        if wanted(&Request::of(&entry)?) {
+            return Ok(Some(entry.index));
         }
     }
     Ok(None)
 }
 
 /// Whether the request, applied to some store, writes this record.
-fn may_have_made(request: &Request, record: &Record<'_>) -> bool {
-    let Ok(kv) = KeyValue::parse(record.value) else { return true };
-    match request {
-        Request::Put(put) => puts(put, record, &kv),
-        Request::DeleteRange(delete) => deletes(&delete.key, &delete.range_end, record, &kv),
-        Request::Txn(txn) => txn_may_have_made(txn, record, &kv),
-        Request::LeaseRevoke(_) => record.key.tombstone,
-        _ => false,
-    }
-}
-
-fn txn_may_have_made(txn: &TxnRequest, record: &Record<'_>, kv: &KeyValue<'_>) -> bool {
-    txn.success.iter().chain(&txn.failure).filter_map(|op| op.op.as_ref()).any(|op| match op {
-        Op::Range(_) => false,
-        Op::Put(put) => puts(put, record, kv),
-        Op::DeleteRange(delete) => deletes(&delete.key, &delete.range_end, record, kv),
-        Op::Txn(nested) => txn_may_have_made(nested, record, kv),
-    })
-}
-
-fn puts(put: &PutRequest, record: &Record<'_>, kv: &KeyValue<'_>) -> bool {
-    !record.key.tombstone
-        && put.key == kv.key
-        && (put.ignore_value || put.value == kv.value)
-        && (put.ignore_lease || put.lease == kv.lease)
-}
-
-fn deletes(key: &[u8], range_end: &[u8], record: &Record<'_>, kv: &KeyValue<'_>) -> bool {
-    record.key.tombstone && KeyRange::new(key, range_end).contains(kv.key)
+fn may_have_made(request: &Request<'_>, change: &Change<'_>) -> bool {
+    let mut may = change.id.tombstone && matches!(request, Request::LeaseRevoke(_));
+    request.visit_operations(&mut |op| may |= op.may_have_made(change));
+    may
 }

@@ -1,9 +1,9 @@
 //! Members, the cluster's version and raft's configuration, as far as the log changes them.
 //!
-//! Best effort: a restore writes all of it anew, and no hash of the user's data covers it. Changes
-//! that etcd would refuse (a member that is there already, one that was removed) are left out.
+//! A change that etcd refused is in the log like any other, and is left out here by etcd's rules
+//! (`membership/cluster.go`, `ValidateConfigurationChange`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bolt::{Bucket, Db};
 use etcd_raftfiles::raftpb::{ConfChange, ConfChangeType};
@@ -13,7 +13,7 @@ use crate::request::{
     ClusterMemberAttrSetRequest, DowngradeInfoSetRequest, MemberAttributes, V2Request,
 };
 
-const CLUSTER_VERSION: &[u8] = b"clusterVersion";
+pub(crate) const CLUSTER_VERSION: &[u8] = b"clusterVersion";
 const DOWNGRADE: &[u8] = b"downgrade";
 const REMOVED: &[u8] = b"removed";
 
@@ -23,6 +23,9 @@ pub(crate) struct Membership<'a> {
     members: Option<Bucket<'a>>,
     removed: Option<Bucket<'a>>,
     changed: BTreeMap<MemberId, Change>,
+    /// Learners that were added beside another one. A flag of the server says whether that is allowed, so they count only
+    /// once the log shows that they run.
+    further_learners: BTreeMap<MemberId, Member>,
     conf_state: Option<ConfState>,
     conf_state_changed: bool,
     cluster: BTreeMap<&'static [u8], Vec<u8>>,
@@ -43,6 +46,7 @@ impl<'a> Membership<'a> {
             members: db.bucket(bucket::MEMBERS)?,
             removed: db.bucket(bucket::MEMBERS_REMOVED)?,
             changed: BTreeMap::new(),
+            further_learners: BTreeMap::new(),
             conf_state,
             conf_state_changed: false,
             cluster: BTreeMap::new(),
@@ -62,7 +66,24 @@ impl<'a> Membership<'a> {
         }
         let known = self.member(id)?;
         let context = Member::parse(context).unwrap_or_default();
+        let others: Vec<Member> =
+            self.list_members()?.into_iter().filter(|other| other.id != id).collect();
+        if others
+            .iter()
+            .flat_map(|other| &other.peer_urls)
+            .any(|url| context.peer_urls.contains(url))
+        {
+            return Ok(());
+        }
         match (kind, known) {
+            // The promotion of a member that is not there has no URLs.
+            (_, None) if context.peer_urls.is_empty() => return Ok(()),
+            (ConfChangeType::AddLearnerNode, None)
+                if others.iter().any(|other| other.is_learner) =>
+            {
+                self.further_learners.insert(id, context);
+                return Ok(());
+            }
             (ConfChangeType::RemoveNode, _) => {
                 self.changed.insert(id, Change::Removed);
             }
@@ -85,6 +106,10 @@ impl<'a> Membership<'a> {
         request: &ClusterMemberAttrSetRequest,
     ) -> Result<(), ReadError> {
         let MemberAttributes { name, client_urls } = request.attributes.clone().unwrap_or_default();
+        if let Some(learner) = self.further_learners.remove(&MemberId(request.member_id)) {
+            self.change_conf_state(ConfChangeType::AddLearnerNode, learner.id);
+            self.set(learner);
+        }
         if let Some(member) = self.member(MemberId(request.member_id))? {
             self.set(Member { name, client_urls, ..member });
         }
@@ -135,6 +160,14 @@ impl<'a> Membership<'a> {
                 Ok(row.map(Member::parse).transpose()?)
             }
         }
+    }
+
+    fn list_members(&self) -> Result<Vec<Member>, ReadError> {
+        let mut ids: BTreeSet<MemberId> = self.changed.keys().copied().collect();
+        for pair in self.members.iter().flat_map(Bucket::iter) {
+            ids.insert(MemberId::parse_key(pair?.0)?);
+        }
+        ids.into_iter().filter_map(|id| self.member(id).transpose()).collect()
     }
 
     fn is_removed(&self, id: MemberId) -> Result<bool, ReadError> {

@@ -11,24 +11,23 @@
 
 use bolt::Db;
 use etcd_raftfiles::raftpb::ConfChangeType;
-use etcd_raftfiles::wal::{EntryRef, Wal};
+use etcd_raftfiles::wal::Entries;
 use etcd_schema::{MemberId, Meta, ReadError, bucket};
 
-use crate::apply::Action;
 use crate::error::ApplyError;
+use crate::membership::CLUSTER_VERSION;
+use crate::raft_log::RaftLog;
+use crate::request::Request;
 
-/// Refuses a log that is not this database's. `entries` are those to be applied.
-pub(crate) fn check(
-    db: &Db<'_>,
-    meta: &Meta,
-    wal: &Wal<'_>,
-    entries: &[EntryRef<'_>],
-) -> Result<(), ApplyError> {
-    let member = MemberId(wal.metadata.node_id);
-    if !is_known(db, member)? && !is_added(entries, member) {
+/// Refuses a log that is not this database's.
+pub(crate) fn check(db: &Db<'_>, meta: &Meta, log: &RaftLog<'_>) -> Result<(), ApplyError> {
+    let member = log.member;
+    if !is_known(db, member)?
+        && !is_added(&log.entries.after(meta.consistent_index.unwrap_or(0)), member)
+    {
         return Err(ApplyError::ForeignLog { member });
     }
-    check_term(db, meta, wal)
+    check_term(db, meta, log)
 }
 
 /// Whether the member is, or was, one of the database's. A database without members cannot tell.
@@ -46,10 +45,10 @@ fn is_known(db: &Db<'_>, member: MemberId) -> Result<bool, ReadError> {
 
 /// Whether one of the entries adds the member: the database of one that has just joined may not
 /// have its row yet.
-fn is_added(entries: &[EntryRef<'_>], member: MemberId) -> bool {
+fn is_added(entries: &Entries<'_>, member: MemberId) -> bool {
     let adds = [ConfChangeType::AddNode, ConfChangeType::AddLearnerNode];
-    entries.iter().any(|entry| match Action::of(entry) {
-        Ok(Action::ConfChange(change)) => {
+    entries.iter().any(|entry| match Request::of(&entry) {
+        Ok(Request::ConfChange(change)) => {
             let kind = ConfChangeType::try_from(change.change_type);
             change.node_id == member.0 && kind.is_ok_and(|kind| adds.contains(&kind))
         }
@@ -59,9 +58,9 @@ fn is_added(entries: &[EntryRef<'_>], member: MemberId) -> bool {
 
 /// 3.4 leaves a term that is there as it is, so the row says something only from cluster version 3.5
 /// on. The log may have been cut off before the entry; then there is nothing to compare.
-fn check_term(db: &Db<'_>, meta: &Meta, wal: &Wal<'_>) -> Result<(), ApplyError> {
+fn check_term(db: &Db<'_>, meta: &Meta, log: &RaftLog<'_>) -> Result<(), ApplyError> {
     let index = meta.consistent_index.unwrap_or(0);
-    let (Some(database), Some(log)) = (meta.term, wal.term_of(index)) else { return Ok(()) };
+    let (Some(database), Some(log)) = (meta.term, log.term_of(index)) else { return Ok(()) };
     if database != log && cluster_version(db)?.is_some_and(|version| version >= (3, 5)) {
         return Err(ApplyError::OtherTerm { index, database, log });
     }
@@ -71,7 +70,7 @@ fn check_term(db: &Db<'_>, meta: &Meta, wal: &Wal<'_>) -> Result<(), ApplyError>
 /// `clusterVersion` of bucket `cluster`, major and minor.
 pub(crate) fn cluster_version(db: &Db<'_>) -> Result<Option<(u64, u64)>, ReadError> {
     let Some(cluster) = db.bucket(bucket::CLUSTER)? else { return Ok(None) };
-    let version = cluster.get(b"clusterVersion")?;
+    let version = cluster.get(CLUSTER_VERSION)?;
     Ok(version.map(|version| parse_version(&String::from_utf8_lossy(version))))
 }
 

@@ -5,12 +5,12 @@
 //! raise the revision. One key may change twice in a transaction, so nothing here is keyed by
 //! (key, main).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet, btree_map::Entry};
 
 use bolt::{BoltError, Bucket};
-use etcd_schema::{KeyValue, Lease, ReadError, Revision, RevisionKey, SchemaError, records};
+use etcd_schema::{KeyValue, ReadError, Revision, RevisionKey, SchemaError, records};
 
-use crate::applied::NewRecord;
+use crate::change::Change;
 use crate::error::Impossible;
 use crate::interest::Interest;
 use crate::leases::Leases;
@@ -41,18 +41,10 @@ impl From<SchemaError> for Fault {
     }
 }
 
-/// The newest record of a live key.
-#[derive(Clone, Copy, Debug)]
-enum Newest<'a> {
-    /// In the database.
-    Base(&'a [u8]),
-    /// Among the new records.
-    New(usize),
-}
-
+/// A key that exists.
 #[derive(Clone, Copy, Debug)]
 struct Live<'a> {
-    newest: Newest<'a>,
+    newest: Change<'a>,
     /// The lease that etcd holds the key attached to. Not always the one in the record: a key whose
     /// lease is not in the database is attached to none.
     attached: i64,
@@ -61,10 +53,15 @@ struct Live<'a> {
 /// The store, as far as the log's requests need it.
 #[derive(Debug)]
 pub(crate) struct Store<'a> {
-    live: BTreeMap<Vec<u8>, Live<'a>>,
-    attached: BTreeSet<(i64, Vec<u8>)>,
+    live: BTreeMap<&'a [u8], Live<'a>>,
+    attached: BTreeSet<(i64, &'a [u8])>,
     pub(crate) leases: Leases<'a>,
-    records: Vec<NewRecord>,
+    /// What was written since this was last cleared.
+    pub(crate) changes: Vec<Change<'a>>,
+    /// Keys whose newest record in the database is not their newest any more.
+    replaced: HashSet<&'a [u8]>,
+    /// The revision of the database.
+    base_revision: i64,
     revision: i64,
     /// -1 before the first compaction.
     compact_revision: i64,
@@ -74,7 +71,7 @@ impl<'a> Store<'a> {
     /// A store at this revision, with the live keys of interest that the bucket `key` holds.
     pub(crate) fn gather(
         keys: Option<Bucket<'a>>,
-        interest: &Interest,
+        interest: &Interest<'_>,
         leases: Leases<'a>,
         revision: i64,
         compact_revision: i64,
@@ -87,7 +84,9 @@ impl<'a> Store<'a> {
             live,
             attached: BTreeSet::new(),
             leases,
-            records: Vec::new(),
+            changes: Vec::new(),
+            replaced: HashSet::new(),
+            base_revision: revision,
             revision,
             compact_revision,
         };
@@ -98,11 +97,10 @@ impl<'a> Store<'a> {
     /// Attaches the keys to their leases, as etcd does when it starts: a lease must exist.
     fn attach_all(&mut self) -> Result<(), ReadError> {
         for (key, live) in &mut self.live {
-            let Newest::Base(value) = live.newest else { continue };
-            let lease = KeyValue::parse(value)?.lease;
+            let lease = live.newest.kv.lease;
             if lease != 0 && self.leases.exists(lease)? {
                 live.attached = lease;
-                self.attached.insert((lease, key.clone()));
+                self.attached.insert((lease, *key));
             }
         }
         Ok(())
@@ -125,25 +123,27 @@ impl<'a> Store<'a> {
     }
 
     /// The live key of that name.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<KeyValue<'_>> {
-        self.live.get(key).map(|live| self.key_value(live))
+    pub(crate) fn get(&self, key: &[u8]) -> Option<KeyValue<'a>> {
+        self.live.get(key).map(|live| live.newest.kv)
     }
 
     /// The live keys of a range, ascending.
     pub(crate) fn range(&self, range: KeyRange<'_>) -> impl Iterator<Item = KeyValue<'_>> {
-        self.keys_in(range).map(|(_, live)| self.key_value(live))
+        self.keys_in(range).map(|(_, live)| live.newest.kv)
     }
 
-    fn keys_in(&self, range: KeyRange<'_>) -> impl Iterator<Item = (&Vec<u8>, &Live<'a>)> {
+    fn keys_in(&self, range: KeyRange<'_>) -> impl Iterator<Item = (&&'a [u8], &Live<'a>)> {
         range.bounds().into_iter().flat_map(|bounds| self.live.range::<[u8], _>(bounds))
     }
 
-    fn key_value<'s>(&'s self, live: &Live<'a>) -> KeyValue<'s> {
-        let bytes: &'s [u8] = match live.newest {
-            Newest::Base(value) => value,
-            Newest::New(at) => &self.records[at].value,
-        };
-        KeyValue::parse(bytes).expect("parsed when it was gathered, or written here")
+    /// The newest record of each live key of interest.
+    pub(crate) fn newest_records(&self) -> impl ExactSizeIterator<Item = &Change<'a>> {
+        self.live.values().map(|live| &live.newest)
+    }
+
+    /// Whether the key lived in the database, and was changed or deleted since.
+    pub(crate) fn is_replaced(&self, key: &[u8]) -> bool {
+        self.replaced.contains(key)
     }
 
     /// Begins a transaction.
@@ -157,29 +157,25 @@ impl<'a> Store<'a> {
         if !self.leases.exists(lease)? {
             return Ok(());
         }
-        let from = (lease, Vec::new());
+        let from = (lease, &[][..]);
         let of_lease = self.attached.range(from..).take_while(|(id, _)| *id == lease);
-        let keys: Vec<Vec<u8>> = of_lease.map(|(_, key)| key.clone()).collect();
+        let keys: Vec<&'a [u8]> = of_lease.map(|(_, key)| *key).collect();
         let mut txn = self.write()?;
-        for key in &keys {
+        for key in keys {
             txn.delete(key);
         }
         txn.end();
         self.leases.remove(lease);
         Ok(())
     }
-
-    pub(crate) fn into_parts(self) -> (Vec<NewRecord>, BTreeMap<i64, Option<Lease>>) {
-        (self.records, self.leases.into_changed())
-    }
 }
 
 /// One pass over all records; only the live keys of interest are kept.
 fn live_keys<'a>(
     keys: &Bucket<'a>,
-    interest: &Interest,
-) -> Result<BTreeMap<Vec<u8>, Live<'a>>, ReadError> {
-    let mut live: BTreeMap<Vec<u8>, Live<'a>> = BTreeMap::new();
+    interest: &Interest<'_>,
+) -> Result<BTreeMap<&'a [u8], Live<'a>>, ReadError> {
+    let mut live: BTreeMap<&'a [u8], Live<'a>> = BTreeMap::new();
     for record in records(keys) {
         let record = record?;
         let key = record.user_key()?;
@@ -187,17 +183,14 @@ fn live_keys<'a>(
             live.remove(key);
             continue;
         }
-        let newest = Live { newest: Newest::Base(record.value), attached: 0 };
-        if let Some(known) = live.get_mut(key) {
-            *known = newest;
-        } else if interest.has_key(key) || is_of_lease(record.value, interest)? {
-            live.insert(key.to_vec(), newest);
+        if live.contains_key(key) || interest.has_key(key) || is_of_lease(record.value, interest)? {
+            live.insert(key, Live { newest: Change::of(&record)?, attached: 0 });
         }
     }
     Ok(live)
 }
 
-fn is_of_lease(value: &[u8], interest: &Interest) -> Result<bool, SchemaError> {
+fn is_of_lease(value: &[u8], interest: &Interest<'_>) -> Result<bool, SchemaError> {
     Ok(interest.has_leases() && interest.has_lease(KeyValue::parse(value)?.lease))
 }
 
@@ -209,62 +202,72 @@ pub(crate) struct WriteTxn<'s, 'a> {
     subs: i64,
 }
 
-impl WriteTxn<'_, '_> {
-    pub(crate) fn store(&self) -> &Store<'_> {
+impl<'a> WriteTxn<'_, 'a> {
+    pub(crate) fn store(&self) -> &Store<'a> {
         self.store
     }
 
     /// Puts a key; its lease, if any, exists.
-    pub(crate) fn put(&mut self, key: &[u8], value: &[u8], lease: i64) -> Result<(), Fault> {
+    pub(crate) fn put(&mut self, key: &'a [u8], value: &'a [u8], lease: i64) -> Result<(), Fault> {
         if lease != 0 && !self.store.leases.exists(lease)? {
             return Err(Fault::Impossible(Impossible::LeaseGone(lease)));
         }
-        let before = self.store.get(key).map(|kv| (kv.create_revision, kv.version));
-        let (create_revision, version) = before.unwrap_or((self.main, 0));
         let kv = KeyValue {
             key,
-            create_revision,
+            create_revision: self.main,
             mod_revision: self.main,
-            version: version.wrapping_add(1),
+            version: 1,
             value,
             lease,
         };
-        let newest = Newest::New(self.store.records.len());
-        self.append(false, kv.encode());
-        self.detach(key);
-        self.store.live.insert(key.to_vec(), Live { newest, attached: lease });
+        let mut after = Live { newest: Change { id: self.next_id(false), kv }, attached: lease };
+        match self.store.live.entry(key) {
+            Entry::Vacant(place) => _ = place.insert(after),
+            Entry::Occupied(mut place) => {
+                after.newest.kv.create_revision = place.get().newest.kv.create_revision;
+                after.newest.kv.version = place.get().newest.kv.version.wrapping_add(1);
+                let before = place.insert(after);
+                self.retire(&before);
+            }
+        }
+        self.store.changes.push(after.newest);
         if lease != 0 {
-            self.store.attached.insert((lease, key.to_vec()));
+            self.store.attached.insert((lease, key));
         }
         Ok(())
     }
 
     /// Deletes the live keys of a range, ascending.
     pub(crate) fn delete_range(&mut self, range: KeyRange<'_>) {
-        let keys: Vec<Vec<u8>> = self.store.keys_in(range).map(|(key, _)| key.clone()).collect();
-        for key in &keys {
+        let keys: Vec<&'a [u8]> = self.store.keys_in(range).map(|(key, _)| *key).collect();
+        for key in keys {
             self.delete(key);
         }
     }
 
     /// Deletes a live key.
-    fn delete(&mut self, key: &[u8]) {
-        self.append(true, KeyValue { key, ..KeyValue::default() }.encode());
-        self.detach(key);
-        self.store.live.remove(key);
-    }
-
-    fn detach(&mut self, key: &[u8]) {
-        let attached = self.store.live.get(key).map_or(0, |live| live.attached);
-        if attached != 0 {
-            self.store.attached.remove(&(attached, key.to_vec()));
+    fn delete(&mut self, key: &'a [u8]) {
+        let tombstone =
+            Change { id: self.next_id(true), kv: KeyValue { key, ..KeyValue::default() } };
+        self.store.changes.push(tombstone);
+        if let Some(before) = self.store.live.remove(key) {
+            self.retire(&before);
         }
     }
 
-    fn append(&mut self, tombstone: bool, value: Vec<u8>) {
-        let revision = Revision { main: self.main, sub: self.subs };
-        self.store.records.push(NewRecord::new(RevisionKey { revision, tombstone }, value));
+    /// Notes that a record is not the newest of its key any more.
+    fn retire(&mut self, Live { newest, attached }: &Live<'a>) {
+        if *attached != 0 {
+            self.store.attached.remove(&(*attached, newest.kv.key));
+        }
+        if newest.revision() <= self.store.base_revision {
+            self.store.replaced.insert(newest.kv.key);
+        }
+    }
+
+    fn next_id(&mut self, tombstone: bool) -> RevisionKey {
         self.subs += 1;
+        RevisionKey { revision: Revision { main: self.main, sub: self.subs - 1 }, tombstone }
     }
 
     /// Ends the transaction: the revision goes up if anything changed.

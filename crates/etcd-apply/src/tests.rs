@@ -1,5 +1,7 @@
 //! The rules of etcd's state machine, each by the sentence that a test is named after.
 
+pub(crate) mod build;
+mod decoding;
 mod harness;
 mod lost;
 mod refusals;
@@ -7,12 +9,7 @@ mod split;
 
 use etcd_schema::Lease;
 
-use crate::request::build::*;
-use crate::request::{
-    AlarmRequest, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, LeaseCheckpoint,
-    LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest, MemberAttributes, Op,
-    PutRequest, Request, Target,
-};
+use build::*;
 use harness::World;
 
 fn put_op(key: &str, value: &str) -> Op {
@@ -172,7 +169,7 @@ fn a_put_with_a_lease_that_does_not_exist_does_nothing() {
 }
 
 /// Which branch a condition on the letters leads to.
-fn branch(compares: Vec<crate::request::Compare>) -> String {
+fn branch(compares: Vec<Compare>) -> String {
     let request = txn(compares, vec![put_op("t", "then")], vec![put_op("t", "else")]);
     let records = letters().log(Request::Txn(request)).records();
     records[0].split(['=', ' ']).nth(3).unwrap().to_owned()
@@ -220,7 +217,7 @@ fn an_operand_of_another_kind_than_the_target_counts_as_zero() {
 fn a_range_is_compared_key_by_key_and_all_must_hold() {
     let over = |key: &str, end: &str, version| {
         let one = compare(key, 0, 0, Target::Version(version));
-        crate::request::Compare { range_end: end.into(), ..one }
+        Compare { range_end: end.into(), ..one }
     };
     assert_eq!(branch(vec![over("b", "\0", 1)]), "then");
     assert_eq!(branch(vec![over("a", "\0", 1)]), "else", "a has version 2");
@@ -443,7 +440,7 @@ fn a_database_of_3_4_gets_no_term() {
 fn a_log_with_nothing_new_changes_nothing() {
     let applied = letters().applied();
     assert_eq!((applied.entries, applied.revision, applied.consistent_index), (0, 6, 5));
-    assert!(applied.records.is_empty() && applied.rows.is_empty());
+    assert!(applied.records.is_empty() && applied.changed_buckets == 0);
 }
 
 #[test]
@@ -460,13 +457,13 @@ fn all_entries_are_applied_unless_only_the_committed_ones_are_asked_for() {
     ];
     assert_eq!(world.records(), expected);
     let applied = world.applied();
-    assert_eq!((applied.entries, applied.beyond_commit), (3, 2));
+    assert_eq!(applied.entries, 3);
     assert_eq!((applied.consistent_index, applied.term), (8, Some(3)));
 
     let committed = world.committed_only();
     assert_eq!(committed.records(), expected[..1]);
     let applied = committed.applied();
-    assert_eq!((applied.entries, applied.beyond_commit), (1, 0));
+    assert_eq!(applied.entries, 1);
     assert_eq!(applied.consistent_index, 6);
 }
 
@@ -527,4 +524,20 @@ fn members_join_as_learners_are_promoted_move_and_leave() {
     let world = world.log_conf_change(remove, 2, "").log_conf_change(add, 2, json);
     assert!(!world.bucket("members").contains_key(b"2".as_slice()));
     assert_eq!(world.bucket("members_removed")[&b"2".to_vec()], b"removed");
+}
+
+#[test]
+fn changes_of_members_that_etcd_refused_are_left_out() {
+    let (add, remove, add_learner) = (0, 1, 3);
+    let learner = |id| format!(r#"{{"id":{id},"peerURLs":["http://p:{id}"],"isLearner":true}}"#);
+    let world = World::new()
+        .base_member(1, "http://p:1")
+        .log_conf_change(add, 2, r#"{"id":2,"peerURLs":["http://p:1"]}"#)
+        .log_conf_change(add, 3, r#"{"id":3,"peerURLs":null,"isPromote":true}"#)
+        .log_conf_change(remove, 4, "")
+        .log_conf_change(add_learner, 4, &learner(4))
+        .log_conf_change(add_learner, 5, &learner(5));
+    assert_eq!(Vec::from_iter(world.bucket("members").into_keys()), [b"1", b"4"]);
+    let runs = world.log(v2_put("/0/members/5/attributes", r#"{"name":"n5"}"#));
+    assert_eq!(Vec::from_iter(runs.bucket("members").into_keys()), [b"1", b"4", b"5"]);
 }

@@ -9,8 +9,8 @@ use std::process::Command;
 
 use bolt::Db;
 use etcd_apply::{
-    Applied, ApplyError, LostWrite, Options, UpTo, apply, apply_whole, consistent_index,
-    empty_database, find_lost_write,
+    Applied, ApplyError, Comparison, Mismatch, RaftLog, apply, check_newest_records,
+    compare_with_replay, consistent_index, empty_database,
 };
 use etcd_raftfiles::wal::{Segment, SegmentName, Wal};
 use etcd_schema::{Lease, bucket};
@@ -68,22 +68,19 @@ impl Killed {
         self.segments.iter().map(|(name, bytes)| Segment { name: *name, bytes }).collect()
     }
 
-    /// The database and what the log adds to it. A member that is alone commits the whole log when
-    /// it starts.
-    fn applied(&self, up_to: UpTo) -> (Db<'_>, Applied) {
-        let db = Db::open(&self.db).unwrap();
-        let applied = self.apply_log_of(self, up_to).unwrap();
-        (db, applied)
+    fn log(&self, after: u64) -> RaftLog<'_> {
+        RaftLog::of(&Wal::read(&self.segments(), after).unwrap())
     }
 
-    fn apply_log_of(&self, other: &Self, up_to: UpTo) -> Result<Applied, ApplyError> {
+    /// The database with all of its log. A member that is alone commits the whole log when it starts.
+    fn applied(&self) -> Applied<'_> {
+        self.apply_log_of(self, u64::MAX).unwrap()
+    }
+
+    fn apply_log_of<'a>(&'a self, other: &'a Self, last: u64) -> Result<Applied<'a>, ApplyError> {
         let db = Db::open(&self.db).unwrap();
-        let segments = other.segments();
-        let before = consistent_index(&db).unwrap() - 1;
-        let wal = Wal::read(&segments, before).unwrap();
-        let mut options = Options::default();
-        options.up_to = up_to;
-        apply(&db, &wal, &options)
+        let log = other.log(consistent_index(&db).unwrap() - 1);
+        apply(&db, log.continue_database(&db)?.up_to(last), &mut |_, _| {})
     }
 
     fn number(&self, pointer: &str) -> i64 {
@@ -91,9 +88,19 @@ impl Killed {
     }
 }
 
-fn key_bucket_digest(db: &Db<'_>, applied: &Applied) -> String {
+fn write(applied: &Applied<'_>) -> Vec<u8> {
+    let mut file = std::io::Cursor::new(Vec::new());
+    applied.write(&mut file, &|| false).unwrap();
+    file.into_inner()
+}
+
+fn key_bucket(file: &[u8]) -> bolt::Bucket<'_> {
+    Db::open(file).unwrap().bucket(bucket::KEY).unwrap().unwrap()
+}
+
+fn key_bucket_digest(applied: &Applied<'_>) -> String {
     let mut sha256 = Sha256::new();
-    for pair in applied.pairs(db, bucket::KEY).unwrap() {
+    for pair in key_bucket(&write(applied)) {
         let (key, value) = pair.unwrap();
         for bytes in [key, value] {
             sha256.update(u32::try_from(bytes.len()).unwrap().to_le_bytes());
@@ -103,8 +110,9 @@ fn key_bucket_digest(db: &Db<'_>, applied: &Applied) -> String {
     sha256.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn hash_kv(db: &Db<'_>, applied: &Applied, revision: i64) -> i64 {
-    let records = || applied.records(db);
+fn hash_kv(applied: &Applied<'_>, revision: i64) -> i64 {
+    let file = write(applied);
+    let records = || etcd_schema::records(&key_bucket(&file));
     let hash = etcd_schema::hash_kv(records, applied.compact_revision, Some(revision)).unwrap();
     i64::from(hash.hash)
 }
@@ -113,13 +121,13 @@ fn hash_kv(db: &Db<'_>, applied: &Applied, revision: i64) -> i64 {
 fn the_revision_at_the_commit_of_the_log_is_reached() {
     for version in VERSIONS {
         let killed = Killed::unpack(version);
-        let (_, applied) = killed.applied(UpTo::Commit);
+        let applied = killed.apply_log_of(&killed, killed.log(0).commit).unwrap();
         assert_eq!(applied.revision, killed.number("/revision_at_hard_state_commit"), "{version}");
         assert_eq!(applied.compact_revision, Some(killed.number("/compact_revision")));
         let commit = killed.number("/wal/hard_state/commit");
         assert_eq!(i64::try_from(applied.consistent_index).unwrap(), commit);
         let entries = killed.number("/wal/entries_to_apply");
-        assert_eq!(i64::try_from(applied.entries).unwrap(), entries);
+        assert_eq!(i64::try_from(applied.entries.len()).unwrap(), entries);
     }
 }
 
@@ -127,11 +135,11 @@ fn the_revision_at_the_commit_of_the_log_is_reached() {
 fn no_acknowledged_write_is_lost_and_hash_kv_is_that_of_the_restarted_server() {
     for version in VERSIONS {
         let killed = Killed::unpack(version);
-        let (db, applied) = killed.applied(UpTo::LastEntry);
+        let applied = killed.applied();
         let acknowledged = killed.number("/acknowledged_revision");
         assert!(applied.revision >= acknowledged);
         assert!(killed.number("/max_revision_in_db_before_restart") < acknowledged, "a real test");
-        let hash = hash_kv(&db, &applied, acknowledged);
+        let hash = hash_kv(&applied, acknowledged);
         assert_eq!(hash, killed.number("/hashkv_after_restart/hash"), "{version}");
     }
 }
@@ -140,28 +148,32 @@ fn no_acknowledged_write_is_lost_and_hash_kv_is_that_of_the_restarted_server() {
 fn the_whole_log_gives_the_key_bucket_of_the_restarted_server_byte_for_byte() {
     for version in VERSIONS {
         let killed = Killed::unpack(version);
-        let (db, applied) = killed.applied(UpTo::LastEntry);
+        let applied = killed.applied();
         let revision = killed.number("/revision_after_restart");
         assert_eq!(applied.revision, revision);
         let beyond = killed.number("/wal/entries_above_commit");
-        assert_eq!(i64::try_from(applied.beyond_commit).unwrap(), beyond);
-        let hash = hash_kv(&db, &applied, revision);
+        assert_eq!(
+            i64::try_from(applied.entries.after(killed.log(0).commit).len()).unwrap(),
+            beyond
+        );
+        let hash = hash_kv(&applied, revision);
         assert_eq!(hash, killed.number("/hashkv_at_revision_after_restart/hash"), "{version}");
-        let digest = key_bucket_digest(&db, &applied);
+        let digest = key_bucket_digest(&applied);
         let expected = killed.recorded["key_bucket_digest_after_restart"].as_str().unwrap();
         assert_eq!(digest, expected, "{version}");
     }
 }
 
 /// Leases as the server lists them: id, TTL, and keys attached.
-fn leases(db: &Db<'_>, applied: &Applied) -> BTreeMap<i64, (i64, Vec<Vec<u8>>)> {
+fn leases(applied: &Applied<'_>) -> BTreeMap<i64, (i64, Vec<Vec<u8>>)> {
     let mut leases = BTreeMap::new();
-    for pair in applied.pairs(db, bucket::LEASE).unwrap() {
+    for pair in applied.pairs(bucket::LEASE).unwrap() {
         let lease = Lease::parse(pair.unwrap().1).unwrap();
         leases.insert(lease.id, (lease.ttl, Vec::new()));
     }
     let mut live: BTreeMap<&[u8], i64> = BTreeMap::new();
-    for record in applied.records(db) {
+    let file = write(applied);
+    for record in etcd_schema::records(&key_bucket(&file)) {
         let record = record.unwrap();
         let kv = etcd_schema::KeyValue::parse(record.value).unwrap();
         live.insert(kv.key, if record.key.tombstone { 0 } else { kv.lease });
@@ -194,7 +206,7 @@ fn decode_base64(text: &str) -> Vec<u8> {
 fn leases_and_the_keys_they_hold_are_those_of_the_restarted_server() {
     for version in VERSIONS {
         let killed = Killed::unpack(version);
-        let (db, applied) = killed.applied(UpTo::LastEntry);
+        let applied = killed.applied();
         let expected: BTreeMap<i64, (i64, Vec<Vec<u8>>)> = killed.recorded["leases_after_restart"]
             .as_array()
             .unwrap()
@@ -208,7 +220,7 @@ fn leases_and_the_keys_they_hold_are_those_of_the_restarted_server() {
                 (id, (lease["granted_ttl"].as_i64().unwrap(), keys))
             })
             .collect();
-        assert_eq!(leases(&db, &applied), expected, "{version}");
+        assert_eq!(leases(&applied), expected, "{version}");
     }
 }
 
@@ -216,10 +228,12 @@ fn leases_and_the_keys_they_hold_are_those_of_the_restarted_server() {
 fn a_log_read_from_its_beginning_gives_the_same() {
     for version in VERSIONS {
         let killed = Killed::unpack(version);
-        let (db, applied) = killed.applied(UpTo::LastEntry);
-        let segments = killed.segments();
-        let wal = Wal::read(&segments, 0).unwrap();
-        assert_eq!(apply(&db, &wal, &Options::default()).unwrap(), applied, "{version}");
+        let applied = killed.applied();
+        assert_eq!(
+            killed.log(0).continue_database(&applied.base).unwrap(),
+            applied.entries,
+            "{version}"
+        );
     }
 }
 
@@ -229,7 +243,7 @@ fn the_log_of_another_cluster_is_refused_in_all_directions() {
     let all = VERSIONS.map(Killed::unpack);
     for (database, own) in VERSIONS.iter().zip(&all) {
         for (log, other) in VERSIONS.iter().zip(&all) {
-            let result = own.apply_log_of(other, UpTo::LastEntry);
+            let result = own.apply_log_of(other, u64::MAX);
             if database == log {
                 result.unwrap();
                 continue;
@@ -241,13 +255,15 @@ fn the_log_of_another_cluster_is_refused_in_all_directions() {
 }
 
 /// What the database lacks by its log, once all of it is there, and then with more and more of its first entries purged.
-fn lost_writes(killed: &Killed, purged: &[usize]) -> Vec<Option<LostWrite>> {
-    let db = Db::open(&killed.db).unwrap();
-    let segments = killed.segments();
-    let whole = Wal::read(&segments, 0).unwrap();
-    let look = |purged: &usize| {
-        let entries = whole.entries[*purged..].to_vec();
-        find_lost_write(&db, &Wal { entries, ..whole.clone() }).unwrap()
+fn lost_writes(killed: &Killed, purged: &[u64]) -> Vec<Option<Mismatch>> {
+    let (db, whole) = (Db::open(&killed.db).unwrap(), killed.log(0).entries);
+    let look = |purged: &u64| match purged {
+        0 => match compare_with_replay(&db, &empty_database(), &whole).unwrap() {
+            Comparison::Same => None,
+            Comparison::Differs(mismatch) => Some(mismatch),
+            Comparison::OtherHistory => panic!("it is the database's own log"),
+        },
+        _ => check_newest_records(&db, &whole.after(*purged)).unwrap(),
     };
     purged.iter().map(look).collect()
 }
@@ -266,7 +282,10 @@ fn nothing_is_missed_in_databases_that_lack_only_what_was_not_committed_to_them(
 fn a_torn_database_lacks_what_its_log_says_is_in_it() {
     let torn = Killed::torn();
     for lost in lost_writes(&torn, &[0, 1, 1000, 5000]) {
-        assert!(lost.unwrap().newest < torn.number("/revision"), "{lost:?}");
+        assert!(
+            matches!(lost, Some(Mismatch::Lacks { revision }) if revision <= torn.number("/revision")),
+            "{lost:?}"
+        );
     }
 }
 
@@ -281,19 +300,15 @@ fn a_log_from_the_first_entry_on_gives_all_that_there_was() {
     });
     let torn = Killed::torn();
     let [revision, hash] = ["/revision", "/hashkv"].map(|pointer| torn.number(pointer));
-    let empty = empty_database();
-    let empty = Db::open(&empty).unwrap();
     for (name, revision, hash, killed) in
         cases.iter_mut().chain([&mut ("torn", revision, hash, torn)])
     {
-        let segments = killed.segments();
-        let wal = Wal::read(&segments, 0).unwrap();
-        let db = Db::open(&killed.db).unwrap();
-        let whole = apply_whole(&wal, &db, &Options::default()).unwrap();
+        let log = killed.log(0);
+        assert!(log.begins_with_cluster, "{name}");
+        let whole = apply(&empty_database(), log.entries, &mut |_, _| {}).unwrap();
         assert_eq!(whole.revision, *revision, "{name}");
-        assert_eq!(hash_kv(&empty, &whole, *revision), *hash, "{name}");
+        assert_eq!(hash_kv(&whole, *revision), *hash, "{name}");
         // Half of a log is none.
-        let purged = Wal { entries: wal.entries[1..].to_vec(), ..wal };
-        assert_eq!(apply_whole(&purged, &db, &Options::default()), None, "{name}");
+        assert!(!killed.log(1).begins_with_cluster, "{name}");
     }
 }

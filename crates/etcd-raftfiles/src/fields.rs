@@ -1,15 +1,43 @@
 //! The protobuf wire format: the fields of a message one by one, borrowed.
 
 /// What a field holds.
-pub(crate) enum Value<'a> {
+#[derive(Clone, Copy, Debug)]
+pub enum Value<'a> {
+    /// A number, a switch or an enum.
     Varint(u64),
+    /// Bytes, text or a message.
     Bytes(&'a [u8]),
 }
 
 /// The fields of a message that are still to be read.
-pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+#[derive(Clone, Copy, Debug)]
+pub struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {
+    /// Hands each field to `take`, with its number; `None` if the bytes are no message, or `take` refuses a field.
+    #[inline]
+    pub fn read_all(mut self, mut take: impl FnMut(u64, Value<'a>) -> Option<()>) -> Option<()> {
+        while !self.0.is_empty() {
+            let (number, value) = self.try_field()?;
+            take(number, value)?;
+        }
+        Some(())
+    }
+
+    /// The first field of that number.
+    pub fn find(mut self, wanted: u64) -> Option<Value<'a>> {
+        std::iter::from_fn(|| self.try_field())
+            .find_map(|(number, value)| (number == wanted).then_some(value))
+    }
+
+    /// The message in the first field of that number.
+    pub fn find_message(self, wanted: u64) -> Option<Self> {
+        match self.find(wanted)? {
+            Value::Bytes(bytes) => Some(Self(bytes)),
+            Value::Varint(_) => None,
+        }
+    }
+
     /// `None` if the bytes end too early or are of a kind that no message of etcd's has;
     /// nothing is consumed then.
     pub(crate) fn next_field(&mut self) -> Option<(u64, Value<'a>)> {
@@ -21,6 +49,7 @@ impl<'a> Fields<'a> {
         field
     }
 
+    #[inline]
     fn try_field(&mut self) -> Option<(u64, Value<'a>)> {
         let tag = self.next_varint()?;
         let value = match tag & 7 {
@@ -36,6 +65,7 @@ impl<'a> Fields<'a> {
         Some((tag >> 3, value))
     }
 
+    #[inline]
     pub(crate) fn next_varint(&mut self) -> Option<u64> {
         let mut value = 0u64;
         for (position, byte) in self.0.iter().enumerate().take(10) {

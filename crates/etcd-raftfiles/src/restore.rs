@@ -163,13 +163,14 @@ impl RestoredCluster {
 
     /// The raft snapshot, the same for every member.
     pub fn snap(&self) -> Vec<u8> {
+        self.snap_at(self.snap_name())
+    }
+
+    /// A raft snapshot of these members at any place of a log.
+    pub fn snap_at(&self, SnapName { term, index }: SnapName) -> Vec<u8> {
         snap::encode(&Snapshot {
             data: Some(v2store::with_members(&self.members).into_bytes()),
-            metadata: SnapshotMetadata {
-                conf_state: self.conf_state(),
-                index: self.raft_index(),
-                term: TERM,
-            },
+            metadata: SnapshotMetadata { conf_state: self.conf_state(), index, term },
         })
     }
 }
@@ -229,7 +230,7 @@ mod tests {
         let segment = [crate::wal::Segment { name: RestoredCluster::wal_name(), bytes: &bytes }];
         let wal = crate::wal::Wal::read(&segment, 0).unwrap();
         assert_eq!(wal.hard_state.unwrap().vote, 2);
-        let change = ConfChange::decode(wal.entries[0].data.unwrap()).unwrap();
+        let change = ConfChange::decode(wal.entries.iter().next().unwrap().data.unwrap()).unwrap();
         assert_eq!(change.change_type(), ConfChangeType::AddLearnerNode);
     }
 

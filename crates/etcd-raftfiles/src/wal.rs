@@ -16,14 +16,18 @@
 //! * A later entry replaces an earlier one of the same index, and all that came after it: that is
 //!   how raft drops entries that were never committed. The last hard state wins.
 
+mod entries;
 mod frame;
+mod log;
 mod name;
 mod reader;
 mod record;
 mod writer;
 
+pub use entries::{Entries, EntryRef};
+pub use log::{Wal, WalParts};
 pub(crate) use name::parse_pair;
 pub use name::{BadName, SegmentName, first_needed};
-pub use reader::{Defect, End, EndKind, EntryRef, Located, Records, Segment, Wal, WalError};
+pub use reader::{Defect, End, EndKind, Located, Records, Segment, WalError};
 pub use record::{Record, RecordKind};
 pub use writer::Encoder;

@@ -4,7 +4,7 @@
 
 use etcd_raftfiles::raftpb::{ConfState, Entry, HardState, Metadata, WalSnapshot};
 use etcd_raftfiles::wal::{
-    Defect, Encoder, EndKind, EntryRef, Located, Records, Segment, SegmentName, Wal, WalError,
+    Defect, Encoder, EndKind, Located, Records, Segment, SegmentName, Wal, WalError, WalParts,
 };
 use proptest::prelude::*;
 
@@ -226,9 +226,13 @@ fn a_log_whose_oldest_segments_were_purged_is_read() {
     let wal_segments = borrow(&segments[1..]);
     let first = wal_segments[0].name.first_index;
     let wal = Wal::read(&wal_segments, first + 2).unwrap();
-    assert_eq!(wal.entries[0].index, first + 3);
+    assert_eq!(wal.entries.first_index().unwrap(), first + 3);
     let all = Wal::read(&wal_segments, 0).unwrap();
-    assert_eq!(all.entries[0].index, first, "what is missing before is for the caller to see");
+    assert_eq!(
+        all.entries.first_index().unwrap(),
+        first,
+        "what is missing before is for the caller to see"
+    );
 }
 
 #[test]
@@ -290,11 +294,10 @@ fn a_later_entry_replaces_the_one_of_its_index_and_all_after_it() {
     let segments = [Segment { name: name(0, 0), bytes: &bytes }];
     let wal = Wal::read(&segments, 0).unwrap();
     assert_eq!(indexes(&wal), [(1, 1), (2, 1), (3, 2)]);
-    assert_eq!(wal.entries[2].data, Some(&b"new"[..]));
+    assert_eq!(wal.entries.iter().nth(2).unwrap().data, Some(&b"new"[..]));
     let after = Wal::read(&segments, 2).unwrap();
     assert_eq!(indexes(&after), [(3, 2)]);
-    let none: [EntryRef<'_>; 0] = [];
-    assert_eq!(Wal::read(&segments, 3).unwrap().entries, none, "4 and 5 are gone too");
+    assert_eq!(Wal::read(&segments, 3).unwrap().entries.len(), 0, "4 and 5 are gone too");
 }
 
 #[test]
@@ -365,5 +368,25 @@ proptest! {
         framed.extend_from_slice(&bytes);
         let segment = [Segment { name: name(0, 0), bytes: &framed }];
         let _ = Wal::read(&segment, 0);
+    }
+}
+
+/// Goal: damage costs only the entries that it touches, and never changes one. Method: each sector in turn is zeroed, or
+/// filled with other bytes.
+#[test]
+fn entries_before_and_behind_damage_are_read() {
+    let sound = small_wal();
+    let all = Wal::read(&[Segment { name: name(0, 0), bytes: &sound }], 0).unwrap().entries;
+    for (sector, byte) in
+        (1..sound.len() / 512 - 1).flat_map(|sector| [(sector, 0), (sector, 0xee)])
+    {
+        let mut bytes = sound.clone();
+        bytes[sector * 512..][..512].fill(byte);
+        let read = WalParts::read(&[Segment { name: name(0, 0), bytes: &bytes }]).unwrap();
+        let [before, behind] = &read.parts[..] else { panic!("sector {sector}: {read:?}") };
+        let (last, first) = (before.last_index, behind.entries.first_index().unwrap());
+        assert_eq!((&before.entries, &behind.entries), (&all.up_to(last), &all.after(first - 1)));
+        assert!((2..=7).contains(&(first - last)), "sector {sector}: {read:?}");
+        assert_eq!(read.damage.is_none(), before.end.is_torn());
     }
 }

@@ -16,8 +16,8 @@ fn the_logs_of_killed_servers_say_what_was_recorded() {
         let segments = killed.segments();
         let wal = Wal::read(&segments, 0).unwrap();
 
-        assert_eq!(wal.entries[0].index, number(&recorded["first_entry_index"]));
-        let last = wal.entries.last().unwrap();
+        assert_eq!(wal.entries.first_index().unwrap(), number(&recorded["first_entry_index"]));
+        let last = wal.entries.iter_back().next().unwrap();
         assert_eq!(last.index, number(&recorded["last_entry_index"]));
         assert_eq!(last.term, number(&recorded["last_entry_term"]));
         let (state, expected) = (wal.hard_state.unwrap(), &recorded["hard_state"]);
@@ -43,8 +43,8 @@ fn only_the_entries_asked_for_are_given() {
     let segments = killed.segments();
     let all = Wal::read(&segments, 0).unwrap();
     let some = Wal::read(&segments, 331).unwrap();
-    assert_eq!(some.entries, all.entries[331..]);
-    assert_eq!(Wal::read(&segments, u64::MAX).unwrap().entries, []);
+    assert_eq!(some.entries, all.entries.after(331));
+    assert_eq!(Wal::read(&segments, u64::MAX).unwrap().entries.len(), 0);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn the_term_of_an_entry_is_known_from_the_log_or_from_a_snapshot_at_it() {
         let killed = Killed::unpack(version);
         let segments = killed.segments();
         let all = Wal::read(&segments, 0).unwrap();
-        for entry in &all.entries {
+        for entry in all.entries.iter() {
             assert_eq!(all.term_of(entry.index), Some(entry.term), "{version}");
         }
         assert_eq!(all.term_of(all.last_index + 1), None);

@@ -58,13 +58,18 @@ impl<'a> KeyValue<'a> {
     /// The bytes etcd writes: fields ascending, zero values left out.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.key.len() + self.value.len() + 64);
-        put_bytes(&mut out, 1, self.key);
-        put_varint(&mut out, 2, self.create_revision.cast_unsigned());
-        put_varint(&mut out, 3, self.mod_revision.cast_unsigned());
-        put_varint(&mut out, 4, self.version.cast_unsigned());
-        put_bytes(&mut out, 5, self.value);
-        put_varint(&mut out, 6, self.lease.cast_unsigned());
+        self.encode_to(&mut out);
         out
+    }
+
+    /// Appends the bytes of [`encode`](Self::encode).
+    pub fn encode_to(&self, out: &mut Vec<u8>) {
+        put_bytes(out, 1, self.key);
+        put_varint(out, 2, self.create_revision.cast_unsigned());
+        put_varint(out, 3, self.mod_revision.cast_unsigned());
+        put_varint(out, 4, self.version.cast_unsigned());
+        put_bytes(out, 5, self.value);
+        put_varint(out, 6, self.lease.cast_unsigned());
     }
 }
 

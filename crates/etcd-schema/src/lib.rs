@@ -45,7 +45,7 @@ pub use lease::{Lease, lease_key};
 pub use live::count_live_keys;
 pub use member::Member;
 pub use meta::{ConfState, Meta};
-pub use record::{Record, records};
+pub use record::{Record, RecordDefect, records};
 pub use revision::{Revision, RevisionKey};
 
 /// Names of etcd's buckets.

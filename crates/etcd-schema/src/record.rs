@@ -1,4 +1,4 @@
-use crate::{KeyValue, ReadError, RevisionKey, SchemaError};
+use crate::{KeyValue, ReadError, Revision, RevisionKey, SchemaError};
 
 /// One record of bucket `key`, borrowed from the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,4 +38,52 @@ pub fn records<'a>(
         let (key, value) = pair?;
         Ok(Record::parse(key, value)?)
     })
+}
+
+/// Why a record is not one that etcd writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the fields are named for what they hold")]
+pub enum RecordDefect {
+    /// `mod_revision` is always the record's own main revision.
+    #[error("its mod_revision is {found}")]
+    ModRevision { found: i64 },
+    /// A key is created before or when it is changed, at revision 1 at the earliest.
+    #[error("its create_revision is {found}")]
+    CreateRevision { found: i64 },
+    /// Versions count from 1.
+    #[error("its version is {found}")]
+    Version { found: i64 },
+    /// Only the marker of a bumped revision has no key.
+    #[error("it has no key")]
+    NoKey,
+    /// A tombstone holds the key and nothing else.
+    #[error("it is a tombstone, but holds more than the key")]
+    TombstoneWithValue,
+    /// Above the compact revision each revision has its records, numbered from 0.
+    #[error("it comes next after {previous}: what was between them is missing")]
+    Gap {
+        /// The record before it, or the revision that the store began at.
+        previous: Revision,
+    },
+}
+
+impl RecordDefect {
+    /// Holds one record against what etcd writes.
+    pub fn find(key: RevisionKey, kv: &KeyValue<'_>) -> Option<Self> {
+        if kv.key.is_empty() {
+            return Some(Self::NoKey);
+        }
+        if key.tombstone {
+            let key_only = KeyValue { key: kv.key, ..KeyValue::default() };
+            return (*kv != key_only).then_some(Self::TombstoneWithValue);
+        }
+        if kv.mod_revision != key.revision.main {
+            return Some(Self::ModRevision { found: kv.mod_revision });
+        }
+        if !(1..=kv.mod_revision).contains(&kv.create_revision) {
+            return Some(Self::CreateRevision { found: kv.create_revision });
+        }
+        (kv.version < 1).then_some(Self::Version { found: kv.version })
+    }
 }

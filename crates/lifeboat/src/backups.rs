@@ -7,7 +7,6 @@ mod encoding;
 mod events;
 mod keep;
 mod list;
-mod moment;
 mod policy;
 mod prune;
 mod rekey;

@@ -8,7 +8,7 @@ use crate::{
     context::{CommandContext, InvokedAs},
     etcd_version::{EtcdVersion, find_version_flag},
     exit_codes::{ExitCodes, etcd_code_of_usage},
-    live,
+    live, member_data,
     output::{self, Format, Style},
     recover::RecoverCommand,
     report::Failure,
@@ -68,6 +68,8 @@ pub(crate) enum Command {
     Show(backups::ShowArgs),
     Verify(backups::VerifyArgs),
     Restore(backups::RestoreArgs),
+    Repair(member_data::RepairArgs),
+    Log(member_data::LogArgs),
     Prune(backups::PruneArgs),
     Keep(backups::KeepArgs),
     Copy(backups::CopyArgs),
@@ -91,7 +93,7 @@ const VERSION_LINE: &str = concat!("lifeboat ", env!("CARGO_PKG_VERSION"), "\n")
 const ETCD_COMMANDS: [&str; 4] = ["snapshot", "member", "endpoint", "cluster-health"];
 
 /// The commands that never connect to an etcd; where one has subcommands, none of these does.
-const OFFLINE_COMMANDS: [&str; 24] = [
+const OFFLINE_COMMANDS: [&str; 26] = [
     "snapshot status",
     "snapshot verify",
     "snapshot hashkv",
@@ -100,6 +102,8 @@ const OFFLINE_COMMANDS: [&str; 24] = [
     "show",
     "verify",
     "restore",
+    "repair",
+    "log",
     "prune",
     "keep",
     "copy",
@@ -210,6 +214,8 @@ impl Cli {
             Command::Show(args) => args.run(&context),
             Command::Verify(args) => args.run(&context),
             Command::Restore(args) => args.run(&context),
+            Command::Repair(args) => args.run(&context),
+            Command::Log(args) => args.run(&context),
             Command::Prune(args) => args.run(&context),
             Command::Keep(args) => args.run(&context),
             Command::Copy(args) => args.run(&context),

@@ -18,7 +18,7 @@ use crate::{context::CommandContext, report::Failure};
 /// Save, check and restore snapshot files
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum SnapshotCommand {
-    Save(SnapshotSaveArgs),
+    Save(Box<SnapshotSaveArgs>),
     Status(SnapshotStatusArgs),
     Verify(SnapshotVerifyArgs),
     #[command(name = "hashkv")]

@@ -36,17 +36,22 @@ pub(crate) struct CommandContext {
     pub(crate) connection: ConnectionArgs,
 }
 
+/// Runs `future` to its end. One thread moves all messages, as handing them between threads would
+/// cost more than it saves. Blocking work has threads of its own, which are not waited for: a name
+/// server or a reader may be silent for ever.
+pub(crate) fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(future);
+    runtime.shutdown_background();
+    result
+}
+
 impl CommandContext {
-    /// Runs `future` to its end. One thread moves all messages, as handing them between threads would
-    /// cost more than it saves. Blocking work has threads of its own, which are not waited for: a name
-    /// server or a reader may be silent for ever.
+    /// Runs `future` to its end, as [`block_on`] does.
     pub(crate) fn block_on<T>(
         &self,
         future: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let result = runtime.block_on(future);
-        runtime.shutdown_background();
-        result
+        block_on(future)
     }
 }

@@ -13,6 +13,21 @@ pub(crate) fn escape_to_one_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 
+/// Any bytes on one line, so that no two look the same: what is not printable text is escaped, and so is the backslash.
+pub(crate) fn escape_bytes(bytes: &[u8]) -> String {
+    let mut shown = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '"' | '\'' => shown.push(character),
+                _ => shown.extend(character.escape_debug()),
+            }
+        }
+        shown.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    shown
+}
+
 fn escape(text: &str, is_kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     let is_escaped = |character: char| character.is_control() && !is_kept(character);
     if !text.contains(is_escaped) {

@@ -29,6 +29,7 @@ mod interrupt;
 #[cfg(feature = "operator")]
 mod kubernetes;
 mod live;
+mod member_data;
 #[cfg(feature = "operator")]
 mod operator;
 mod output;

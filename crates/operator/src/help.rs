@@ -32,6 +32,10 @@ fn field(means: Means) -> Option<&'static str> {
         | Means::FromDataDir
         | Means::WalDir
         | Means::DatabaseOnly
+        | Means::BaseBackup
+        | Means::OtherMember
+        | Means::Salvage
+        | Means::AsideDir
         | Means::Force
         | Means::SkipHashCheck
         | Means::IncludeUnencrypted

@@ -327,8 +327,11 @@ What there is to bring it back from (*: what this plan takes)
             vec![example_survivor("m2", 150, 3, 200), example_survivor("m3", 140, 3, 190)];
         plan.survivors[0].held.log.as_mut().unwrap().beyond_commit = 2;
         plan.other_backup = Some(plan.backup.clone());
-        plan.rescue =
-            Some(RescueSource { member: "m2".to_owned(), etcd_runs: true, db_only: false });
+        plan.rescue = Some(RescueSource {
+            member: "m2".to_owned(),
+            etcd_runs: true,
+            ..RescueSource::default()
+        });
         says(
             &plan,
             &[

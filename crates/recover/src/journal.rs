@@ -306,6 +306,11 @@ impl Journal {
         self.folder.join("rescued.db")
     }
 
+    /// The folder for copies of the members' files, while a state is made of them.
+    pub(crate) fn gathered_dir(&self) -> PathBuf {
+        self.folder.join("members")
+    }
+
     /// Appends a line. It is on disk when this returns.
     pub fn write_line(
         &self,
@@ -383,6 +388,7 @@ impl Journal {
     pub fn remove_built_data(&self) {
         // They only take up space, so a failure does no harm.
         let _ = fs::remove_dir_all(self.build_dir());
+        let _ = fs::remove_dir_all(self.gathered_dir());
         let snapshot = self.rescued_snapshot_path();
         let _ = fs::remove_file(snapshot.with_extension("part"));
         let _ = fs::remove_file(snapshot);

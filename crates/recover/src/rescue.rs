@@ -8,9 +8,12 @@
 //!
 //! * The member's data directory is only read. Its snapshot lies beside it until it is fetched.
 //! * The step `hold-source` exists only if that etcd runs. Without a quorum nobody can write to it, but it still uses its files.
-//! * All entries of the log are restored, even those after the last commit that it records (see `snapshot::StoppedMember`). Clients may
+//! * All entries of the log are restored, even those after the last commit that it records (see `data_dir::UseLog`). Clients may
 //!   have been told that these writes are done.
-//! * Up to the step `fetch`, only this one member is touched. If its data are damaged, everything is undone.
+//! * Up to the step `fetch`, only this one member is touched. If its data are damaged, or an earlier state is wanted, the
+//!   files of all members are fetched and the state is made here. If that fails too, everything is undone.
+
+mod gather;
 
 use crate::{
     agent::AgentAnswer,
@@ -25,10 +28,10 @@ use crate::{
     steps::{RunStep, StepKind, list_steps},
 };
 use advice::{Explain, Means};
+use data_dir::{BackupSupply, HistoryPoint, OfflineError, Replayed, StateReport, StoppedMember};
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use snapshot::{StoppedMember, UseLog};
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
@@ -36,6 +39,7 @@ use std::{
     fmt::Write as _,
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
     time::SystemTime,
 };
 use units::Revision;
@@ -66,6 +70,15 @@ pub struct RescueSource {
     pub etcd_runs: bool,
     /// Whether its write-ahead log is left out.
     pub db_only: bool,
+    /// The state that is wanted, if it is not the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<HistoryPoint>,
+    /// Whether damaged pages are salvaged where nothing gives the data exactly.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub salvage: bool,
+    /// Whether it is known beforehand that the state is made on this machine, of the files of all members and the backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_gathered: bool,
 }
 
 /// What a data directory holds, as far as a quick inspection can tell.
@@ -137,6 +150,9 @@ pub struct RescuedSnapshot {
     pub revision: Revision,
     /// What the write-ahead log has added, unless it was left out.
     pub log: Option<LogBeyondDatabase>,
+    /// How it differs from the member's database with its whole log, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caveat: Option<String>,
 }
 
 /// The part of the output of `lifeboat snapshot save -w json` that is needed here.
@@ -144,6 +160,8 @@ pub struct RescuedSnapshot {
 struct SaveReport {
     revision: Revision,
     log: Option<SaveReportLog>,
+    caveat: Option<String>,
+    base: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -155,6 +173,12 @@ struct SaveReportLog {
     last_term: Option<u64>,
 }
 
+impl From<Replayed> for LogBeyondDatabase {
+    fn from(Replayed { entries, beyond_commit, index, term, .. }: Replayed) -> Self {
+        Self { entries, beyond_commit, last_index: index, last_term: term }
+    }
+}
+
 impl DataDirContents {
     /// Inspects a data directory on this machine. Returns nothing if it has no database.
     pub fn inspect(data_dir: &Path, wal_dir: Option<&Path>) -> Option<Self> {
@@ -162,11 +186,7 @@ impl DataDirContents {
         let found = fs::metadata(&db).ok()?;
         let contents = DataLineage::read_from_file(&db).unwrap_or_default();
         let of_database = contents.revision;
-        let member = StoppedMember {
-            data_dir: data_dir.to_owned(),
-            wal_dir: wal_dir.map(Path::to_owned),
-            log: UseLog::Whole,
-        };
+        let member = StoppedMember::new(data_dir, wal_dir.map(Path::to_owned));
         let mut held = Self {
             revision: of_database,
             members: contents.members,
@@ -175,20 +195,16 @@ impl DataDirContents {
             ..Self::default()
         };
         let mut written = found.modified().ok();
-        match snapshot::glance(&member, APPLY_BYTES_MAX) {
+        match data_dir::glance(&member, APPLY_BYTES_MAX) {
             Ok(glance) => {
-                held.revision = glance.revision.map(Revision).or(of_database);
+                held.revision = glance.revision.or(of_database);
                 held.counted_only = glance.revision.is_none() && glance.replayed.entries > 0;
-                held.log = Some(LogBeyondDatabase {
-                    entries: glance.replayed.entries,
-                    beyond_commit: glance.replayed.beyond_commit,
-                    last_index: glance.replayed.index,
-                    last_term: glance.replayed.term,
-                });
+                held.log = Some(glance.replayed.into());
+                (held.trouble, held.damaged) =
+                    (glance.loss.map(|loss| loss.to_string()), glance.loss.is_some());
                 // A member without quorum writes votes to its log. Only entries mean that the data are newer than the database.
-                if held.counted_only || glance.revision.map(Revision) > of_database {
-                    let wal_dir = member.wal_dir.unwrap_or_else(|| data_dir.join("member/wal"));
-                    written = written.max(newest_segment(&wal_dir));
+                if held.counted_only || glance.revision > of_database {
+                    written = written.max(newest_segment(&member.log_dir()));
                 }
             }
             Err(error) => {
@@ -229,9 +245,12 @@ fn newest_segment(wal_dir: &Path) -> Option<SystemTime> {
 }
 
 impl RescueSource {
-    /// Whether these data can be restored in the way that was chosen.
+    /// Whether it is worth a try to restore these data in the way that was chosen. Damaged ones may be made anew.
     pub fn can_take(&self, held: &DataDirContents) -> bool {
-        held.trouble.is_none() || self.db_only && held.revision.is_some()
+        held.trouble.is_none()
+            || held.damaged
+            || self.salvage
+            || self.db_only && held.revision.is_some()
     }
 }
 
@@ -320,8 +339,12 @@ pub fn load_rescued_snapshot(journal: &Journal) -> Option<(RescuedSnapshot, Path
 }
 
 impl RunError {
-    /// Whether the data of the member are damaged, so that they cannot be restored.
+    /// Whether the data of the member are damaged or lack what was asked for, so that another try would end the same.
     pub fn is_damaged_source(&self) -> bool {
+        if let Self::MemberData(error) = self {
+            return error.is_damage()
+                || matches!(**error, OfflineError::Point(_) | OfflineError::Apply { .. });
+        }
         let Self::Hosts { failures, .. } = self else { return false };
         failures.iter().any(|failure| failure.exit_code() == Some(DAMAGED))
     }
@@ -329,9 +352,16 @@ impl RunError {
 
 impl RecoveryRun<'_> {
     /// Makes a snapshot of the planned member's data and fetches it. Steps that are done already are skipped.
-    pub async fn rescue_member_data(&self) -> Result<RescuedSnapshot, RunError> {
+    ///
+    /// Where the state is made on this machine, the log may continue one of `backups`, and `on_state` is told how it was found.
+    pub async fn rescue_member_data(
+        &self,
+        backups: Option<Arc<dyn BackupSupply>>,
+        on_state: &dyn Fn(&StateReport),
+    ) -> Result<RescuedSnapshot, RunError> {
         let steps = list_steps(self.plan);
         let of = steps.len();
+        let rescue = self.plan.rescue.as_ref().expect("the plan is that of a rescue");
         let mut fetched = load_rescued_snapshot(self.journal).map(|(rescued, _)| rescued);
         for (number, step) in steps.iter().enumerate() {
             if !BEFORE_BUILD.contains(&step.id.as_str()) || step.id == TAKE && fetched.is_some() {
@@ -341,6 +371,19 @@ impl RecoveryRun<'_> {
             (self.fleet.watcher)(RunEvent::Step { number: number + 1, of, title });
             self.note_step(JournalLineKind::Begin, &step.id, None)?;
             let done = match self.run_rescue_step(step, &mut fetched).await {
+                taken
+                    if step.id == TAKE
+                        && taken
+                            .as_ref()
+                            .map_or_else(RunError::is_damaged_source, |()| rescue.is_gathered) =>
+                {
+                    self.gather_member_data(rescue, backups.clone()).await.and_then(
+                        |(rescued, report)| {
+                            on_state(&report);
+                            Ok(self.journal.store_value(RESCUED, fetched.insert(rescued))?)
+                        },
+                    )
+                }
                 Ok(()) if step.id == CLAIM_STEP => self.refuse_if_stale().await,
                 done => done,
             };
@@ -450,7 +493,10 @@ impl RescuedSnapshot {
             last_index: log.last_index,
             last_term: log.last_term,
         });
-        Some(Self { sha256, bytes, revision: saved.revision, log })
+        let other_base = saved.base.filter(|base| base != "database");
+        let caveat = saved.caveat.or(other_base
+            .map(|base| format!("its database is damaged, and was made anew (base: {base})")));
+        Some(Self { sha256, bytes, revision: saved.revision, log, caveat })
     }
 
     /// Describes the snapshot in one line.
@@ -463,7 +509,11 @@ impl RescuedSnapshot {
             ),
             Some(log) => format!("{} entries were in its log only", log.entries),
         };
-        format!("{member}'s data: revision {}, proved; {log}", self.revision)
+        format!(
+            "{member}'s data: revision {}, proved; {}",
+            self.revision,
+            self.caveat.as_ref().unwrap_or(&log)
+        )
     }
 }
 

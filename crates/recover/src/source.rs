@@ -63,8 +63,6 @@ pub enum MemberDataError {
         member: String,
         /// What is wrong with its data.
         trouble: String,
-        /// Whether that is damage.
-        is_damaged: bool,
         /// What can be done about it.
         remedy: Option<String>,
         /// Whether its database can be taken without the write-ahead log.
@@ -112,7 +110,13 @@ impl WantedMember {
         if let Some(found) = survey.surviving_data.iter().find(is_wanted) {
             return Ok(found);
         }
-        match (most_recent_data(&survey.surviving_data), self) {
+        // Where all are damaged, any will do: the logs of all are joined then.
+        let damaged = survey
+            .surviving_data
+            .iter()
+            .filter(|data| data.held.damaged)
+            .max_by_key(|data| data.held.written);
+        match (most_recent_data(&survey.surviving_data).or(damaged), self) {
             (Some(best), Self::MostRecent) => Ok(best),
             (Some(best), Self::Named(member)) => Err(MemberDataError::NoneLeft {
                 member: member.clone(),
@@ -134,24 +138,26 @@ impl ChosenSource {
         Self { backup, rescue: None, other_backup: None }
     }
 
-    /// Restores the data of a member. With `db_only`, its write-ahead log is left out.
+    /// Restores the data of a member. `asked` says which state is wanted and how; who has it is filled in here.
     pub fn from_member(
         spec: &ClusterSpec,
         survey: &ClusterSurvey,
         wanted: &WantedMember,
-        db_only: bool,
+        asked: RescueSource,
         other_backup: Option<ChosenBackup>,
     ) -> Result<Self, MemberDataError> {
         let data = wanted.find_in(survey)?;
         let (label, held) = (&data.label, &data.held);
-        let rescue = RescueSource { member: label.clone(), etcd_runs: data.etcd_runs, db_only };
+        let (db_only, is_gathered) =
+            (asked.db_only, held.damaged || asked.at.is_some() || asked.salvage);
+        let rescue =
+            RescueSource { member: label.clone(), etcd_runs: data.etcd_runs, is_gathered, ..asked };
         if !rescue.can_take(held) {
             let trouble = held.trouble.clone();
             let most_recent = most_recent_data(&survey.surviving_data);
             return Err(MemberDataError::Unusable {
                 member: label.clone(),
                 trouble: trouble.unwrap_or_else(|| "its database cannot be read".to_owned()),
-                is_damaged: held.damaged,
                 remedy: held.remedy.clone(),
                 database_alone: held.database_alone && !db_only,
                 most_recent: most_recent.map(|best| best.label.clone()),
@@ -161,11 +167,12 @@ impl ChosenSource {
         let host = hosts.iter().find(|host| host.label == *label);
         let host = host.expect("data are only looked for on hosts of the spec");
         let log = if db_only { "" } else { ", with its write-ahead log" };
+        let at = rescue.at.as_ref().map(|point| format!(", at {point}")).unwrap_or_default();
         let data_dir = host.data_dir.display();
         let backup = ChosenBackup {
-            from: format!("{label}'s data in {data_dir} on {}{log}", host.host),
+            from: format!("{label}'s data in {data_dir} on {}{log}{at}", host.host),
             // The revision is known only when the log was applied. Otherwise it is found out when the data are read.
-            revision: held.revision.filter(|_| !db_only && !held.counted_only),
+            revision: held.revision.filter(|_| !db_only && !is_gathered && !held.counted_only),
             taken: held.written,
             bytes: held.bytes,
             version: survey.facts.get(label).and_then(|facts| facts.etcd_version.clone()),
@@ -198,7 +205,13 @@ mod tests {
         };
         change(&mut survey);
         let wanted = wanted.parse().unwrap_or_else(|never: Infallible| match never {});
-        ChosenSource::from_member(&plan.spec, &survey, &wanted, db_only, None)
+        ChosenSource::from_member(
+            &plan.spec,
+            &survey,
+            &wanted,
+            RescueSource { db_only, ..RescueSource::default() },
+            None,
+        )
     }
 
     #[test]
@@ -226,13 +239,19 @@ mod tests {
             let held = &mut survey.surviving_data[0].held;
             (held.trouble, held.damaged) = (Some("page 7 is torn".to_owned()), true);
         };
-        let Err(MemberDataError::Unusable { is_damaged, most_recent, .. }) =
-            choose("m1", false, damage)
-        else {
-            panic!("damaged data were taken")
+        assert!(
+            choose("m1", false, damage).unwrap().rescue.unwrap().is_gathered,
+            "they may be made anew"
+        );
+        let with_users = |survey: &mut ClusterSurvey| {
+            survey.surviving_data[0].held.trouble = Some("authentication is on".to_owned());
         };
-        assert_eq!((is_damaged, most_recent.as_deref()), (true, Some("m2")));
-        assert!(choose("m1", true, damage).is_ok(), "the database alone can be read");
+        let Err(MemberDataError::Unusable { most_recent, .. }) = choose("m1", false, with_users)
+        else {
+            panic!("a log that cannot be applied was taken")
+        };
+        assert_eq!(most_recent.as_deref(), Some("m2"));
+        assert!(choose("m1", true, with_users).is_ok(), "the database alone can be read");
         let error = choose("newest", false, |survey| survey.surviving_data.clear()).unwrap_err();
         assert_eq!(error.to_string(), "no host has data left that can be taken");
     }

@@ -223,6 +223,9 @@ pub enum Source {
     DataDir {
         /// Its name.
         path: String,
+        /// How the backup differs from the last state of the member, if it does.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caveat: Option<String>,
     },
 }
 

@@ -34,7 +34,7 @@ fn live(place: &Place, cluster: &str, revision: u64, started: Timestamp) -> Back
 /// One of a data directory, which tells members and no cluster id.
 fn data_dir(place: &Place, cluster: &str, revision: u64, started: Timestamp) -> BackupId {
     changed(place, revision, started, |manifest| {
-        manifest.source = Source::DataDir { path: "old".to_owned() };
+        manifest.source = Source::DataDir { path: "old".to_owned(), caveat: None };
         manifest.etcd.members[0].id = format!("{cluster}1");
     })
 }

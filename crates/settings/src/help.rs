@@ -28,6 +28,10 @@ pub fn in_settings(advice: &Advice) -> String {
             | Means::FromDataDir
             | Means::WalDir
             | Means::DatabaseOnly
+            | Means::BaseBackup
+            | Means::OtherMember
+            | Means::Salvage
+            | Means::AsideDir
             | Means::Force
             | Means::SkipHashCheck
             | Means::Wait

@@ -431,8 +431,8 @@ impl<S: Surveyed> Snapshot<S> {
 }
 
 impl<S> Snapshot<S> {
-    /// The same file, which has another name now.
-    pub(crate) fn renamed(mut self, path: &Path) -> Self {
+    /// The same snapshot, after its file has got another name.
+    pub fn renamed(mut self, path: &Path) -> Self {
         self.path = path.to_owned();
         self
     }

@@ -2,7 +2,7 @@
 
 use crate::digest::Sha256Digest;
 use bolt::Violation;
-use etcd_schema::{Revision, SchemaError};
+use etcd_schema::{RecordDefect, Revision, SchemaError};
 
 /// One thing that is wrong with a snapshot. Unless it [is harmless](Self::is_harmless), it means: do
 /// not restore from this file.
@@ -52,32 +52,4 @@ impl Finding {
     pub fn is_harmless(&self) -> bool {
         matches!(self, Self::Tree(Violation::SpareMeta { .. }))
     }
-}
-
-/// Why a record is not one that etcd writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the fields are named for what they hold")]
-pub enum RecordDefect {
-    /// `mod_revision` is always the record's own main revision.
-    #[error("its mod_revision is {found}")]
-    ModRevision { found: i64 },
-    /// A key is created before or when it is changed, at revision 1 at the earliest.
-    #[error("its create_revision is {found}")]
-    CreateRevision { found: i64 },
-    /// Versions count from 1.
-    #[error("its version is {found}")]
-    Version { found: i64 },
-    /// Only the marker of a bumped revision has no key.
-    #[error("it has no key")]
-    NoKey,
-    /// A tombstone holds the key and nothing else.
-    #[error("it is a tombstone, but holds more than the key")]
-    TombstoneWithValue,
-    /// Above the compact revision each revision has its records, numbered from 0.
-    #[error("it comes next after {previous}: what was between them is missing")]
-    Gap {
-        /// The record before it, or the revision that the store began at.
-        previous: Revision,
-    },
 }

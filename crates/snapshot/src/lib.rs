@@ -12,7 +12,6 @@ mod digest;
 mod file;
 mod finding;
 mod hashing;
-mod offline;
 mod output;
 mod part_file;
 mod save;
@@ -21,11 +20,7 @@ mod survey;
 
 pub use digest::{DIGEST_BYTES, DigestHasher, Digests, NotADigest, Sha256Digest, split_digest};
 pub use file::{DigestRule, Fetched, Snapshot, SnapshotError, Surveyed, Verified, Walked};
-pub use finding::{Finding, RecordDefect};
-pub use offline::{
-    Glance, OfflineError, Replayed, SavedOffline, StoppedMember, TornTail, UseLog, glance,
-    save_offline, save_offline_to_file, save_offline_to_writer,
-};
+pub use finding::Finding;
 pub use output::Output;
 pub use part_file::{Existing, PartFile, PartFileError};
 pub use save::{Progress, SaveError, SaveEvent, Saved, save, save_to_file, save_to_writer};

@@ -3,14 +3,11 @@
 //! The walk is `bolt`'s check; what it finds sound is hashed, counted and, at [`Depth::Records`],
 //! held against what etcd writes. Findings are streamed; memory does not grow with the database.
 
-use crate::{
-    finding::{Finding, RecordDefect},
-    hashing::HashThread,
-};
+use crate::{finding::Finding, hashing::HashThread};
 use bolt::{BucketStart, Check, Db, Violation, Visitor};
 use etcd_schema::{
-    AUTH_ENABLED, AlarmMember, KeyValue, Lease, Member, Meta, Revision, RevisionKey, SchemaError,
-    bucket, lease_key,
+    AUTH_ENABLED, AlarmMember, KeyValue, Lease, Member, Meta, RecordDefect, Revision, RevisionKey,
+    SchemaError, bucket, lease_key,
 };
 use std::ops::ControlFlow;
 
@@ -226,7 +223,7 @@ impl<'scope, 'a: 'scope> Surveyor<'scope, 'a, '_> {
         let previous = std::mem::replace(&mut self.previous, revision);
         let gap = (!self.follows(previous, revision)).then_some(RecordDefect::Gap { previous });
         let marker = value.is_empty() && self.may_be_marker(key);
-        let defect = if marker { None } else { defect_of(key, &kv) };
+        let defect = if marker { None } else { RecordDefect::find(key, &kv) };
         if let Some(defect) = defect.or(gap) {
             self.found(Finding::Record { revision, defect });
         }
@@ -285,23 +282,6 @@ fn check_lease(key: &[u8], value: &[u8]) -> Result<(), SchemaError> {
         return Err(SchemaError::Message { what: "leasepb.Lease", why });
     }
     Ok(())
-}
-
-fn defect_of(key: RevisionKey, kv: &KeyValue<'_>) -> Option<RecordDefect> {
-    if kv.key.is_empty() {
-        return Some(RecordDefect::NoKey);
-    }
-    if key.tombstone {
-        let key_only = KeyValue { key: kv.key, ..KeyValue::default() };
-        return (*kv != key_only).then_some(RecordDefect::TombstoneWithValue);
-    }
-    if kv.mod_revision != key.revision.main {
-        return Some(RecordDefect::ModRevision { found: kv.mod_revision });
-    }
-    if !(1..=kv.mod_revision).contains(&kv.create_revision) {
-        return Some(RecordDefect::CreateRevision { found: kv.create_revision });
-    }
-    (kv.version < 1).then_some(RecordDefect::Version { found: kv.version })
 }
 
 #[cfg(test)]

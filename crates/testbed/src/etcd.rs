@@ -24,6 +24,16 @@ impl Etcd {
     /// All versions, for tests that go through them.
     pub const ALL: [Self; 5] = [Self::V3_4, Self::V3_5, Self::V3_5_30, Self::V3_6, Self::V3_7];
 
+    /// Runs the check with each of [`RELEASES`](Self::RELEASES), all at once: most of the time, such a check waits.
+    pub fn for_each_release(check: impl Fn(Self) + Sync) {
+        std::thread::scope(|scope| {
+            for release in Self::RELEASES {
+                let check = &check;
+                scope.spawn(move || check(release));
+            }
+        });
+    }
+
     /// The server.
     pub fn server(self) -> PathBuf {
         self.binary("etcd")

@@ -16,6 +16,7 @@
 //! * [`KubeApi`]: the API server of Kubernetes, without nodes.
 //! * [`Tool`]: the `lifeboat` binary, run under its own or a borrowed name.
 //! * [`until`]: waits for what takes its time; [`Port`]: a port that nobody else has.
+//! * [`Workload`]: seeded requests of every kind; [`DiskImage`]: a member's files, and what a power cut leaves of them.
 //! * [`load`]: fills a server with as many bytes as the bench asks for.
 //!
 //! Everything here panics with a full account where it cannot go on: its callers are tests.
@@ -32,14 +33,19 @@ mod hosts;
 mod kube_api;
 pub mod load;
 
+mod long_log;
 mod mock_store;
 mod ports;
+mod power_cut;
+pub mod protobuf;
+mod random;
 mod rclone;
 mod s3;
 mod s3_client;
 mod server;
 mod tls;
 mod wait;
+mod workload;
 
 pub use client::{Client, HashKv, KeyValue};
 pub use cluster::{Cluster, ClusterBuilder, Member, Security};
@@ -50,10 +56,14 @@ pub use etcd::Etcd;
 pub use fault_proxy::{Fault, FaultProxy, Request};
 pub use hosts::{EtcdOnHosts, EtcdOnHostsBuilder, Host, Hosts, HostsBuilder, UnitStyle};
 pub use kube_api::KubeApi;
+pub use long_log::write_long_log;
 pub use mock_store::MockStore;
 pub use ports::Port;
+pub use power_cut::DiskImage;
+pub use random::SplitMix;
 pub use rclone::Rclone;
 pub use s3::S3;
 pub use s3_client::{Answer, Identity, signed_request};
 pub use tls::Certificates;
 pub use wait::{PATIENCE, until};
+pub use workload::Workload;

@@ -9,6 +9,7 @@
 //! `DELETE_EVERY`th transaction also deletes one. So leaves hold several revisions of a key and
 //! tombstones between them, as in a Kubernetes cluster between two compactions.
 
+use crate::SplitMix;
 use anyhow::{Context, Result};
 use etcd_rpc::{Channel, Client, DeleteRangeRequest, Operation, PutRequest, RequestOp, TxnRequest};
 
@@ -143,31 +144,13 @@ impl Worker {
         let length = usize::try_from(length).expect("values are small");
         let mut value = Vec::with_capacity(length + 64);
         while value.len() < length {
-            let word = self.random.next();
+            let word = self.random.draw();
             value.extend_from_slice(b"{\"metadata\":{\"uid\":\"");
             value.extend_from_slice(format!("{word:016x}").as_bytes());
             value.extend_from_slice(b"\"}},");
         }
         value.truncate(length);
         value
-    }
-}
-
-/// The SplitMix64 generator: small, seeded, and good enough to draw keys.
-struct SplitMix(u64);
-
-impl SplitMix {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `limit`; the slight bias does not matter here.
-    fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
     }
 }
 

@@ -16,6 +16,16 @@ struct Arguments {
 enum Command {
     /// Fill a server with data
     Load(LoadArguments),
+    /// Write a data directory that has a long log and no database
+    Log {
+        data_dir: std::path::PathBuf,
+        #[arg(long)]
+        name: String,
+        #[arg(long, value_name = "URL")]
+        peer_url: String,
+        #[arg(long, value_parser = bytes)]
+        bytes: u64,
+    },
     /// Start a server or a cluster, and stop it when stdin ends
     Cluster(ClusterArguments),
     /// Start an API server of Kubernetes for many tests, and stop it when stdin ends
@@ -64,6 +74,10 @@ fn main() -> Result<()> {
     match Arguments::parse().command {
         Command::Load(arguments) => load(&arguments),
         Command::Cluster(arguments) => cluster(arguments),
+        Command::Log { data_dir, name, peer_url, bytes } => {
+            println!("revision {}", testbed::write_long_log(&data_dir, &name, &peer_url, bytes)?);
+            Ok(())
+        }
         Command::KubeApi => kube_api(),
     }
 }

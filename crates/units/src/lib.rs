@@ -4,8 +4,10 @@
 
 mod age;
 mod bytes;
+mod moment;
 mod revision;
 
 pub use age::humanize_age;
 pub use bytes::{Letters, exact_bytes, humanize_bytes, parse_bytes, shortage};
+pub use moment::{Moment, NotAMoment, age};
 pub use revision::Revision;

@@ -16,13 +16,11 @@ use crate::{
     spool::{Spool, SpoolError},
 };
 use codec::Identities;
+use data_dir::{StoppedMember, save_offline_to_file};
 use etcd_live::{Candidate, Connector, Endpoint};
 use jiff::Timestamp;
 use repository::manifest;
-use snapshot::{
-    DigestRule, Fetched, Finding, SaveEvent, Saved, Snapshot, StoppedMember, Verified,
-    save_offline_to_file, save_to_file,
-};
+use snapshot::{DigestRule, Fetched, Finding, SaveEvent, Saved, Snapshot, Verified, save_to_file};
 use std::{
     fmt,
     fs::File,
@@ -268,24 +266,25 @@ fn save_data_dir(
     let stopped = || work.stopped.load(Ordering::Relaxed);
     let findings = &mut work.on_finding();
     let saved = save_offline_to_file(member, spool.dir(), spool.file(), findings, &stopped)?;
-    if let Some(replayed) = saved.replayed {
-        work.watcher.tell(Event::Replayed(replayed));
-    }
-    let source = manifest::Source::DataDir { path: member.data_dir.display().to_string() };
+    let source = manifest::Source::DataDir {
+        path: member.data_dir.display().to_string(),
+        caveat: saved.report.caveat(),
+    };
+    let written = saved.report.point.and_then(|point| point.written.latest);
+    let dated = last_write(member, work.options.clock.now()).into_iter().chain(written).min();
+    work.watcher.tell(Event::Replayed(Box::new(saved.report)));
     let facts = work.gather(&saved.snapshot, source, saved.snapshot.digests().file)?;
     spool.filled(saved.snapshot.file_bytes());
-    Ok(PreparedSource::Proved { spool, facts, dated: last_write(member, work.options.clock.now()) })
+    Ok(PreparedSource::Proved { spool, facts, dated })
 }
 
 /// When a stopped member last wrote, which is the time of its data: a directory can be saved long after its cluster was
 /// replaced by another, whose backups are newer then. Not after `now`.
 fn last_write(member: &StoppedMember, now: Timestamp) -> Option<Timestamp> {
-    let member_dir = member.data_dir.join("member");
-    let log_dir = member.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
-    let files = std::fs::read_dir(log_dir).into_iter().flatten().flatten().map(|file| file.path());
+    let files =
+        std::fs::read_dir(member.log_dir()).into_iter().flatten().flatten().map(|file| file.path());
     let segments = files.filter(|file| file.extension().is_some_and(|ending| ending == "wal"));
-    let database = member_dir.join("snap/db");
-    segments.chain([database]).filter_map(|file| modified_at(&file, now)).max()
+    segments.chain([member.database()]).filter_map(|file| modified_at(&file, now)).max()
 }
 
 impl PreparedSource {

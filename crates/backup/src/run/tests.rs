@@ -337,10 +337,10 @@ fn a_stopped_members_data_is_stored_with_what_its_log_adds() {
             .set_modified(last_write.into())
             .unwrap();
     }
-    let source = Source::DataDir(snapshot::StoppedMember {
+    let source = Source::DataDir(data_dir::StoppedMember {
         data_dir: data_dir.path().to_owned(),
         wal_dir: None,
-        log: snapshot::UseLog::Whole,
+        ..Default::default()
     });
     let manifest = only(make(&job(source, vec![target("a", &store)])).unwrap());
     let known = testbed::fixtures::killed_expected("3.5.30");

@@ -7,18 +7,92 @@ use bolt::{Builder, Db};
 use etcd_raftfiles::raftpb::{ConfChange, Entry, HardState, Metadata, WalSnapshot};
 use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
 use etcd_schema::compaction::{TombstoneAtRevision, dropped_by_compaction};
-use etcd_schema::{KeyValue, Member, MemberId, Meta, bucket, records};
+use etcd_schema::{KeyValue, Lease, Member, MemberId, Meta, RevisionKey, bucket, records};
 use prost::Message;
 
-use crate::request::Request;
-use crate::request::build::entry;
-use crate::{Applied, ApplyError, LostWrite, Options, UpTo, apply, find_lost_write};
+use super::build::{Request, entry};
+use crate::{
+    Applied, ApplyError, Comparison, Mismatch, RaftLog, apply, check_newest_records,
+    compare_with_replay, empty_database,
+};
+
+type Buckets = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
+
+/// What applying gave, copied out of the files.
+#[derive(Debug)]
+pub(super) struct Outcome {
+    /// The new records.
+    pub(super) records: Vec<(RevisionKey, Vec<u8>)>,
+    /// The leases that changed; `None` for one that was revoked.
+    pub(super) leases: BTreeMap<i64, Option<Lease>>,
+    pub(super) consistent_index: u64,
+    pub(super) term: Option<u64>,
+    pub(super) revision: i64,
+    pub(super) compact_revision: Option<i64>,
+    pub(super) entries: usize,
+    pub(super) refused: usize,
+    pub(super) changed_buckets: usize,
+    /// All rows, with the whole history in `key`.
+    buckets: Buckets,
+    file: Vec<u8>,
+}
+
+impl Outcome {
+    fn copy(applied: &Applied<'_>, log: &RaftLog<'_>) -> Self {
+        let (mut records, mut buckets, mut file) =
+            (Vec::new(), Buckets::new(), Cursor::new(Vec::new()));
+        for name in applied.buckets().unwrap() {
+            buckets.insert(name.to_vec(), copy_pairs(applied.pairs(name).unwrap()));
+        }
+        applied
+            .visit_changes(&mut |change, entry| {
+                records.extend(entry.map(|_| (change.id, change.kv.encode())));
+            })
+            .unwrap();
+        buckets
+            .get_mut(bucket::KEY)
+            .unwrap()
+            .extend(records.iter().map(|(id, value)| (id.encode(), value.clone())));
+        applied.write(&mut file, &|| false).unwrap();
+        let leases = applied.rows.get(bucket::LEASE).into_iter().flatten().map(|(key, value)| {
+            (
+                i64::from_be_bytes(key[..].try_into().unwrap()),
+                value.as_ref().map(|value| Lease::parse(value).unwrap()),
+            )
+        });
+        Self {
+            records,
+            leases: leases.collect(),
+            consistent_index: applied.consistent_index,
+            term: log.term_of(applied.consistent_index),
+            revision: applied.revision,
+            compact_revision: applied.compact_revision,
+            entries: applied.entries.len(),
+            refused: applied.refused,
+            changed_buckets: applied.rows.len(),
+            buckets,
+            file: file.into_inner(),
+        }
+    }
+}
+
+fn copy_pairs<'a>(
+    pairs: impl Iterator<Item = Result<bolt::Pair<'a>, bolt::BoltError>>,
+) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    pairs.map(Result::unwrap).map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+}
+
+fn read_log(bytes: &[u8]) -> RaftLog<'_> {
+    RaftLog::of(
+        &Wal::read(&[Segment { name: SegmentName { seq: 0, first_index: 0 }, bytes }], 0).unwrap(),
+    )
+}
 
 /// A member's files, as the test describes them.
 #[derive(Clone, Default)]
 pub(super) struct World {
     /// Bucket, key, value.
-    rows: BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>,
+    rows: Buckets,
     /// Index of the last entry in the database.
     index: u64,
     /// Its term; 0 stands for 1.
@@ -30,7 +104,7 @@ pub(super) struct World {
     uncommitted: u64,
     /// Indexes of raft snapshots that the log names.
     snapshots: Vec<u64>,
-    up_to: UpTo,
+    committed_only: bool,
 }
 
 impl World {
@@ -51,17 +125,16 @@ impl World {
 
     /// Puts the log into the database.
     pub(super) fn settle(self) -> Self {
-        let bytes = self.db();
-        let db = Db::open(&bytes).unwrap();
-        let applied = self.applied();
-        let mut rows = BTreeMap::new();
-        for name in applied.buckets(&db).unwrap() {
-            let pairs = applied.pairs(&db, &name).unwrap().map(Result::unwrap);
-            let pairs = pairs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
-            rows.insert(name, pairs);
-        }
-        let term = applied.term.unwrap_or_default();
-        Self { rows, index: applied.consistent_index, term, ..Self::default() }
+        let Outcome { buckets: rows, consistent_index: index, term, .. } = self.applied();
+        Self { rows, index, term: term.unwrap_or_default(), ..Self::default() }
+    }
+
+    /// The same with only the records that a written database has.
+    pub(super) fn written(&self) -> Self {
+        let (mut world, file) = (self.clone().settle(), self.applied().file);
+        let keys = Db::open(&file).unwrap().bucket(bucket::KEY).unwrap().unwrap();
+        world.rows.insert(bucket::KEY.to_vec(), copy_pairs(keys.iter()));
+        world
     }
 
     pub(super) fn base_member(mut self, id: u64, peer_url: &str) -> Self {
@@ -129,7 +202,7 @@ impl World {
     }
 
     pub(super) fn committed_only(self) -> Self {
-        Self { up_to: UpTo::Commit, ..self }
+        Self { committed_only: true, ..self }
     }
 
     pub(super) fn snapshot_at(mut self, index: u64) -> Self {
@@ -137,25 +210,28 @@ impl World {
         self
     }
 
-    pub(super) fn apply(&self) -> Result<Applied, ApplyError> {
+    pub(super) fn apply(&self) -> Result<Outcome, ApplyError> {
         let (db, segment) = (self.db(), self.segment());
-        let segments = [Segment { name: SegmentName { seq: 0, first_index: 0 }, bytes: &segment }];
-        let wal = Wal::read(&segments, 0).unwrap();
-        let options = Options { up_to: self.up_to, ..Options::default() };
-        apply(&Db::open(&db).unwrap(), &wal, &options)
+        let (db, log) = (Db::open(&db).unwrap(), read_log(&segment));
+        let entries = log.continue_database(&db)?.up_to(if self.committed_only {
+            log.commit
+        } else {
+            u64::MAX
+        });
+        Ok(Outcome::copy(&apply(&db, entries, &mut |_, _| {})?, &log))
     }
 
-    pub(super) fn applied(&self) -> Applied {
+    pub(super) fn applied(&self) -> Outcome {
         self.apply().unwrap()
     }
 
     /// The new records, as text.
     pub(super) fn records(&self) -> Vec<String> {
-        let text = |record: &crate::NewRecord| {
-            let kv = KeyValue::parse(&record.value).unwrap();
+        let text = |(id, value): &(RevisionKey, Vec<u8>)| {
+            let kv = KeyValue::parse(value).unwrap();
             let (key, value) = (String::from_utf8_lossy(kv.key), String::from_utf8_lossy(kv.value));
-            let revision = record.key.revision;
-            if record.key.tombstone {
+            let revision = id.revision;
+            if id.tombstone {
                 assert_eq!(kv, KeyValue { key: kv.key, ..KeyValue::default() });
                 return format!("{revision} del {key}");
             }
@@ -165,18 +241,14 @@ impl World {
             format!("{revision} put {key}={value} create {create} version {version}{lease}")
         };
         let applied = self.applied();
-        let last = applied.records.last().map_or(applied.revision, |r| r.key.revision.main);
+        let last = applied.records.last().map_or(applied.revision, |r| r.0.revision.main);
         assert_eq!(applied.revision, last, "the revision is that of the last record");
         applied.records.iter().map(text).collect()
     }
 
     /// A bucket afterwards.
     pub(super) fn bucket(&self, name: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let bytes = self.db();
-        let db = Db::open(&bytes).unwrap();
-        let applied = self.applied();
-        let pairs = applied.pairs(&db, name.as_bytes()).unwrap().map(Result::unwrap);
-        pairs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+        self.applied().buckets.remove(name.as_bytes()).unwrap_or_default()
     }
 
     /// Deletes what etcd deletes once a compaction is done.
@@ -204,11 +276,19 @@ impl World {
     }
 
     /// What the database lacks, by the log of another world.
-    pub(super) fn lost_write(&self, log: &Self) -> Option<LostWrite> {
+    pub(super) fn lost_write(&self, log: &Self) -> Option<Mismatch> {
         let (db, segment) = (self.db(), log.segment());
-        let segments = [Segment { name: SegmentName { seq: 0, first_index: 0 }, bytes: &segment }];
-        let wal = Wal::read(&segments, 0).unwrap();
-        find_lost_write(&Db::open(&db).unwrap(), &wal).unwrap()
+        let (db, log) = (Db::open(&db).unwrap(), read_log(&segment));
+        match log
+            .begins_with_cluster
+            .then(|| compare_with_replay(&db, &empty_database(), &log.entries).unwrap())
+        {
+            Some(Comparison::Same) => None,
+            Some(Comparison::Differs(mismatch)) => Some(mismatch),
+            Some(Comparison::OtherHistory) | None => {
+                check_newest_records(&db, &log.entries).unwrap()
+            }
+        }
     }
 
     fn set_row(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {

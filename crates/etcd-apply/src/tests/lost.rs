@@ -92,3 +92,33 @@ fn a_database_with_more_than_its_log_tells_is_not_judged_by_it() {
     let db = log.clone().settle().with_keys_of(&given);
     assert_eq!(db.lost_write(&log), None);
 }
+
+#[test]
+fn a_value_that_is_old_in_part_is_found_with_or_without_the_first_entries() {
+    let requests = |torn| {
+        (0..30).map(move |n| {
+            Request::Put(put(&format!("k{n}"), if n == torn { "vaXXX" } else { "value" }))
+        })
+    };
+    let whole = log(&Vec::from_iter(requests(-1)));
+    let torn = whole.clone().settle().with_keys_of(&log(&Vec::from_iter(requests(25))).settle());
+    for purged in [0, 5] {
+        assert_eq!(
+            torn.lost_write(&whole.clone().purge(purged)),
+            Some(crate::Mismatch::Altered { revision: 27 })
+        );
+    }
+}
+
+#[test]
+fn a_deleted_key_that_has_come_back_and_a_lost_lease_are_found() {
+    let [a, b] = ["a", "b"].map(|key| Request::Put(put(key, "1")));
+    let log = log(&[a, Request::DeleteRange(delete("a", "")), b, grant(5), compaction(4)]);
+    let db = log.clone().settle();
+    let tombstone = db.bucket("key").into_keys().nth(1).unwrap();
+    assert_eq!(
+        db.clone().without_record(&tombstone).lost_write(&log),
+        Some(crate::Mismatch::DeletedKeys)
+    );
+    assert_eq!(db.without_lease_rows().lost_write(&log), Some(crate::Mismatch::Leases));
+}

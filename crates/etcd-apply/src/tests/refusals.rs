@@ -98,10 +98,10 @@ fn a_database_older_than_the_raft_snapshot_is_refused() {
     let index = 3u64.to_be_bytes();
     let world = letters().snapshot_at(5).base_row(b"meta", b"consistent_index", &index);
     let error = refusal(&world);
-    let expected = (5, 3);
+    let expected = (6, 3);
     assert!(
-        matches!(error, ApplyError::SnapshotAhead { snapshot, consistent_index }
-            if (snapshot, consistent_index) == expected),
+        matches!(error, ApplyError::MissingEntries { first, consistent_index }
+            if (first, consistent_index) == expected),
         "{error}"
     );
 }

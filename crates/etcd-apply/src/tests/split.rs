@@ -1,10 +1,10 @@
 //! Random logs: where the database ends and the log begins must not matter.
 
+use etcd_schema::compaction::TombstoneAtRevision;
 use proptest::prelude::*;
 
 use super::harness::World;
 use super::*;
-use crate::request::{Compare, DeleteRangeRequest, TxnRequest};
 
 /// Few keys, so that they meet.
 fn key() -> impl Strategy<Value = String> {
@@ -105,6 +105,22 @@ proptest! {
         prop_assert_eq!(outcome(&split), expected);
     }
 
+    /// Goal: what is left out of a written database is only what its compaction deletes. Method: etcd's compaction, of old and of
+    /// new releases, leaves the same of it as of the whole history.
+    #[test]
+    fn a_written_database_lacks_only_what_is_compacted(
+        requests in prop::collection::vec(a_request(), 1..40), at: prop::sample::Index,
+    ) {
+        prop_assume!(requests.iter().cloned().fold(World::new(), World::log).apply().is_ok());
+        let (before, after) = requests.split_at(at.index(requests.len()));
+        let base = before.iter().cloned().fold(World::new(), World::log).settle();
+        let world = after.iter().cloned().fold(base, World::log);
+        for rule in [TombstoneAtRevision::Kept, TombstoneAtRevision::Dropped] {
+            let whole = world.clone().settle().without_compacted(rule);
+            prop_assert_eq!(world.written().without_compacted(rule).bucket("key"), whole.bucket("key"));
+        }
+    }
+
     /// Goal: the order of records is that of etcd, so that they can be appended as they come.
     #[test]
     fn records_ascend_and_revisions_have_no_gap(
@@ -112,7 +128,7 @@ proptest! {
     ) {
         let world = requests.into_iter().fold(World::new(), World::log);
         if let Ok(applied) = world.apply() {
-            let revisions: Vec<_> = applied.records.iter().map(|r| r.key.revision).collect();
+            let revisions: Vec<_> = applied.records.iter().map(|r| r.0.revision).collect();
             for pair in revisions.windows(2) {
                 let next_sub = pair[1].main == pair[0].main && pair[1].sub == pair[0].sub + 1;
                 let next_main = pair[1].main == pair[0].main + 1 && pair[1].sub == 0;

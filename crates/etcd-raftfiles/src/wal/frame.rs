@@ -54,6 +54,14 @@ impl Length {
     }
 }
 
+/// The record in the frame that `bytes` begin with, and what follows that frame; `None` if there is no whole frame.
+pub(super) fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (field, rest) = bytes.split_first_chunk()?;
+    let length = Length::decode(*field).filter(|length| length.is_as_written(*field))?;
+    let (record, rest) = rest.split_at_checked(usize::try_from(length.record).ok()?)?;
+    Some((record, rest.get(usize::from(length.pad)..)?))
+}
+
 /// Whether a frame's content, at this offset of the file, has a sector that was never written: any
 /// piece of it between sector bounds that is all zeros. This is etcd's own rule for a torn write.
 pub(super) fn has_unwritten_sector(content: &[u8], offset: usize) -> bool {

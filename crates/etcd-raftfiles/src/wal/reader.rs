@@ -1,13 +1,13 @@
-//! Reading segments: the chain of records, and what the log says as a whole.
+//! Reading segments: the chain of records.
 
 use advice::{Advice, advise};
 use std::fmt;
 
-use super::frame::{LENGTH_BYTES, Length, has_unwritten_sector, left_in_sector, written_head};
+use super::frame::{
+    LENGTH_BYTES, Length, has_unwritten_sector, left_in_sector, split_frame, written_head,
+};
 use super::name::SegmentName;
 use super::record::{Record, RecordDefect, RecordKind, head_agrees};
-use crate::known::Known;
-use crate::raftpb::{EntryType, HardState, Metadata, WalSnapshot};
 
 /// One segment file: its name and its bytes.
 #[derive(Clone, Copy, Debug)]
@@ -16,19 +16,6 @@ pub struct Segment<'a> {
     pub name: SegmentName,
     /// The whole file, preallocated zeros included.
     pub bytes: &'a [u8],
-}
-
-/// A raft entry that borrows its data from the segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EntryRef<'a> {
-    /// What `data` is.
-    pub entry_type: EntryType,
-    /// The term of the leader that made it.
-    pub term: u64,
-    /// Its place in the log, from 1.
-    pub index: u64,
-    /// The request; absent in a new leader's first entry.
-    pub data: Option<&'a [u8]>,
 }
 
 /// A record and where it stands.
@@ -79,10 +66,12 @@ pub enum EndKind {
         /// The first byte that is not zero.
         offset: u64,
     },
+    /// In damage. Only a stretch of [`WalParts`](super::WalParts) ends so.
+    Damaged,
 }
 
 /// Why a log cannot be believed. Each says where.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum WalError {
@@ -235,6 +224,26 @@ impl<'a> Records<'a> {
         self.end
     }
 
+    /// The rest of the segment, from the frame of the record that was given out last.
+    pub(super) fn frames_from(&self, last: &Located<'_>) -> &'a [u8] {
+        let frame = LENGTH_BYTES + last.len + usize::from(last.pad);
+        &self.segments[self.current].bytes[self.offset - frame..]
+    }
+
+    /// Goes on behind damage, at the next two records of which the second continues the CRC of the first. Says whether there
+    /// are such.
+    pub(super) fn skip_damage(&mut self) -> bool {
+        while let Some(segment) = self.segments.get(self.current) {
+            if let Some((rest, crc)) = find_chain(&segment.bytes[self.offset..]) {
+                self.offset = segment.bytes.len() - rest.len();
+                (self.crc, self.end, self.failed) = (crc, None, false);
+                return true;
+            }
+            (self.current, self.offset) = (self.current + 1, 0);
+        }
+        false
+    }
+
     fn step(&mut self) -> Result<Step<'a>, Defect> {
         let Segment { name, bytes } = self.segments[self.current];
         let rest = &bytes[self.offset..];
@@ -311,7 +320,7 @@ impl<'a> Records<'a> {
 
     /// A length that a stop left unwritten is zero together with the rest of its sector.
     fn behind_zero_length(&self, rest: &[u8]) -> Result<EndKind, Defect> {
-        match rest.iter().position(|byte| *byte != 0) {
+        match count_leading_zeros(rest) {
             None => Ok(EndKind::Zeros),
             Some(zeros) if zeros < left_in_sector(self.offset) => Err(Defect::Length),
             Some(zeros) => Ok(EndKind::TornBehindZeros { offset: to_u64(self.offset + zeros) }),
@@ -381,185 +390,28 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// What a log says.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wal<'a> {
-    /// Whose log it is.
-    pub metadata: Metadata,
-    /// The last hard state; `None` in a log that ends before the first.
-    pub hard_state: Option<HardState>,
-    /// All snapshot records, in order: the `.snap` files that are whole.
-    pub snapshots: Vec<WalSnapshot>,
-    /// The entries asked for, by index, without gaps, the newest of each index. Those above
-    /// [`commit`](Self::commit) may be committed or not: this log alone does not tell.
-    pub entries: Vec<EntryRef<'a>>,
-    /// The index of the last entry that the log holds, or that a raft snapshot covers: 0 in an empty
-    /// log. Unlike [`entries`](Self::entries) it counts those that were not asked for.
-    pub last_index: u64,
-    /// Where the log ended, and how.
-    pub end: End,
-}
-
-impl<'a> Wal<'a> {
-    /// Reads the entries with an index greater than `after`, and all else that these segments say.
-    ///
-    /// The segments are in the order of their names; [`first_needed`](super::first_needed) tells
-    /// from which on. Memory: about 40 bytes for each entry after `after`; the data stays where it
-    /// is.
-    ///
-    /// # Errors
-    /// When a record is damaged other than by a torn write at the very end.
-    pub fn read(segments: &[Segment<'a>], after: u64) -> Result<Self, WalError> {
-        let mut records = Records::new(segments)?;
-        // A segment that was just cut may hold no entry: its name tells the last one before it.
-        let last_index = records.segments[0].name.first_index.saturating_sub(1);
-        let mut log = Log { after, last_index, ..Log::default() };
-        for located in &mut records {
-            let located = located?;
-            log.add(&located.record).map_err(|why| WalError::Corrupt {
-                segment: located.segment,
-                offset: located.offset,
-                why,
-            })?;
+/// Finds a record whose CRC the next one continues, and gives the bytes behind it and that CRC.
+fn find_chain(mut bytes: &[u8]) -> Option<(&[u8], u32)> {
+    let chain_at = |bytes| {
+        let (first, rest) = split_frame(bytes)?;
+        let (first, second) =
+            (Record::decode(first).ok()?, Record::decode(split_frame(rest)?.0).ok()?);
+        (crc32c::crc32c_append(first.crc, second.data?) == second.crc).then_some((rest, first.crc))
+    };
+    loop {
+        bytes = &bytes[count_leading_zeros(bytes)? / LENGTH_BYTES * LENGTH_BYTES..];
+        if let Some(chain) = chain_at(bytes) {
+            return Some(chain);
         }
-        let end = records.end().expect("the iterator ended without an error");
-        let metadata = log.metadata.ok_or(WalError::NoMetadata)?;
-        let wal = Self {
-            metadata,
-            hard_state: log.hard_state,
-            snapshots: log.snapshots,
-            entries: log.entries,
-            last_index: log.last_index,
-            end,
-        };
-        let (commit, last) = (wal.commit(), wal.last_index);
-        if commit > last {
-            // A damaged tail would otherwise pass for a torn one.
-            return Err(WalError::ShorterThanCommit { commit, last });
-        }
-        Ok(wal)
-    }
-
-    /// The newest index that the log says is committed; 0 before the first hard state. A lower bound:
-    /// raft writes it down with later records only, when clients have long had their answers.
-    pub fn commit(&self) -> u64 {
-        self.hard_state.map_or(0, |state| state.commit)
-    }
-
-    /// The entries that the log says are committed.
-    pub fn committed(&self) -> &[EntryRef<'a>] {
-        let commit = self.commit();
-        &self.entries[..self.entries.partition_point(|entry| entry.index <= commit)]
-    }
-
-    /// The entries that led to each other. A member that was far behind gets a snapshot from its leader, and goes
-    /// on from there; what stood in its log before may be entries that the cluster had dropped. They
-    /// are told by their terms: two logs with an entry of the same index and term are the same up to it.
-    pub fn unbroken(&self) -> &[EntryRef<'a>] {
-        let first = self.entries.first().map_or(0, |first| first.index);
-        let commit = self.commit();
-        let replaced = self.snapshots.iter().filter(|snapshot| snapshot.index <= commit);
-        let replaced = replaced.filter_map(|snapshot| {
-            let at = usize::try_from(snapshot.index.checked_sub(first)?).ok()?;
-            let same = self.entries.get(at).is_some_and(|entry| entry.term == snapshot.term);
-            (!same).then(|| self.entries.len().min(at.saturating_add(1)))
-        });
-        &self.entries[replaced.max().unwrap_or(0)..]
-    }
-
-    /// The term of the entry of that index, if it is among [`entries`](Self::entries) or a raft
-    /// snapshot stands at it.
-    pub fn term_of(&self, index: u64) -> Option<u64> {
-        let first = self.entries.first().map_or(0, |first| first.index);
-        let at = index.checked_sub(first).and_then(|at| usize::try_from(at).ok());
-        let entry = at.and_then(|at| self.entries.get(at)).map(|entry| entry.term);
-        let snapshot = || self.snapshots.iter().rev().find(|snapshot| snapshot.index == index);
-        entry.or_else(|| snapshot().map(|snapshot| snapshot.term))
+        bytes = bytes.get(LENGTH_BYTES..)?;
     }
 }
 
-/// What the records so far have said.
-///
-/// The CRC does not cover a record's type, so the checks here are also those that find a record
-/// whose type was changed: each message may have only the fields of its kind, and terms never go back.
-#[derive(Debug, Default)]
-struct Log<'a> {
-    after: u64,
-    metadata: Option<Metadata>,
-    hard_state: Option<HardState>,
-    snapshots: Vec<WalSnapshot>,
-    entries: Vec<EntryRef<'a>>,
-    last_index: u64,
-}
-
-impl<'a> Log<'a> {
-    fn add(&mut self, record: &Record<'a>) -> Result<(), Defect> {
-        let data = record.data.unwrap_or_default();
-        let payload = Defect::Payload(record.kind);
-        if self.metadata.is_none() && !matches!(record.kind, RecordKind::Crc | RecordKind::Metadata)
-        {
-            return Err(Defect::OtherMetadata);
-        }
-        match record.kind {
-            RecordKind::Crc => Ok(()),
-            RecordKind::Metadata => {
-                let metadata = Known::decode_known(data).ok_or(payload)?;
-                let same = *self.metadata.get_or_insert(metadata) == metadata;
-                if same { Ok(()) } else { Err(Defect::OtherMetadata) }
-            }
-            RecordKind::Entry => self.add_entry(EntryRef::decode(data).ok_or(payload)?),
-            RecordKind::State => self.add_state(Known::decode_known(data).ok_or(payload)?),
-            RecordKind::Snapshot => {
-                let snapshot: WalSnapshot = Known::decode_known(data).ok_or(payload)?;
-                self.last_index = self.last_index.max(snapshot.index);
-                self.snapshots.push(snapshot);
-                Ok(())
-            }
-        }
-    }
-
-    fn add_state(&mut self, state: HardState) -> Result<(), Defect> {
-        let before = self.hard_state.unwrap_or_default();
-        if state.term == 0 || state.term < before.term || state.commit < before.commit {
-            return Err(Defect::GoesBack);
-        }
-        self.hard_state = Some(state);
-        Ok(())
-    }
-
-    /// A later entry replaces the one of its index and all after it. A gap is right only where the
-    /// member got a snapshot from the leader in place of the entries.
-    fn add_entry(&mut self, entry: EntryRef<'a>) -> Result<(), Defect> {
-        if entry.entry_type != EntryType::Normal && entry.data.is_none() {
-            return Err(Defect::Payload(RecordKind::Entry));
-        }
-        self.last_index = entry.index;
-        if entry.index <= self.after {
-            self.entries.clear();
-            return Ok(());
-        }
-        let first = self.entries.first().map_or(entry.index, |first| first.index);
-        let kept = usize::try_from(entry.index.saturating_sub(first)).unwrap_or(usize::MAX);
-        if kept > self.entries.len() {
-            self.check_gap(first + to_u64(self.entries.len()), entry.index)?;
-            self.entries.clear();
-        }
-        self.entries.truncate(kept);
-        if self.entries.last().is_some_and(|before| before.term > entry.term) {
-            return Err(Defect::GoesBack);
-        }
-        self.entries.push(entry);
-        Ok(())
-    }
-
-    fn check_gap(&self, expected: u64, found: u64) -> Result<(), Defect> {
-        let snapshot_before = |snapshot: &WalSnapshot| snapshot.index.checked_add(1) == Some(found);
-        if self.snapshots.iter().any(snapshot_before) {
-            Ok(())
-        } else {
-            Err(Defect::EntryGap { expected, found })
-        }
-    }
+/// `None` if all bytes are zero. A segment may end in 64 MB of them, so they are compared by blocks.
+fn count_leading_zeros(bytes: &[u8]) -> Option<usize> {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    let start = bytes.chunks(ZEROS.len()).take_while(|block| *block == ZEROS).count() * ZEROS.len();
+    Some(start + bytes[start..].iter().position(|byte| *byte != 0)?)
 }
 
 fn to_u64(len: usize) -> u64 {

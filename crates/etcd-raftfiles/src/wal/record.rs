@@ -7,7 +7,7 @@
 //! Type and CRC are always there, even when zero; the data is absent when Go holds nil. Records are
 //! decoded by hand so that the data, which is most of a log, is borrowed.
 
-use super::reader::EntryRef;
+use super::entries::EntryRef;
 use crate::fields::{Fields, Value};
 use crate::raftpb::EntryType;
 

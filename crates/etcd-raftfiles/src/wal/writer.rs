@@ -50,7 +50,7 @@ impl Encoder {
         self.out.len()
     }
 
-    /// Never: a segment has at least its crc record.
+    /// Whether all bytes were drained; a new segment has its crc record.
     pub fn is_empty(&self) -> bool {
         self.out.is_empty()
     }
@@ -58,6 +58,11 @@ impl Encoder {
     /// The running CRC, with which the next segment starts.
     pub fn crc(&self) -> u32 {
         self.crc
+    }
+
+    /// Takes out the bytes so far, so that a long segment need not be held in memory.
+    pub fn drain(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.out)
     }
 
     /// The segment.

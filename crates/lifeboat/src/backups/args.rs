@@ -1,6 +1,6 @@
 //! Flags that all commands of the repository share.
 
-use super::{encoding::usage, moment::Moment};
+use super::encoding::usage;
 use crate::report::{Exit, Failure};
 use codec::{Identities, SecretString};
 use jiff::Timestamp;
@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 use stores::{Store, StoreOptions, WhileWaiting};
+use units::Moment;
 
 /// Set on each argument, as a heading of the whole struct would go on to the arguments after it.
 const HEADING: &str = "Repository";
@@ -72,6 +73,14 @@ pub(crate) struct ChosenRepository {
 }
 
 impl RepositoryArgs {
+    /// Whether a flag or a variable names a repository, or a config file.
+    pub(crate) fn is_given(&self) -> bool {
+        self.config.is_some()
+            || setting(self.repo.as_deref(), "LIFEBOAT_REPO")
+                .or(setting(None, "LIFEBOAT_CONFIG"))
+                .is_some()
+    }
+
     /// The repository that is meant.
     pub(crate) fn place(&self) -> Result<ChosenRepository, Failure> {
         self.place_of(setting(self.repo.as_deref(), "LIFEBOAT_REPO").as_deref())

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
+    member_data::{RepositoryBackups, StateArgs},
     report::{Exit, Failure},
 };
 use backup::{HashKvPolicy, Job, Options, Source, Target};
@@ -19,7 +20,7 @@ use codec::Identities;
 use etcd_live::Connector;
 use repository::{ClusterName, lease::Terms, retention::Policy};
 use settings::{ClusterSettings, Settings, Span};
-use snapshot::{DigestRule, StoppedMember, UseLog};
+use snapshot::DigestRule;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Read,
@@ -66,7 +67,7 @@ pub(crate) struct BackupArgs {
     config: Option<PathBuf>,
 
     /// Take this snapshot file, also of another tool's making, instead of a live cluster's
-    #[arg(long, value_name = "FILE", conflicts_with = "from_data_dir")]
+    #[arg(long, value_name = "FILE", conflicts_with = "member_dir")]
     from_file: Option<PathBuf>,
 
     /// Accept a --from-file without a digest, such as a copied `db`; pages and records are checked all the same
@@ -74,11 +75,13 @@ pub(crate) struct BackupArgs {
     skip_hash_check: bool,
 
     /// Take the data directory of a stopped member, with the writes that are only in its log
-    #[arg(long, value_name = "DIR")]
+    ///
+    /// Where its database is damaged, the first repository is searched for a backup that its log continues.
+    #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR")]
     from_data_dir: Option<PathBuf>,
 
     /// WAL directory of that member [default: DIR/member/wal]
-    #[arg(long, value_name = "DIR", requires = "from_data_dir")]
+    #[arg(long, value_name = "DIR", requires = "member_dir")]
     wal_dir: Option<PathBuf>,
 
     /// Keep these files or folders beside the snapshot; may be given several times
@@ -116,6 +119,9 @@ pub(crate) struct BackupArgs {
 
     #[command(flatten)]
     identities: IdentityArgs,
+
+    #[command(flatten)]
+    state: StateArgs,
 }
 
 /// `--hash-kv`.
@@ -189,12 +195,9 @@ impl BackupArgs {
             make_room: policies(config, configured),
             ..Options::default()
         };
-        Ok(Job {
-            cluster,
-            source: self.source(context)?,
-            targets: places.into_iter().map(target).collect(),
-            options: self.options(options),
-        })
+        let options = self.options(options);
+        let source = self.source(context, &cluster, &options.spool_dir)?;
+        Ok(Job { cluster, source, targets: places.into_iter().map(target).collect(), options })
     }
 
     /// The backups that the config file describes.
@@ -259,7 +262,12 @@ impl BackupArgs {
         self.from_file.is_none() && self.from_data_dir.is_none()
     }
 
-    fn source(&self, context: &CommandContext) -> Result<Source, Failure> {
+    fn source(
+        &self,
+        context: &CommandContext,
+        cluster: &ClusterName,
+        spool: &Path,
+    ) -> Result<Source, Failure> {
         if let Some(path) = &self.from_file {
             let digest = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
             return Ok(Source::File {
@@ -269,8 +277,16 @@ impl BackupArgs {
             });
         }
         if let Some(data_dir) = &self.from_data_dir {
-            let (data_dir, wal_dir) = (data_dir.clone(), self.wal_dir.clone());
-            return Ok(Source::DataDir(StoppedMember { data_dir, wal_dir, log: UseLog::Whole }));
+            let mut member = self.state.choose_state(data_dir, self.wal_dir.clone());
+            let first =
+                RepositoryArgs { repo: self.repos.first().cloned(), config: self.config.clone() };
+            member.backups =
+                RepositoryBackups::if_named(&first, Some(cluster), &self.identities, spool);
+            return Ok(Source::DataDir(self.state.bases.add_to(
+                member,
+                &self.identities,
+                spool,
+            )?));
         }
         let connector = Connector::new(context.connection.connect_options()?)?;
         Ok(Source::Live { connector, endpoints: context.connection.endpoints()? })

@@ -86,7 +86,7 @@ impl PrinterState {
                  restored from it, two clusters share a name, and each counts against the other's policy",
                 self.repositories[repository]
             ),
-            Event::Replayed(replayed) => crate::commands::save::report_replayed_log(&replayed),
+            Event::Replayed(report) => crate::member_data::report_state(&report),
             Event::Verifying => stderr_line!("verifying"),
             Event::Found(finding) => findings::print_finding(&finding),
             Event::HashKv { revision, agreed, differed, unasked } => {

@@ -1,9 +1,6 @@
 //! `list`: what the repository has.
 
-use super::{
-    args::{BackupFilter, RepositoryArgs},
-    moment::age,
-};
+use super::args::{BackupFilter, RepositoryArgs};
 use crate::{
     context::CommandContext,
     output::{self, Format, humanize_bytes},
@@ -17,6 +14,7 @@ use repository::{
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, UnfitReason},
 };
 use serde::Serialize;
+use units::age;
 
 /// List the backups of a repository, newest first
 ///

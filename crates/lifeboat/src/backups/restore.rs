@@ -1,5 +1,6 @@
 //! `restore`: data directories from the repository, or from what another tool has stored.
 
+mod from_member;
 mod plan;
 
 use super::{
@@ -12,6 +13,7 @@ use super::{
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
+    member_data::RestorePoint,
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
 };
@@ -20,11 +22,12 @@ use backup::{
     include::check_absent_or_empty,
 };
 use codec::{CodecError, Identities};
+use from_member::FromMemberArgs;
 use jiff::Timestamp;
 use plan::Plan;
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
-    listing::{FoundBackup, ListedBackup, State, Target},
+    listing::{FoundBackup, ListedBackup, State},
 };
 use restore::{BUMP_AUTO, Room};
 use snapshot::{DigestRule, Fetched, Snapshot};
@@ -34,7 +37,8 @@ use std::path::PathBuf;
 ///
 /// From a repository: the newest backup that is verified, or the one that --at
 /// names. Or from a file, a folder or a URL that another tool has written:
-/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore.
+/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore. Or from
+/// the data directory of a stopped member, at any revision that its log covers.
 ///
 /// It is decrypted, decompressed and proved on the way; nothing is put in place
 /// before, and nothing that exists is touched. What can be known before (a target
@@ -49,6 +53,8 @@ use std::path::PathBuf;
 ///       --identity identity.txt --all-members restored/ \
 ///       --initial-cluster m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380
 ///   lifeboat restore /backup/etcd-snapshot.zip --data-dir /var/lib/etcd
+///   lifeboat restore --from-data-dir /var/lib/etcd --all-members restored/ \
+///       --at before-delete:/registry/namespaces/shop
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
@@ -57,8 +63,10 @@ pub(crate) struct RestoreArgs {
     source: Option<String>,
 
     /// Which backup: `newest`, `revision:N` (the newest that is not above it), `time:2026-11-22T16:00Z`, or a name
+    ///
+    /// With --from-data-dir, which state: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT", default_value = "newest")]
-    at: Target,
+    at: RestorePoint,
 
     /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
@@ -91,6 +99,9 @@ pub(crate) struct RestoreArgs {
 
     #[command(flatten)]
     repository: RepositoryArgs,
+
+    #[command(flatten)]
+    from_member: FromMemberArgs,
 }
 
 /// Damage is seen when a backup is read. Who needs a cluster back at night is then told which backup to take instead.
@@ -108,9 +119,10 @@ fn name_next_backup(failure: Failure, next: Option<BackupId>) -> Failure {
 
 impl RestoreArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        match &self.source {
-            Some(source) => self.restore_source(context, source),
-            None => self.restore_backup(context),
+        match (&self.source, &self.from_member.data_dir) {
+            (Some(source), _) => self.restore_source(context, source),
+            (None, Some(data_dir)) => self.restore_member(context, data_dir),
+            (None, None) => self.restore_backup(context),
         }
     }
 
@@ -123,15 +135,16 @@ impl RestoreArgs {
     }
 
     fn restore_backup(&self, context: &CommandContext) -> Result<(), Failure> {
+        let at = self.at.as_backup()?;
         let place = self.repository.place()?;
         let interrupt = Interrupt::watch()?;
         let (repository, found, next, with_files) = context.block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let listing = repository.backups_near(&cluster, &self.at, Timestamp::now()).await?;
+            let listing = repository.backups_near(&cluster, at, Timestamp::now()).await?;
             warn_unreadable(&listing);
             let FoundBackup { backup, is_exact, skipped, fallen, next } =
-                listing.find(&self.at, Timestamp::now())?;
+                listing.find(at, Timestamp::now())?;
             let with_files = match self.include_to.is_some() && backup.manifest.include.is_none() {
                 true => newest_with_files(&repository.backups(&cluster).await?.backups),
                 false => None,

@@ -3,7 +3,6 @@
 use super::{
     args::{RepositoryArgs, one_cluster},
     list::{BackupJson, fields, state, warn_fallen, warn_unreadable},
-    moment::age,
 };
 use crate::{
     context::CommandContext,
@@ -16,6 +15,7 @@ use repository::{
     listing::{ListedBackup, Target},
     manifest::{HashKvComparison, Source},
 };
+use units::age;
 
 /// Show all that is known of a backup
 #[derive(Debug, clap::Args)]
@@ -125,7 +125,12 @@ fn source(source: &Source) -> String {
     match source {
         Source::Live { endpoint, member_name, .. } => format!("member {member_name} at {endpoint}"),
         Source::File { path } => format!("file {path}"),
-        Source::DataDir { path } => format!("data directory {path} of a stopped member"),
+        Source::DataDir { path, caveat: Some(caveat) } => {
+            format!("data directory {path} of a stopped member; {caveat}")
+        }
+        Source::DataDir { path, caveat: None } => {
+            format!("data directory {path} of a stopped member")
+        }
     }
 }
 

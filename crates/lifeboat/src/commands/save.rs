@@ -3,14 +3,14 @@ use crate::{
     context::{CommandContext, InvokedAs},
     etcd_version::EtcdVersion,
     interrupt::Interrupt,
+    member_data::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state},
     output::{self, Format},
     progress::ByteProgress,
     report::Failure,
 };
+use data_dir::{StoppedMember, UseLog};
 use etcd_live::{Choice, Connector, Endpoint};
-use snapshot::{
-    Existing, PartFile, Replayed, SaveEvent, Saved, Snapshot, StoppedMember, UseLog, Verified,
-};
+use snapshot::{Existing, PartFile, SaveEvent, Saved, Snapshot, Verified};
 use std::{
     fs::File,
     os::fd::AsFd,
@@ -30,16 +30,12 @@ use units::Revision;
 /// With --data-dir, nothing is asked: the database of a stopped member is read
 /// and checked, and all entries of its write-ahead log that are not in it yet are
 /// applied, also those that the log does not say are committed: a client may have
-/// been told that they are done. What is not in this member's log it cannot give,
-/// and its last entries may be ones that the cluster dropped. If several members
-/// of a lost cluster can be had, save from each, compare the last entry that is
-/// told, and keep the one of the greatest term, and of the greatest index within
-/// it: a majority has every acknowledged write.
-///
-/// A database that a power cut has torn may look sound, so it is held against the
-/// log. Where writes are missing, or the database is damaged, all data are made of
-/// the log alone if that has every entry since the cluster began; else it is
-/// refused as damaged, with exit code 3.
+/// been told that they are done. A damaged database is replaced by whatever the
+/// log continues: nothing at all if the log has the cluster's first entry, else a
+/// backup (--base, --repo) or another member's data. What was used is said, and
+/// what may be missing; if nothing fits, the exit code is 3. Of a lost cluster,
+/// name all directories that are left with --other-member: the most recent log is
+/// taken, and a majority has every acknowledged write.
 ///
 /// Examples:
 ///   lifeboat snapshot save backup.db --endpoints https://10.0.0.1:2379 \
@@ -47,7 +43,7 @@ use units::Revision;
 ///   lifeboat snapshot save - | zstd > backup.db.zst
 ///   lifeboat snapshot save backup.db --data-dir /var/lib/etcd
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_arg("repo", |flag| flag.requires("member_dir")))]
 pub(crate) struct SnapshotSaveArgs {
     /// File to write, or `-` for stdout
     #[arg(value_name = "FILE")]
@@ -58,26 +54,32 @@ pub(crate) struct SnapshotSaveArgs {
     force: bool,
 
     /// Save from the data directory of a stopped member instead of a live cluster
-    #[arg(long, value_name = "DIR")]
+    #[arg(id = "member_dir", long = "data-dir", value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
     /// WAL directory of that member [default: DIR/member/wal]
-    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    #[arg(long, value_name = "DIR", requires = "member_dir")]
     wal_dir: Option<PathBuf>,
 
     /// Take the database as it is, without the entries of the write-ahead log
     ///
     /// Writes that were acknowledged shortly before the member stopped may be missing, and it is not held
     /// against the log: what a power cut took from it may be missing, too.
-    #[arg(long, requires = "data_dir")]
+    #[arg(long, requires = "member_dir")]
     db_only: bool,
 
     /// Apply the write-ahead log only up to the commit that it tells
     ///
     /// etcd writes the commit down late: writes that were acknowledged shortly before the member
     /// stopped may be missing.
-    #[arg(long, requires = "data_dir", conflicts_with = "db_only")]
+    #[arg(long, requires = "member_dir", conflicts_with = "db_only")]
     committed_only: bool,
+
+    #[command(flatten)]
+    state: StateArgs,
+
+    #[command(flatten)]
+    repository: BaseRepositoryArgs,
 }
 
 #[derive(serde::Serialize)]
@@ -91,24 +93,10 @@ struct SavedSnapshotJson {
     revision: Revision,
     total_key: u64,
     total_size: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    log: Option<ReplayedLogJson>,
+    #[serde(flatten)]
+    state: Option<StateJson>,
     #[serde(skip)]
     storage_version: Option<String>,
-}
-
-/// What the write-ahead log of a stopped member has added to its database.
-#[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ReplayedLogJson {
-    entries: usize,
-    beyond_commit: usize,
-    last_index: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_term: Option<u64>,
-    torn: bool,
-    /// Whether all data were made of the log alone.
-    rebuilt: bool,
 }
 
 impl SnapshotSaveArgs {
@@ -179,29 +167,26 @@ impl SnapshotSaveArgs {
 
     fn save_data_dir(&self, context: &CommandContext, data_dir: &Path) -> Result<(), Failure> {
         let member = StoppedMember {
-            data_dir: data_dir.to_owned(),
-            wal_dir: self.wal_dir.clone(),
             log: self.log_choice(),
+            ..self.state.choose_state(data_dir, self.wal_dir.clone())
         };
+        let spool = std::env::temp_dir();
+        let member = self.repository.add_to(member, &self.state.bases, &spool)?;
         let interrupt = Interrupt::watch()?;
         let interrupted = &|| interrupt.is_requested();
-        let on_finding = &mut |finding| findings::print_finding(&finding);
+        let on_finding = &mut print_first_findings();
         let saved = if self.writes_to_stdout() {
-            let spool = std::env::temp_dir();
             let out = std::io::stdout();
-            snapshot::save_offline_to_writer(&member, out, &spool, on_finding, interrupted)?
+            data_dir::save_offline_to_writer(&member, out, &spool, on_finding, interrupted)?
         } else {
             let existing = self.existing_file_rule(context);
-            snapshot::save_offline(&member, &self.file, existing, on_finding, interrupted)?
+            data_dir::save_offline(&member, &self.file, existing, on_finding, interrupted)?
         };
-        match &saved.replayed {
-            None => stderr_line!("the write-ahead log was left out, as --db-only says"),
-            Some(replayed) => report_replayed_log(replayed),
-        }
+        report_state(&saved.report);
         let report = SavedSnapshotJson::new(&self.file, None, &saved.snapshot);
         self.print_report(
             context,
-            &SavedSnapshotJson { log: saved.replayed.map(ReplayedLogJson::from), ..report },
+            &SavedSnapshotJson { state: Some(StateJson::from(&saved.report)), ..report },
         )
     }
 
@@ -238,32 +223,6 @@ fn report_choice(choice: &Choice) {
     }
 }
 
-/// Reports what the write-ahead log of a stopped member has added to its database.
-pub(crate) fn report_replayed_log(replayed: &Replayed) {
-    let Replayed { entries, beyond_commit, index, term, torn, rebuilt } = replayed;
-    if *rebuilt {
-        stderr_line!(
-            "warning: the database is damaged, or lacks writes that its log says are in it; the log has every \
-             entry since the cluster began, and all data were made of it"
-        );
-    }
-    stderr_line!(
-        "{entries} entries of the write-ahead log were applied, {beyond_commit} of them beyond the \
-         commit that it tells"
-    );
-    let of_term = term.map(|term| format!(" of term {term}")).unwrap_or_default();
-    stderr_line!("the last entry is {index}{of_term}");
-    if let Some(torn) = torn {
-        // A disk that has lost pages of the database may have lost some of the log, which was synced.
-        let stood = if *rebuilt { "is lost, and may have been" } else { "was not" };
-        stderr_line!(
-            "the log breaks off in a write at offset {} of {}: what stood there {stood} acknowledged",
-            torn.offset,
-            torn.segment
-        );
-    }
-}
-
 fn show_event(bar: &Mutex<Option<ByteProgress>>, event: &SaveEvent<'_>) {
     let mut bar = bar.lock().expect("no holder of the lock panics");
     match event {
@@ -285,19 +244,6 @@ fn show_event(bar: &Mutex<Option<ByteProgress>>, event: &SaveEvent<'_>) {
     }
 }
 
-impl From<Replayed> for ReplayedLogJson {
-    fn from(replayed: Replayed) -> Self {
-        Self {
-            entries: replayed.entries,
-            beyond_commit: replayed.beyond_commit,
-            last_index: replayed.index,
-            last_term: replayed.term,
-            torn: replayed.torn.is_some(),
-            rebuilt: replayed.rebuilt,
-        }
-    }
-}
-
 impl SavedSnapshotJson {
     fn new(path: &Path, endpoint: Option<String>, snapshot: &Snapshot<Verified>) -> Self {
         let survey = snapshot.survey();
@@ -309,7 +255,7 @@ impl SavedSnapshotJson {
             revision: survey.revision(),
             total_key: survey.pairs(),
             total_size: snapshot.db().size(),
-            log: None,
+            state: None,
             storage_version: survey.meta.storage_version.clone(),
         }
     }

@@ -6,11 +6,11 @@ use super::{
 };
 use crate::{
     backups::{
-        IdentityArgs, RepositoryArgs, Show, one_cluster, place, setting, warn_fallen,
-        warn_unreadable,
+        IdentityArgs, RepositoryArgs, Show, one_cluster, place, warn_fallen, warn_unreadable,
     },
     context::CommandContext,
     interrupt::Interrupt,
+    member_data::{FileBackup, RepositoryBackups, RestorePoint},
     report::{Exit, Failure, help},
 };
 use ::backup::{
@@ -18,6 +18,7 @@ use ::backup::{
     import,
 };
 use codec::Identities;
+use data_dir::{BackupSupply, HistoryPoint};
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use recover::{
@@ -34,7 +35,10 @@ use repository::{
 };
 use restore::BUMP_AUTO;
 use snapshot::{DigestRule, Fetched, Snapshot};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// The ways to name a backup.
 const WAYS: &str = "give --backup FILE or --backup REPO (a folder, or a URL such as s3://backups/etcd); or write it into the cluster's file, as `backup: {repo: REPO}` or `backup: {file: FILE}`; --repo, LIFEBOAT_REPO and --config name a repository too";
@@ -64,8 +68,10 @@ pub(super) struct BackupArgs {
     backup: Option<String>,
 
     /// Which backup of the repository: `newest`, `revision:N`, `time:2026-11-22T16:00Z`, or a name
+    ///
+    /// With --from-member, which state of its data: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
-    at: Option<Target>,
+    at: Option<RestorePoint>,
 
     /// The cluster's name in the repository, if it is another than in the cluster's file
     #[arg(long, value_name = "NAME")]
@@ -136,7 +142,7 @@ impl BackupArgs {
             BackupLocation::Repo(repo) => self.open_repository(context, spec, Some(&repo)),
             BackupLocation::Configured => {
                 self.open_repository(context, spec, None).map_err(|failure| {
-                    match self.is_configured() {
+                    match self.repository.is_given() {
                         true => failure,
                         false => Failure::new(Exit::Usage, "no backup is named", WAYS),
                     }
@@ -145,10 +151,37 @@ impl BackupArgs {
         }
     }
 
-    /// Whether a flag, a variable or a settings file names a repository.
-    fn is_configured(&self) -> bool {
-        let config = self.repository.config.is_some() || setting(None, "LIFEBOAT_CONFIG").is_some();
-        config || self.repository.repo.is_some() || setting(None, "LIFEBOAT_REPO").is_some()
+    /// The backups that the log of a member may continue.
+    pub(super) fn supply_bases(
+        &self,
+        plan: &RecoveryPlan,
+        journal: &Journal,
+    ) -> Option<Arc<dyn BackupSupply>> {
+        let spool = self.spool_dir.clone().unwrap_or_else(|| journal.folder().to_owned());
+        let repository = match self.locate_backup(&plan.spec) {
+            BackupLocation::File(file) => {
+                return Some(Arc::new(FileBackup {
+                    file,
+                    identities: self.identities.clone(),
+                    spool,
+                }));
+            }
+            BackupLocation::Repo(repo) => {
+                RepositoryArgs { repo: Some(repo), ..self.repository.clone() }
+            }
+            BackupLocation::Configured => self.repository.clone(),
+        };
+        let cluster =
+            plan.other_backup.as_ref().and_then(|backup| backup.cluster.as_ref()?.parse().ok());
+        RepositoryBackups::if_named(&repository, cluster.as_ref(), &self.identities, &spool)
+    }
+
+    /// Which state of a member's data is asked for, if it is not the last one.
+    fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
+        self.at
+            .as_ref()
+            .filter(|_| self.rescue.is_requested())
+            .map_or(Ok(None), RestorePoint::as_history)
     }
 
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
@@ -195,7 +228,7 @@ impl BackupArgs {
             None => self.open_file(Path::new(&plan.backup.from)),
             Some(name) => {
                 let again = Self {
-                    at: Some(parse_target(name)?),
+                    at: Some(parse_target(name)?.into()),
                     backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
                     ..self.clone_args()
                 };
@@ -385,7 +418,8 @@ impl BackupArgs {
             Some(repo) => place(repo)?,
             None => self.repository.place()?,
         };
-        let target = match (&self.at, &of_spec.at) {
+        let at = self.at.as_ref().filter(|_| !self.rescue.is_requested());
+        let target = match (at.map(RestorePoint::as_backup).transpose()?, &of_spec.at) {
             (Some(at), _) => at.clone(),
             (None, Some(at)) => parse_target(at)?,
             (None, None) => parse_target("newest")?,
@@ -477,7 +511,7 @@ impl BackupArgs {
         for line in survey.compare_with_backup(spec, backup) {
             stderr_line!("{line}");
         }
-        self.rescue.choose_source(spec, survey, backup.cloned())
+        self.rescue.choose_source(spec, survey, self.history_point()?, backup.cloned())
     }
 
     /// Plans to restore what was chosen.
@@ -502,7 +536,7 @@ impl BackupArgs {
         plan: &RecoveryPlan,
         next: &NextCommands,
     ) -> Result<(), Failure> {
-        self.rescue.check_same_source(plan, next)?;
+        self.rescue.check_same_source(plan, self.history_point()?, next)?;
         if !self.is_named() || self.rescue.is_requested() {
             return Ok(());
         }

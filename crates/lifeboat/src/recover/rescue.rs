@@ -6,13 +6,15 @@ use super::{
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
+    member_data::report_state,
     report::{Exit, Failure},
 };
+use data_dir::{BackupSupply, HistoryPoint};
 use recover::{
     ChosenBackup, ChosenSource, ClusterSurvey, Fleet, Journal, MemberDataError, RecoveryPlan,
-    RecoveryRun, RunError, WantedMember, most_recent_data, spec::ClusterSpec,
+    RecoveryRun, RescueSource, RunError, WantedMember, most_recent_data, spec::ClusterSpec,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// Whether a member's data are taken, and how.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -21,13 +23,17 @@ pub(super) struct RescueArgs {
     /// `newest`: the member with the most recent data
     ///
     /// For a cluster that has lost its quorum. If that member's etcd still runs, it is stopped first. Its directory is only read.
-    /// A backup that is named as well is only compared with.
-    #[arg(long, value_name = "MEMBER", conflicts_with_all = ["pull", "at"])]
+    /// A backup that is named as well is compared with, and continued by the log if the database is damaged.
+    #[arg(long, value_name = "MEMBER", conflicts_with = "pull")]
     from_member: Option<WantedMember>,
 
     /// For --from-member: leave out the write-ahead log; writes that were acknowledged shortly before the member stopped may be missing
     #[arg(long, requires = "from_member")]
     db_only: bool,
+
+    /// For --from-member: where nothing gives the data exactly, take what the damaged pages still hold
+    #[arg(long, requires = "from_member", conflicts_with = "at")]
+    salvage: bool,
 }
 
 impl RescueArgs {
@@ -54,6 +60,7 @@ impl RescueArgs {
         &self,
         spec: &ClusterSpec,
         survey: &ClusterSurvey,
+        at: Option<HistoryPoint>,
         backup: Option<ChosenBackup>,
     ) -> Result<ChosenSource, Failure> {
         let Some(wanted) = &self.from_member else {
@@ -61,7 +68,13 @@ impl RescueArgs {
             return Ok(ChosenSource::from_backup(backup));
         };
         let has_backup = backup.is_some();
-        let chosen = ChosenSource::from_member(spec, survey, wanted, self.db_only, backup);
+        let asked = RescueSource {
+            db_only: self.db_only,
+            at,
+            salvage: self.salvage,
+            ..RescueSource::default()
+        };
+        let chosen = ChosenSource::from_member(spec, survey, wanted, asked, backup);
         chosen.map_err(|error| explain_member_data(error, has_backup))
     }
 
@@ -69,15 +82,24 @@ impl RescueArgs {
     pub(super) fn check_same_source(
         &self,
         plan: &RecoveryPlan,
+        at: Option<HistoryPoint>,
         next: &NextCommands,
     ) -> Result<(), Failure> {
         let Some(wanted) = &self.from_member else { return Ok(()) };
-        if plan.rescue.as_ref().is_some_and(|rescue| wanted.is_met_by(rescue)) {
+        if plan
+            .rescue
+            .as_ref()
+            .is_some_and(|rescue| wanted.is_met_by(rescue) && (at.is_none() || at == rescue.at))
+        {
             return Ok(());
         }
+        let at = at.map(|point| format!(" at {point}")).unwrap_or_default();
         Err(Failure::new(
             Exit::Refused,
-            format!("run {} was begun with {}, not {wanted}'s data", plan.run, plan.backup.from),
+            format!(
+                "run {} was begun with {}, not {wanted}'s data{at}",
+                plan.run, plan.backup.from
+            ),
             format!("to begin with these, take the run back first: {}", next.rollback(&plan.run)),
         ))
     }
@@ -95,7 +117,7 @@ fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
             Exit::Failed,
             format!("the most recent data are {most_recent}'s: --from-member {most_recent}"),
         ),
-        MemberDataError::Unusable { is_damaged, remedy, database_alone, most_recent, .. } => {
+        MemberDataError::Unusable { remedy, database_alone, most_recent, .. } => {
             let mut help = remedy.clone().unwrap_or_default();
             if *database_alone {
                 help += ", or take the database without the newest writes: --db-only";
@@ -106,7 +128,7 @@ fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
             if has_backup {
                 help += "; from the backup: leave out --from-member";
             }
-            (if *is_damaged { Exit::Damaged } else { Exit::Failed }, help)
+            (Exit::Failed, help)
         }
         _ => (
             Exit::Failed,
@@ -132,6 +154,7 @@ pub(super) fn fetch_member_data(
     context: &CommandContext,
     plan: &RecoveryPlan,
     journal: &Journal,
+    bases: Option<Arc<dyn BackupSupply>>,
     patience: Duration,
     interrupt: &Interrupt,
 ) -> Result<(), Failure> {
@@ -139,7 +162,7 @@ pub(super) fn fetch_member_data(
     let fetched = unless_interrupted(context, interrupt, async {
         let fleet = Fleet::new(&plan.spec, view.watcher())?.with_patience(patience);
         let run = RecoveryRun { plan, journal, fleet: &fleet };
-        match run.rescue_member_data().await {
+        match run.rescue_member_data(bases, &report_state).await {
             Err(error) if error.is_damaged_source() => {
                 run.give_up_rescue().await?;
                 Err(explain_damaged_data(plan, error))
@@ -168,5 +191,9 @@ fn explain_damaged_data(plan: &RecoveryPlan, error: RunError) -> Failure {
         Some(_) => "\nhelp: from the backup: the same command without --from-member",
         None => "\nhelp: from a backup: the same command with --backup, and without --from-member",
     };
-    Failure { exit: Exit::Damaged, error: error.into(), help: Some(help) }
+    let failure = Failure::from(error);
+    if failure.exit == Exit::Damaged {
+        help += "\nhelp: what the damaged pages still hold, which is not exact: the same command with --salvage";
+    }
+    Failure { help: Some(help), ..failure }
 }

@@ -267,7 +267,8 @@ impl RunArgs {
         let source = match (&plan.rescue, source) {
             (Some(_), _) => {
                 let patience = self.patience.duration();
-                fetch_member_data(context, plan, journal, patience, interrupt)?;
+                let bases = self.backup.supply_bases(plan, journal);
+                fetch_member_data(context, plan, journal, bases, patience, interrupt)?;
                 self.backup.rescued_source(plan, journal)
             }
             (None, Some(source)) => source,

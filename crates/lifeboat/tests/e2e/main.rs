@@ -9,6 +9,7 @@ mod bad_input;
 mod compatibility;
 mod interrupted;
 mod live;
+mod member_data;
 mod offline;
 mod releases;
 mod round_trip;

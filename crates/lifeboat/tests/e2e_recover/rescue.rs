@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use testbed::{Etcd, EtcdOnHosts, Hosts, Run, until};
+use testbed::{DiskImage, Etcd, EtcdOnHosts, Hosts, Run, until};
 
 use crate::killed::{kill_after, kills};
 use crate::{BACKED_UP, GENERATION, Random, Scene, WatchedRun, is_step};
@@ -299,11 +299,11 @@ fn data_of_a_host_that_goes_come_back_on_one_that_stays() {
     assert!(!scene.hosts[1].is_active("etcd"));
 }
 
-/// Goal: damaged data are never brought back as if they were sound. Method: a page that only a walk through the whole database reads
-/// is changed, once while etcd is down, and once under an etcd that runs.
+/// Goal: damage that only a walk through the whole database finds, under an etcd that runs, is made good by the log.
 #[test]
-fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
-    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
+fn a_damaged_database_is_made_anew_of_its_log() {
+    let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
+    scene.write_more();
     scene.lose_with_data(0);
     scene.lose_with_data(2);
     // A look applies what only the log has, which takes a pass over all keys: a snapshot commits it to the database.
@@ -314,9 +314,51 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
         .try_etcdctl_at(1, ["snapshot", "save", committed.to_str().unwrap()])
         .ok();
     scene.flip_first_page(1);
-    let db = format!("{}/member/snap/db", scene.cluster.data_dir(1));
+    Run::of(&mut scene.run_from("m2")).ok();
+    scene.assert_serves_backup();
+}
+
+/// Goal: no member has a database, nor a log that is enough by itself, and yet a deletion after the backup is undone.
+#[test]
+fn the_backup_and_the_logs_of_two_members_give_an_earlier_state() {
+    let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
+    scene.kill(0);
+    scene.write_more();
+    let client = scene.cluster.client();
+    client.etcdctl(["del", "--prefix", "after the backup/"]);
+    let last = client.try_etcdctl_at(1, ["endpoint", "status", "-w", "json"]).ok().json()[0]["Status"]["raftIndex"].as_u64().unwrap();
+    scene.hosts[0].ssh(&format!("rm -rf {}", scene.cluster.data_dir(0)));
+    for (index, purged) in [(1, last - 10), (2, 2)] {
+        scene.kill(index);
+        let data_dir = scene.cluster.data_dir(index);
+        let path = scene.hosts[index].path(&data_dir);
+        DiskImage::read(&path).purge_log(purged).wipe_database().write(&path);
+        scene.hosts[index].ssh(&format!("chown -R etcd:etcd {data_dir}"));
+    }
+    let run = |at| Run::of(&mut scene.recover("run", ["--from-member", "m2", "--at", at]));
+    run("before-delete:no such key")
+        .code_is(1)
+        .stderr_has(&["no deletion of the key", "all is as it was before"]);
+    run("before-delete:after the backup/7")
+        .ok()
+        .stderr_has(&["made of the backup", "an earlier state"]);
+    scene.assert_serves_backup();
+}
+
+/// Goal: damaged data are never brought back as if they were sound. Method: the log loses its first sector under an etcd
+/// that runs, and then the database its meta pages.
+#[test]
+fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
+    scene.lose_with_data(0);
+    scene.lose_with_data(2);
+    let member = format!("{}/member", scene.cluster.data_dir(1));
+    scene.hosts[1].ssh(&format!(
+        "dd if=/dev/zero of={member}/{} bs=512 count=1 conv=notrunc",
+        DiskImage::LOG
+    ));
     let parts = [
-        db.as_str(),
+        member.as_str(),
         "is damaged",
         "all is as it was before, and nothing else was touched",
         "from the backup: the same command without --from-member",
@@ -326,12 +368,10 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
     let left = scene.hosts[1].try_ssh(held).stdout;
     assert_eq!(left, "", "etcd is not kept from starting, and the host is free");
 
-    // Where etcd does not run, or nothing can be read at all, a look is enough.
-    let looked = [db.as_str(), "is damaged", "leave out --from-member"];
-    scene.hosts[1].ssh("systemctl stop etcd");
-    Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&looked);
-    scene.hosts[1].ssh(&format!("dd if=/dev/zero of={db} bs=8192 count=1 conv=notrunc"));
-    Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&looked);
+    scene.hosts[1].ssh(&format!(
+        "systemctl stop etcd; dd if=/dev/zero of={member}/snap/db bs=8192 count=1 conv=notrunc"
+    ));
+    Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&parts);
 
     let run = scene.run().ok();
     run.stderr_has(&["m2's data", "cannot be taken as they are"]);

@@ -34,6 +34,9 @@ pub enum RunError {
     /// The built data cannot be read back.
     #[error(transparent)]
     Build(#[from] BuildError),
+    /// The files of the members do not give the state that was asked for.
+    #[error(transparent)]
+    MemberData(#[from] Box<data_dir::OfflineError>),
     /// Hosts need data, but none were built.
     #[error("hosts need data, but none were built")]
     NothingBuilt,
@@ -91,6 +94,7 @@ impl Explain for RunError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Build(error) => error.kind(),
+            Self::MemberData(error) => error.kind(),
             Self::Cluster { .. } => FailureKind::Damaged,
             Self::Overtaken { .. } | Self::Elsewhere { .. } => FailureKind::Refused,
             _ if self.is_preempted() => FailureKind::Refused,
@@ -113,6 +117,7 @@ impl Explain for RunError {
             Self::Write { .. } => advise!("check the folder's permissions and free space"),
             Self::Journal(error) => error.advice(),
             Self::Build(error) => error.advice(),
+Self::MemberData(error) => error.advice(),
             Self::NothingBuilt => advise!("run the same command again"),
             Self::Overtaken { is_final: true, .. } => advise!(
                 "nothing was changed, and nothing needs to be: that run was committed, so this one is over. Its old data are where they were set aside; docs/recover/steps.md says how to put them back by hand"

@@ -19,14 +19,29 @@ impl StepBuilder<'_> {
             );
             steps.push(one(rescue::HOLD, title, StepKind::Script, self.stop_etcd()));
         }
-        let title = format!("Prove {label}'s data, and make a snapshot of them beside them");
-        steps.push(one(rescue::TAKE, title, StepKind::Script, self.take_snapshot()));
-        let title = format!("Fetch the snapshot of {label}'s data");
-        steps.push(one(rescue::FETCH, title, StepKind::Fetch, self.remove_fetched_snapshot()));
+        let [take, fetch] = match self.is_gathered() {
+            true => [
+                format!(
+                    "Fetch databases and logs of all members, and make {label}'s data of them and the backup"
+                ),
+                format!("Clear up on {label}"),
+            ],
+            false => [
+                format!("Prove {label}'s data, and make a snapshot of them beside them"),
+                format!("Fetch the snapshot of {label}'s data"),
+            ],
+        };
+        steps.push(one(rescue::TAKE, take, StepKind::Script, self.take_snapshot()));
+        steps.push(one(rescue::FETCH, fetch, StepKind::Fetch, self.remove_fetched_snapshot()));
         steps
     }
 
-    /// Makes a snapshot of the data directory, and leaves it beside that directory.
+    fn is_gathered(&self) -> bool {
+        self.plan.rescue.as_ref().is_some_and(|rescue| rescue.is_gathered)
+    }
+
+    /// Makes a snapshot of the data directory, and leaves it beside that directory. Where the files are gathered instead, empty
+    /// files note that they may be read.
     fn take_snapshot(&self) -> HostCommands {
         let to = rescue::snapshot_path_on_host(self.plan, &self.dirs);
         let (file, report) = (quote_path(&to), quote_path(&rescue::report_path(&to)));
@@ -40,6 +55,9 @@ impl StepBuilder<'_> {
         }
         if self.plan.rescue.as_ref().is_some_and(|rescue| rescue.db_only) {
             command += " --db-only";
+        }
+        if self.is_gathered() {
+            command = format!("touch {file}");
         }
         let check = format!("[ -e {file} ] && [ -e {report} ]");
         let run = format!(

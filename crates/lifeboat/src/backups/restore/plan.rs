@@ -2,7 +2,6 @@
 
 use super::RestoreArgs;
 use crate::{
-    backups::moment::age,
     context::CommandContext,
     output::{self, Format, humanize_bytes},
     report::Failure,
@@ -18,6 +17,7 @@ use restore::Room;
 use serde::Serialize;
 use std::path::PathBuf;
 use units::Revision;
+use units::age;
 
 /// All that is known before.
 pub(super) struct Plan<'a> {
@@ -194,6 +194,9 @@ impl Plan<'_> {
         }
         let begun = format!("{started:.0} ({} ago)", age(started, now));
         let lost = match self.manifest.source {
+            Source::DataDir { caveat: Some(ref caveat), .. } => {
+                format!(" since the member stopped, and more ({caveat})")
+            }
             // Its data can be much older than the day on which somebody saved it.
             Source::DataDir { .. } => " since the member stopped".to_owned(),
             _ if self.dated < started => {

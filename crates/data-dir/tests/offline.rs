@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use advice::Explain;
-use serde_json::Value;
-use snapshot::{
-    Existing, OfflineError, SavedOffline, SnapshotError, StoppedMember, UseLog, glance,
-    save_offline,
+use data_dir::{
+    BaseOrigin, OfflineError, SavedOffline, StoppedMember, UseLog, glance, save_offline,
 };
+use serde_json::Value;
+use snapshot::{Existing, SnapshotError};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -39,7 +39,7 @@ fn unpacked_as(folder: &str, name: &str) -> tempfile::TempDir {
 }
 
 fn save(data_dir: &Path, to: &Path, log: UseLog) -> Result<SavedOffline, OfflineError> {
-    let member = StoppedMember { data_dir: data_dir.to_owned(), wal_dir: None, log };
+    let member = StoppedMember { log, ..StoppedMember::new(data_dir, None) };
     save_offline(&member, to, Existing::Keep, &mut |finding| panic!("{finding}"), &|| false)
 }
 
@@ -58,14 +58,17 @@ fn no_acknowledged_write_of_a_killed_member_is_lost() {
     for version in VERSIONS {
         let (dir, expected) = (unpacked(version), json(version));
         let file = dir.path().join("saved.db");
-        let member =
-            StoppedMember { data_dir: dir.path().to_owned(), wal_dir: None, log: UseLog::Whole };
+        let member = StoppedMember::new(dir.path(), None);
         let seen = glance(&member, u64::MAX).unwrap();
         let counted = glance(&member, 0).unwrap();
         let saved = save(dir.path(), &file, UseLog::Whole).unwrap();
-        assert_eq!(seen.revision, Some(saved.snapshot.survey().revision().0), "{version}");
-        assert_eq!(Some(seen.replayed), saved.replayed, "{version}");
-        assert_eq!((counted.revision, Some(counted.replayed)), (None, saved.replayed), "{version}");
+        assert_eq!(seen.revision, Some(saved.snapshot.survey().revision()), "{version}");
+        assert_eq!(Some(seen.replayed), saved.report.replayed, "{version}");
+        assert_eq!(
+            (counted.revision, Some(counted.replayed)),
+            (None, saved.report.replayed),
+            "{version}"
+        );
         let recorded = &expected["hashkv_after_restart"];
         let acknowledged = recorded["revision"].as_i64();
         let hash = saved.snapshot.hash_kv(acknowledged).unwrap();
@@ -73,7 +76,7 @@ fn no_acknowledged_write_of_a_killed_member_is_lost() {
         assert_eq!(hash.compact_revision, recorded["compact_revision"].as_i64(), "{version}");
         let revision = saved.snapshot.survey().revision().0;
         assert_eq!(revision, expected["revision_after_restart"], "{version}");
-        let (log, replayed) = (&expected["wal"], saved.replayed.unwrap());
+        let (log, replayed) = (&expected["wal"], saved.report.replayed.unwrap());
         assert_eq!(replayed.beyond_commit, log["entries_above_commit"], "{version}");
         let within_commit = replayed.entries - replayed.beyond_commit;
         assert_eq!(within_commit, log["entries_to_apply"], "{version}");
@@ -90,7 +93,7 @@ fn on_request_entries_beyond_the_commit_of_the_log_are_left_out() {
         let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::Committed).unwrap();
         let revision = saved.snapshot.survey().revision().0;
         assert_eq!(revision, expected["revision_at_hard_state_commit"], "{version}");
-        let replayed = saved.replayed.unwrap();
+        let replayed = saved.report.replayed.unwrap();
         assert_eq!(replayed.entries, expected["wal"]["entries_to_apply"], "{version}");
         assert_eq!(replayed.beyond_commit, 0);
     }
@@ -104,7 +107,7 @@ fn a_log_that_breaks_off_in_a_write_is_taken_up_to_there_and_this_is_told() {
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     fs::File::options().write(true).open(&segment).unwrap().set_len(end as u64 - 10).unwrap();
     let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::Whole).unwrap();
-    let replayed = saved.replayed.unwrap();
+    let replayed = saved.report.replayed.unwrap();
     let torn = replayed.torn.unwrap();
     assert_eq!(torn.segment.to_string(), segment.file_name().unwrap().to_str().unwrap());
     assert!(torn.offset < end as u64 && torn.offset.is_multiple_of(8));
@@ -119,11 +122,7 @@ fn the_log_of_another_cluster_is_refused_and_nothing_is_left() {
     let out = tempfile::tempdir().unwrap();
     for (n, database) in dirs.iter().enumerate() {
         for (m, log) in dirs.iter().enumerate().filter(|(m, _)| *m != n) {
-            let member = StoppedMember {
-                data_dir: database.path().to_owned(),
-                wal_dir: Some(log.path().join("member/wal")),
-                log: UseLog::Whole,
-            };
+            let member = StoppedMember::new(database.path(), Some(log.path().join("member/wal")));
             let file = out.path().join("saved.db");
             let saved = save_offline(&member, &file, Existing::Keep, &mut |_| {}, &|| false);
             let error = saved.unwrap_err();
@@ -145,16 +144,14 @@ fn a_damaged_database_is_told_as_damage_whether_its_log_is_taken_or_not() {
     for name in ["freelist-lists-used-page", "key-order-broken", "page-cycle"] {
         with_database(dir.path(), name);
         for log in [UseLog::Whole, UseLog::No] {
-            let member = StoppedMember { data_dir: dir.path().to_owned(), wal_dir: None, log };
+            let member = StoppedMember { log, ..StoppedMember::new(dir.path(), None) };
             let (file, mut told) = (out.path().join("saved.db"), 0);
             let on_finding = &mut |_| told += 1;
             let saved = save_offline(&member, &file, Existing::Keep, on_finding, &|| false);
             let error = saved.unwrap_err();
-            let found = match error {
-                OfflineError::Damaged { findings, .. } => findings,
-                ref other => panic!("{name}, {log:?}: {other:?}"),
-            };
-            assert!(error.is_damage() && found > 0 && told == found, "{name}: {told} of {found}");
+            let is_counted =
+                error.to_string().contains(&format!("the database: it is damaged: {told} finding"));
+            assert!(error.is_damage() && told > 0 && is_counted, "{name}, {log:?}: {error}");
         }
     }
     assert_eq!(fs::read_dir(out.path()).unwrap().count(), 0);
@@ -185,7 +182,7 @@ fn without_the_log_the_database_is_taken_as_it_is() {
     let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::No).unwrap();
     let in_db = &expected["max_revision_in_db_before_restart"];
     assert_eq!(saved.snapshot.survey().last_record(), *in_db);
-    assert_eq!(saved.replayed, None);
+    assert_eq!(saved.report.replayed, None);
 }
 
 #[test]
@@ -233,7 +230,7 @@ fn what_only_logs_of_3_7_have_is_read() {
         let hash = saved.snapshot.hash_kv(None).unwrap();
         assert_eq!(hash.hash_revision, expected["revision"], "{name}");
         assert_eq!(u64::from(hash.hash), expected["hashkv"], "{name}");
-        assert!(!saved.replayed.unwrap().rebuilt, "{name}");
+        assert_eq!(saved.report.base, BaseOrigin::Database, "{name}");
     }
     let dir = unpacked_as("3.7.4", "nospace");
     let error = save(dir.path(), &dir.path().join("saved.db"), UseLog::Whole).unwrap_err();
@@ -247,13 +244,16 @@ fn a_torn_database_that_looks_sound_is_made_anew_of_its_log() {
     let expected = fs::read(fixture("torn", "other-data-2.json")).unwrap();
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let data_dir = dir.path().to_owned();
-    let member = StoppedMember { data_dir, wal_dir: None, log: UseLog::Whole };
+    let member = StoppedMember::new(data_dir, None);
     let seen = glance(&member, u64::MAX).unwrap();
     let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::Whole).unwrap();
     let hash = saved.snapshot.hash_kv(None).unwrap();
     assert_eq!(u64::from(hash.hash), expected["hashkv"]);
-    assert_eq!((seen.revision, Some(seen.replayed)), (Some(hash.hash_revision), saved.replayed));
-    assert!(seen.replayed.rebuilt);
+    assert_eq!(
+        (seen.revision, Some(seen.replayed)),
+        (Some(units::Revision(hash.hash_revision)), saved.report.replayed)
+    );
+    assert_eq!(saved.report.base, BaseOrigin::Empty);
 
     // Without the log, nobody can tell.
     let alone = save(dir.path(), &dir.path().join("alone.db"), UseLog::No).unwrap();

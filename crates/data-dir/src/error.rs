@@ -1,17 +1,21 @@
-use crate::{file::SnapshotError, part_file::PartFileError};
+use crate::{member::StoppedMember, point::PointError};
 use advice::{Advice, Explain, FailureKind, advise};
 use bolt::BuildError;
-use etcd_apply::{ApplyError, LostWrite};
+use etcd_apply::ApplyError;
 use etcd_raftfiles::wal::WalError;
 use etcd_schema::ReadError;
-use std::{io, path::PathBuf};
+use snapshot::{PartFileError, SnapshotError};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// Why a stopped member's data could not be saved. Nothing was left behind.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum OfflineError {
-    /// There is no `member/snap/db`.
+    /// There is neither a database nor a log.
     #[error("{} is not the data directory of an etcd member: it has no member/snap/db", path.display())]
     NotADataDir { path: PathBuf },
     /// The snapshot was to be written among the member's own files, which are never touched.
@@ -23,19 +27,18 @@ pub enum OfflineError {
     /// A file could not be read.
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The database is not sound. The findings have been handed out one by one.
-    #[error("{} is damaged: {findings} finding{}", path.display(), if *findings == 1 { "" } else { "s" })]
-    Damaged { path: PathBuf, findings: u64 },
+    /// The database is of no use, and nothing can take its place.
+    #[error("{} is damaged, and nothing at hand gives its data exactly:\n  {}", path.display(), tried.join("\n  "))]
+    NoState { path: PathBuf, tried: Vec<String> },
+    /// The state that was asked for is not among those that are known.
+    #[error(transparent)]
+    Point(#[from] PointError),
+    /// The directory of another member was given, and is not one.
+    #[error("{} is the log of another cluster", path.display())]
+    OtherCluster { path: PathBuf },
     /// The database is damaged.
     #[error("{} is damaged", path.display())]
     Database { path: PathBuf, source: ReadError },
-    /// The database looks sound, but it is not what its own log says. The log does not reach back far enough to
-    /// make all of it anew.
-    #[error(
-        "{} is damaged: its newest revision is {}, but its write-ahead log says that {} was written to it",
-        path.display(), lost.newest, lost.lost
-    )]
-    Torn { path: PathBuf, lost: LostWrite },
     /// There is no log beside the database.
     #[error("there is no write-ahead log in {}", path.display())]
     NoLog { path: PathBuf },
@@ -62,13 +65,23 @@ pub enum OfflineError {
     Unsound(#[source] SnapshotError),
 }
 
+pub(crate) fn read_error(path: &Path) -> impl FnOnce(io::Error) -> OfflineError + use<> {
+    let path = path.to_owned();
+    move |source| OfflineError::Io { path, source }
+}
+
 impl OfflineError {
+    pub(crate) fn of_apply(member: &StoppedMember, error: ApplyError) -> Self {
+        match error {
+            ApplyError::Read(source) => Self::Database { path: member.database(), source },
+            source => Self::Apply { path: member.log_dir(), source },
+        }
+    }
+
     /// Whether the member's data is damaged, rather than out of reach.
     pub fn is_damage(&self) -> bool {
         match self {
-            Self::Damaged { .. } | Self::Database { .. } | Self::Torn { .. } | Self::Wal { .. } => {
-                true
-            }
+            Self::NoState { .. } | Self::Database { .. } | Self::Wal { .. } => true,
             Self::Unsound(source) => !matches!(source, SnapshotError::Io { .. }),
             _ => false,
         }
@@ -121,13 +134,20 @@ impl Explain for OfflineError {
             Self::PartFile(error) => error.advice(),
             Self::Interrupted => advise!("run again when you are ready"),
             Self::Unsound(source @ SnapshotError::Io { .. }) => source.advice(),
-            Self::Torn { .. } => {
-                advise!(
-                    "use another member's data, or a backup",
-                    "take what is left in this database" => DatabaseOnly,
-                )
+            Self::NoState { .. } => advise!(
+                "restore a backup",
+                "name a backup that the log continues" => BaseBackup,
+                "add another member's data" => OtherMember,
+                "take what the damaged pages still hold" => Salvage,
+            ),
+            Self::Point(_) => advise!(
+                "see what happened with `lifeboat log DIR`",
+                "name an older backup that the log continues" => BaseBackup,
+            ),
+            Self::OtherCluster { .. } => {
+                advise!("give only directories of members of the same cluster")
             }
-            Self::Database { .. } | Self::Damaged { .. } | Self::Unsound(_) => {
+            Self::Database { .. } | Self::Unsound(_) => {
                 advise!("use another member's data, or a backup")
             }
         }

@@ -6,11 +6,11 @@ use std::{fmt, str::FromStr};
 /// A point in time on the command line: RFC 3339, a date, a date and time of the local zone, or so
 /// long ago (`90m`, `7d`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Moment(pub(crate) Timestamp);
+pub struct Moment(pub Timestamp);
 
 /// Nothing of these.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NotAMoment;
+pub struct NotAMoment;
 
 impl fmt::Display for NotAMoment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -43,8 +43,8 @@ impl Moment {
 }
 
 /// How long before `now`: `35s`, `12m`, `7h`, `3d`.
-pub(crate) fn age(then: Timestamp, now: Timestamp) -> String {
-    units::humanize_age(now.as_second() - then.as_second())
+pub fn age(then: Timestamp, now: Timestamp) -> String {
+    crate::humanize_age(now.as_second() - then.as_second())
 }
 
 #[cfg(test)]

@@ -1,0 +1,40 @@
+//! What the data directory of an etcd member still knows.
+//!
+//! ```text
+//!   a base:  the database │ its previous commit │ nothing │ a backup │ another member's database
+//!                                   │
+//!   the log, with its holes filled ─┴─▶ a state, at any revision ──▶ save_offline: a snapshot
+//!   from other members' logs                                     ├─▶ repair:       files that etcd starts on
+//!                                                                └─▶ list_changes: what happened
+//! ```
+//!
+//! **Invariant:** a state is exact, or its [`StateReport`] says what may be missing. **Invariant:** no file that is read is ever
+//! written to; a repair keeps those that it replaces.
+
+mod changes;
+mod clock;
+mod error;
+mod files;
+mod glance;
+mod kubernetes;
+mod log;
+mod member;
+mod point;
+pub mod repair;
+mod report;
+mod save;
+mod search;
+
+pub use changes::{
+    ChangePage, ChangeQuery, ListedChange, list_changes, list_changes_of_snapshot, read_new_changes,
+};
+pub use clock::TimeBounds;
+pub use error::OfflineError;
+pub use etcd_apply::{GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
+pub use glance::{Glance, glance};
+pub use member::{BackupSupply, StoppedMember, UseLog};
+pub use point::{HistoryPoint, NotAPoint, PointError};
+pub use report::{
+    BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
+};
+pub use save::{SavedOffline, save_offline, save_offline_to_file, save_offline_to_writer};

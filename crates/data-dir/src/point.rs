@@ -1,0 +1,190 @@
+//! A point of the past, as people name it, and the revision that it is.
+
+use crate::{
+    clock::{Clock, TimeBounds},
+    kubernetes::is_being_deleted,
+    search::Unfit,
+};
+use etcd_apply::{Applied, ApplyError};
+use jiff::Timestamp;
+use std::{fmt, str::FromStr};
+use units::{Moment, Revision};
+
+/// A state that a cluster has had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HistoryPoint {
+    /// That of this revision.
+    Revision(Revision),
+    /// The newest that is known to have been there at this time.
+    Time(Timestamp),
+    /// The one before the key was last deleted. For an object of Kubernetes that is before it was marked for deletion, so that a
+    /// namespace still has all that was in it.
+    BeforeDelete(String),
+    /// The one before the key got the value that it had at a revision.
+    BeforeChange {
+        /// The key.
+        key: String,
+        /// The revision of the change, or a later one.
+        revision: Revision,
+    },
+}
+
+/// Text that names no point.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "write revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m (so long ago)"
+)]
+pub struct NotAPoint;
+
+/// The history at hand does not have the point.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}: what is at hand reaches from revision {oldest}, written {began}, to revision {newest}", point.describe_absence())]
+pub struct PointError {
+    point: HistoryPoint,
+    pub(crate) oldest: Revision,
+    began: TimeBounds,
+    newest: Revision,
+}
+
+impl HistoryPoint {
+    pub(crate) fn resolve(&self, history: &Applied<'_>, clock: &Clock) -> Result<Revision, Unfit> {
+        let (oldest, newest) = (
+            Revision(history.oldest_revision().map_err(ApplyError::from)?),
+            Revision(history.revision),
+        );
+        let found = match self {
+            Self::Revision(revision) => Some(*revision),
+            Self::Time(time) => clock.find_revision(*time),
+            Self::BeforeDelete(key) => {
+                find_deletion(history, key)?.map(|found| Revision(found - 1))
+            }
+            Self::BeforeChange { key, revision } => {
+                find_change(history, key, *revision)?.map(|found| Revision(found - 1))
+            }
+        };
+        let absent = || {
+            PointError {
+                point: self.clone(),
+                oldest,
+                began: clock.date(oldest.saturating_add(1)),
+                newest,
+            }
+            .into()
+        };
+        found.filter(|found| (oldest..=newest).contains(found)).ok_or_else(absent)
+    }
+
+    fn describe_absence(&self) -> String {
+        match self {
+            Self::Revision(revision) => format!("revision {revision} is not there"),
+            Self::Time(time) => format!("no revision is known to have been written by {time:.0}"),
+            Self::BeforeDelete(key) => format!("no deletion of the key {key:?} is there"),
+            Self::BeforeChange { key, revision } => {
+                format!("no change of the key {key:?} is there up to revision {revision}")
+            }
+        }
+    }
+}
+
+/// The revision at which the last deletion of the key began.
+fn find_deletion(history: &Applied<'_>, key: &str) -> Result<Option<i64>, ApplyError> {
+    let (mut began, mut was_marked) = (None, false);
+    history.visit_changes(&mut |change, _| {
+        if change.kv.key == key.as_bytes() {
+            let is_marked = is_being_deleted(change.kv.value);
+            if !was_marked && (is_marked || change.id.tombstone) {
+                began = Some(change.revision());
+            }
+            was_marked = is_marked;
+        }
+    })?;
+    Ok(began)
+}
+
+fn find_change(
+    history: &Applied<'_>,
+    key: &str,
+    up_to: Revision,
+) -> Result<Option<i64>, ApplyError> {
+    let mut last = None;
+    history.visit_changes(&mut |change, _| {
+        if change.kv.key == key.as_bytes() && change.revision() <= up_to.0 {
+            last = Some(change.revision());
+        }
+    })?;
+    Ok(last)
+}
+
+impl FromStr for HistoryPoint {
+    type Err = NotAPoint;
+
+    fn from_str(text: &str) -> Result<Self, NotAPoint> {
+        let parse_revision = |number: &str| {
+            number.parse().ok().filter(|number| *number > 0).map(Revision).ok_or(NotAPoint)
+        };
+        match text.split_once(':').filter(|(_, rest)| !rest.is_empty()).ok_or(NotAPoint)? {
+            ("revision", number) => parse_revision(number).map(Self::Revision),
+            ("time", time) => {
+                time.parse().map(|Moment(time)| Self::Time(time)).map_err(|_| NotAPoint)
+            }
+            ("before-delete", key) => Ok(Self::BeforeDelete(key.to_owned())),
+            ("before", change) => {
+                let (key, number) = change.rsplit_once('@').ok_or(NotAPoint)?;
+                Ok(Self::BeforeChange { key: key.to_owned(), revision: parse_revision(number)? })
+            }
+            _ => Err(NotAPoint),
+        }
+    }
+}
+
+impl fmt::Display for HistoryPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Revision(revision) => write!(f, "revision:{revision}"),
+            Self::Time(time) => write!(f, "time:{time}"),
+            Self::BeforeDelete(key) => write!(f, "before-delete:{key}"),
+            Self::BeforeChange { key, revision } => write!(f, "before:{key}@{revision}"),
+        }
+    }
+}
+
+impl serde::Serialize for HistoryPoint {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for HistoryPoint {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_may_have_any_character_and_a_point_prints_as_it_is_written() {
+        for text in [
+            "revision:7",
+            "time:2026-11-22T16:44:24Z",
+            "before-delete:/a:b@3",
+            "before:me@example.org:1@12",
+        ] {
+            assert_eq!(text.parse::<HistoryPoint>().unwrap().to_string(), text);
+        }
+        for text in [
+            "",
+            "7",
+            "revision:0",
+            "revision:x",
+            "before:key",
+            "before-delete:",
+            "time:noon",
+            "mark:a",
+        ] {
+            assert_eq!(text.parse::<HistoryPoint>(), Err(NotAPoint), "{text}");
+        }
+    }
+}

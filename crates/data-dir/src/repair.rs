@@ -1,0 +1,192 @@
+//! A member that does not start gets files that it starts on, and stays what it was: its name, its ids, its URLs.
+//!
+//! | what is wrong | alone in its cluster | one of several |
+//! | --- | --- | --- |
+//! | the database | it is built anew, up to the last entry | it is built anew, up to the commit: raft may still drop later entries |
+//! | the log, or the raft snapshot that it needs | they are written anew, too | refused: it would forget entries and votes that others count on |
+//!
+//! The same goes for an earlier state and for salvaged pages as for a damaged log.
+
+mod error;
+mod exchange;
+mod raft_files;
+
+pub use error::RepairError;
+
+use crate::{
+    error::OfflineError,
+    files::MemberFiles,
+    log::MemberLog,
+    member::StoppedMember,
+    report::{BaseOrigin, StateReport},
+    save::write_database,
+    search::{FoundState, Search, Sources},
+};
+use etcd_apply::{Applied, apply, consistent_index};
+use etcd_schema::{Member, MemberId};
+use exchange::{Exchange, Folders, MemberFile};
+use raft_files::{NewLog, find_starting_point};
+use restore::Room;
+use snapshot::{DigestRule, Finding, Snapshot};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// How a repair is done.
+pub struct RepairOptions<'o> {
+    /// Where the new files are built and the old ones kept, if not in the data directory.
+    pub aside_dir: Option<&'o Path>,
+    /// Whether the plan is all that is made.
+    pub dry_run: bool,
+    /// Gets what is wrong with the pages of the database.
+    pub on_finding: &'o mut dyn FnMut(Finding),
+    /// Gets the plan before anything is written.
+    pub on_plan: &'o mut dyn FnMut(&RepairPlan),
+    /// Says whether to stop. Once files are exchanged, it is not asked any more.
+    pub interrupted: &'o dyn Fn() -> bool,
+}
+
+/// What is wrong with a member, and what is done about it.
+#[derive(Clone, Debug)]
+pub struct RepairPlan {
+    /// The member.
+    pub member: Member,
+    /// How many members its cluster has.
+    pub cluster_size: usize,
+    /// The state that it gets.
+    pub state: StateReport,
+    /// What keeps etcd from starting on its raft snapshots.
+    pub snapshot_fault: Option<String>,
+    /// The size of the new database; `None` if there is nothing to repair.
+    pub database_bytes: Option<u64>,
+    /// The size of the new log; `None` if the log stays.
+    pub log_bytes: Option<u64>,
+    /// The folder that has the old files afterwards.
+    pub kept_in: PathBuf,
+    /// What is needed and what is free on each file system.
+    pub rooms: Vec<Room>,
+}
+
+/// Repairs a stopped member. One that was cut off while it exchanged files is completed first.
+pub fn repair(
+    member: &StoppedMember,
+    options: RepairOptions<'_>,
+) -> Result<RepairPlan, RepairError> {
+    let RepairOptions { aside_dir, dry_run, on_finding, on_plan, interrupted } = options;
+    let folders = Folders::lock(member, aside_dir, dry_run)?;
+    let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
+    let mut search = Search::new(member, &sources)?;
+    search.log.iter_mut().for_each(MemberLog::end_with_own_entries);
+    let log = search.log.as_ref().ok_or_else(|| OfflineError::NoLog { path: member.log_dir() })?;
+    let found = search.find_state(on_finding)?;
+    let (mut plan, new_files) = decide(member, log, found, search.newest_index())?;
+    plan.kept_in = folders.next_old_folder()?;
+    let Some((database, new_log)) = new_files else {
+        on_plan(&plan);
+        return Ok(plan);
+    };
+    let database_bytes =
+        write_database(member, &database, &mut io::empty(), &member.database(), interrupted)?;
+    (plan.database_bytes, plan.log_bytes) =
+        (Some(database_bytes), new_log.as_ref().map(NewLog::bytes));
+    let replaced = folders.list_files(new_log.is_some())?;
+    plan.rooms = folders.measure_rooms(&replaced, database_bytes, plan.log_bytes.unwrap_or(0))?;
+    on_plan(&plan);
+    if let Some(room) = plan.rooms.iter().find(|room| room.check().is_err()) {
+        return Err(RepairError::NoRoom(room.clone()));
+    }
+    if dry_run {
+        return Ok(plan);
+    }
+    let mut exchange = Exchange::begin(&folders, replaced)?;
+    let (path, mut file) = exchange.create(&MemberFile::database())?;
+    write_database(member, &database, &mut file, &path, interrupted)?;
+    Snapshot::of_file(&path, &file)
+        .and_then(|built| built.verify(DigestRule::Skip, on_finding))
+        .map_err(OfflineError::Unsound)?;
+    new_log.iter().try_for_each(|log| log.write(&mut exchange))?;
+    exchange.keep_old_files()?;
+    // A full disk gets the room of the old files back only when nobody has them mapped.
+    drop(sources);
+    exchange.commit()?;
+    Ok(plan)
+}
+
+/// Puts back the files that the last repair has replaced. Says where the files are kept that they replace in turn.
+pub fn undo_repair(
+    member: &StoppedMember,
+    aside_dir: Option<&Path>,
+    dry_run: bool,
+) -> Result<PathBuf, RepairError> {
+    let folders = Folders::lock(member, aside_dir, dry_run)?;
+    let (kept_in, last) = (folders.next_old_folder()?, folders.find_last_repair()?);
+    if !dry_run {
+        Exchange::undo(&folders, &last)?;
+    }
+    Ok(kept_in)
+}
+
+type NewFiles<'a> = (Applied<'a>, Option<NewLog<'a>>);
+
+/// Decides which files are needed; none if the member is sound.
+fn decide<'a>(
+    member: &StoppedMember,
+    log: &MemberLog<'a>,
+    found: FoundState<'a>,
+    newest_index: u64,
+) -> Result<(RepairPlan, Option<NewFiles<'a>>), RepairError> {
+    let unreadable = |error| OfflineError::of_apply(member, error);
+    let FoundState { mut applied, report: state, stretch, .. } = found;
+    let members = applied.members().map_err(|error| unreadable(error.into()))?;
+    let id = MemberId(log.metadata().node_id);
+    let own = members
+        .iter()
+        .find(|listed| listed.id == id)
+        .ok_or(RepairError::NotAMember { id })?
+        .clone();
+    let in_base = consistent_index(&applied.base).map_err(unreadable)?;
+    let starting_point = find_starting_point(member, log);
+    let snapshot_fault = match starting_point {
+        None => {
+            Some("the raft snapshot from which the log goes on is missing or damaged".to_owned())
+        }
+        Some(index) if index > in_base && state.base == BaseOrigin::Database => Some(format!(
+            "the database ends at entry {in_base}, before the raft snapshot at entry {index}"
+        )),
+        Some(_) => None,
+    };
+    let is_other_state = state.point.is_some() || state.salvage.is_some();
+    let log_fault = state.log_damage.clone().or(state.loss.map(|loss| loss.to_string()));
+    let log_fault = log_fault.or(snapshot_fault.clone().filter(|_| starting_point.is_none()));
+    let new_log = match (members.len(), log_fault) {
+        (1, None) if !is_other_state => None,
+        (1, _) => {
+            Some(NewLog::plan(member, log, stretch.as_ref(), &mut applied, &own, newest_index)?)
+        }
+        (cluster_size, Some(why)) => {
+            return Err(RepairError::LostEntries { name: own.name, cluster_size, why });
+        }
+        (cluster_size, None) if is_other_state => {
+            return Err(RepairError::NotAlone { name: own.name, cluster_size });
+        }
+        (_, None) => {
+            let committed = applied.entries.up_to(log.hard_state().commit);
+            applied = apply(&applied.base, committed, &mut |_, _| {}).map_err(unreadable)?;
+            None
+        }
+    };
+    let is_sound =
+        state.base == BaseOrigin::Database && snapshot_fault.is_none() && new_log.is_none();
+    let plan = RepairPlan {
+        member: own,
+        cluster_size: members.len(),
+        state,
+        snapshot_fault,
+        database_bytes: None,
+        log_bytes: None,
+        kept_in: PathBuf::new(),
+        rooms: Vec::new(),
+    };
+    Ok((plan, (!is_sound).then_some((applied, new_log))))
+}

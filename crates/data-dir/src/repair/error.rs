@@ -1,0 +1,87 @@
+use crate::error::OfflineError;
+use advice::{Advice, Explain, FailureKind, advise};
+use etcd_schema::MemberId;
+use restore::{RestoreError, Room};
+use std::{io, path::PathBuf};
+use units::humanize_bytes;
+
+/// Why a member was not repaired.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the message of each variant says what its fields are")]
+pub enum RepairError {
+    /// No state was found, or it could not be written.
+    #[error(transparent)]
+    State(#[from] OfflineError),
+    /// The member would come back without what it had promised the others.
+    #[error(
+        "{name} is one of {cluster_size} members, and has lost what it had confirmed to the others: {why}"
+    )]
+    LostEntries { name: String, cluster_size: usize, why: String },
+    /// The member would have other data than the rest of its cluster.
+    #[error("{name} is one of {cluster_size} members, and must have the same data as the others")]
+    NotAlone { name: String, cluster_size: usize },
+    /// The state does not list the member whose log it is.
+    #[error("the data do not list {id}, whose log this is, as a member")]
+    NotAMember { id: MemberId },
+    /// A file system is too full.
+    #[error("{} are needed in {}, and {} are free", humanize_bytes(.0.needed), .0.path.display(), humanize_bytes(.0.available))]
+    NoRoom(Room),
+    /// The free room could not be found out.
+    #[error(transparent)]
+    Room(#[from] RestoreError),
+    /// An etcd was started meanwhile, or another repair is at work.
+    #[error("another process has {} open", path.display())]
+    Busy { path: PathBuf },
+    /// A dry run cannot judge a mixture of old and new files.
+    #[error("the repair in {} was cut off while it exchanged the files", path.display())]
+    Unfinished { path: PathBuf },
+    /// There was no repair, or all were undone.
+    #[error("{} has no repair that could be undone", path.display())]
+    NothingToUndo { path: PathBuf },
+    /// A file could not be read, written or moved.
+    #[error("cannot {action} {}", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+}
+
+impl Explain for RepairError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::State(error) => error.kind(),
+            Self::LostEntries { .. } | Self::NotAlone { .. } | Self::Busy { .. } => {
+                FailureKind::Refused
+            }
+            _ => FailureKind::Failed,
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::State(OfflineError::InUse { .. }) | Self::Busy { .. } => {
+                advise!("stop etcd, and whatever starts it again, such as systemd or the kubelet; then run this again")
+            }
+            Self::State(OfflineError::NoLog { .. }) => advise!(
+                "say where it is" => WalDir,
+                "make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only`",
+            ),
+            Self::State(error) if error.advice().offers(advice::Means::DatabaseOnly) => {
+                advise!("make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only`")
+            }
+            Self::State(error) => error.advice(),
+            Self::Room(error) => error.advice(),
+            Self::LostEntries { name, .. } | Self::NotAlone { name, .. } => advise!(
+                "while the others have a quorum, replace it: `lifeboat recover replace CLUSTER.yaml {}`",
+                "give all members new data: `lifeboat restore --from-data-dir DIR --all-members NEW`",
+            )
+            .about(name),
+            Self::NotAMember { .. } => advise!("make a new cluster of these data: `lifeboat restore --from-data-dir DIR`"),
+            Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
+                advise!("run as the user that owns the data directory, or with sudo")
+            }
+            Self::NoRoom(_) => advise!("free room there", "build the new files and keep the old ones on another disk" => AsideDir),
+            Self::Io { .. } => advise!("check the path and its disk, and run this again; no old file is lost"),
+            Self::Unfinished { .. } => advise!("run `lifeboat repair DIR`, which completes it"),
+            Self::NothingToUndo { .. } => advise!("give the data directory that has the folder lifeboat-repair-1"),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! What a state was made of, and what may be missing in it.
+
+use crate::clock::TimeBounds;
+use etcd_apply::{Applied, RaftLog, SalvageReport};
+use etcd_raftfiles::wal::{End, SegmentName};
+use std::{fmt, path::PathBuf};
+use units::Revision;
+
+/// How a member's state was found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateReport {
+    /// The revision of the state.
+    pub revision: Revision,
+    /// What the log was applied to.
+    pub base: BaseOrigin,
+    /// How far that base was held against the log.
+    pub check: DatabaseCheck,
+    /// Why each base that was tried before could not be used.
+    pub passed_over: Vec<String>,
+    /// What the log has added; `None` if it was left out.
+    pub replayed: Option<Replayed>,
+    /// What is wrong with the member's log, other than a last write that was cut short.
+    pub log_damage: Option<String>,
+    /// What the member had, and the state lacks.
+    pub loss: Option<LogLoss>,
+    /// The earlier point that was asked for.
+    pub point: Option<ReachedPoint>,
+    /// The verdict on each key, if pages were salvaged.
+    pub salvage: Option<SalvageReport>,
+}
+
+/// What a log is applied to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum BaseOrigin {
+    /// The member's database.
+    #[default]
+    Database,
+    /// The same file as its other meta page has it.
+    PreviousCommit,
+    /// A database that the member's leader has sent.
+    Received(PathBuf),
+    /// Nothing: the log has the cluster's first entry.
+    Empty,
+    /// A backup, by its name.
+    Backup(String),
+    /// The database of another member.
+    OtherMember(PathBuf),
+    /// What the pages of the damaged database still hold.
+    Salvage,
+}
+
+/// How far a database was held against the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DatabaseCheck {
+    /// Not at all, or not up to its end.
+    #[default]
+    None,
+    /// Its newest records: the log does not reach back to an older state.
+    NewestRecords,
+    /// Every record was compared, or the base is proved in another way.
+    Complete,
+}
+
+/// What a member's log has added to its base.
+///
+/// Of several members of a cluster, the one whose last entry has the greatest term, and among these the greatest index, has
+/// every acknowledged write, if a majority of them is compared: that is how raft elects a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replayed {
+    /// Entries that were applied.
+    pub entries: usize,
+    /// How many of them lay beyond the commit that the log tells.
+    pub beyond_commit: usize,
+    /// Index of the last entry that is in the state.
+    pub index: u64,
+    /// Its term, if the log tells.
+    pub term: Option<u64>,
+    /// Where the log broke off in the middle of a write, if it did.
+    pub torn: Option<TornTail>,
+}
+
+/// The place at which a log breaks off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TornTail {
+    /// The last segment.
+    pub segment: SegmentName,
+    /// The first byte after the last whole record.
+    pub offset: u64,
+}
+
+/// The end of a log that is lost, or cannot be reached across a hole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogLoss {
+    /// So many entries are known to be missing. There may be more.
+    pub entries: u64,
+    /// For about how long the member took these, by the pace of those before.
+    pub seconds: Option<u64>,
+}
+
+/// The revision that a point of the past turned out to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReachedPoint {
+    /// When it was written.
+    pub written: TimeBounds,
+    /// The last revision that the member had.
+    pub newest: Revision,
+    /// How many leases have a guessed TTL.
+    pub guessed_leases: usize,
+}
+
+impl StateReport {
+    /// How the state differs from the last one that the member had, in a line that is kept with a backup of it.
+    pub fn caveat(&self) -> Option<String> {
+        let salvaged =
+            self.salvage.as_ref().map(|_| "salvaged from damaged pages, and not exact".to_owned());
+        let earlier = self.point.map(|point| {
+            format!("an earlier state: the member had come to revision {}", point.newest)
+        });
+        salvaged.or(self.loss.map(|loss| loss.to_string())).or(earlier)
+    }
+
+    /// Whether nothing is known to be missing, or in doubt.
+    pub fn is_exact(&self) -> bool {
+        self.loss.is_none() && self.salvage.is_none()
+    }
+}
+
+impl Replayed {
+    pub(crate) fn new(applied: &Applied<'_>, log: &RaftLog<'_>, torn: Option<TornTail>) -> Self {
+        let index = applied.consistent_index;
+        let beyond_commit = applied.entries.after(log.commit).len();
+        Self {
+            entries: applied.entries.len(),
+            beyond_commit,
+            index,
+            term: log.term_of(index),
+            torn,
+        }
+    }
+}
+
+impl TornTail {
+    pub(crate) fn of(end: End) -> Option<Self> {
+        end.is_torn().then_some(Self { segment: end.segment, offset: end.offset })
+    }
+}
+
+impl fmt::Display for BaseOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Database => f.write_str("the database"),
+            Self::PreviousCommit => f.write_str("the database as it was one commit earlier"),
+            Self::Received(path) => {
+                write!(f, "the database that the leader had sent, {}", path.display())
+            }
+            Self::Empty => f.write_str("the log alone, from the cluster's first entry"),
+            Self::Backup(name) => write!(f, "the backup {name}"),
+            Self::OtherMember(path) => write!(f, "another member's database, {}", path.display()),
+            Self::Salvage => f.write_str("what the pages of the damaged database still hold"),
+        }
+    }
+}
+
+impl fmt::Display for LogLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.entries {
+            0 => f.write_str(
+                "the log has lost its end, and nothing tells how many entries stood there",
+            )?,
+            1 => f.write_str("at least the last entry of the log is missing")?,
+            entries => write!(f, "at least the last {entries} entries of the log are missing")?,
+        }
+        if let Some(seconds) = self.seconds {
+            write!(f, ", about {seconds} s of writes")?;
+        }
+        f.write_str("; clients may have been told that they are done")
+    }
+}

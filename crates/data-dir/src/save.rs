@@ -1,0 +1,106 @@
+//! The state of a stopped member, saved as a snapshot and proved.
+
+use crate::{
+    error::OfflineError,
+    files::MemberFiles,
+    member::StoppedMember,
+    report::StateReport,
+    search::{Search, Sources},
+};
+use etcd_apply::{Applied, DatabaseFile, WriteError};
+use snapshot::{DigestRule, Existing, Finding, PartFile, Snapshot, Verified};
+use std::{
+    fs::File,
+    io::{self, Seek, Write},
+    path::Path,
+};
+
+/// A stopped member's data, saved.
+#[derive(Debug)]
+pub struct SavedOffline {
+    /// The file, proved.
+    pub snapshot: Snapshot<Verified>,
+    /// What it was made of.
+    pub report: StateReport,
+}
+
+/// Saves what `member` holds as `path`, unless it is `interrupted` before.
+pub fn save_offline(
+    member: &StoppedMember,
+    path: &Path,
+    existing: Existing,
+    on_finding: &mut dyn FnMut(Finding),
+    interrupted: &dyn Fn() -> bool,
+) -> Result<SavedOffline, OfflineError> {
+    if is_inside(path, &member.data_dir.join("member")) {
+        return Err(OfflineError::InsideDataDir { path: path.to_owned() });
+    }
+    let part = PartFile::create(path, existing)?;
+    let saved = save_offline_to_file(member, part.path(), part.file(), on_finding, interrupted)?;
+    part.commit()?;
+    Ok(SavedOffline { snapshot: saved.snapshot.renamed(path), ..saved })
+}
+
+/// Whether `path` would be made in `dir` or below it. Folders that are not there hold nothing.
+fn is_inside(path: &Path, dir: &Path) -> bool {
+    let folder = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
+    match (folder, dir.canonicalize()) {
+        (Some(folder), Ok(dir)) => folder.starts_with(dir),
+        _ => false,
+    }
+}
+
+/// Saves what `member` holds in a nameless file in `spool_dir`, and copies it to `out` once it is
+/// proved.
+pub fn save_offline_to_writer(
+    member: &StoppedMember,
+    mut out: impl Write,
+    spool_dir: &Path,
+    on_finding: &mut dyn FnMut(Finding),
+    interrupted: &dyn Fn() -> bool,
+) -> Result<SavedOffline, OfflineError> {
+    let write = |source| OfflineError::Write { path: spool_dir.to_owned(), source };
+    let mut spool = tempfile::tempfile_in(spool_dir).map_err(write)?;
+    let saved = save_offline_to_file(member, spool_dir, &spool, on_finding, interrupted)?;
+    spool.rewind().and_then(|()| io::copy(&mut spool, &mut out)).map_err(write)?;
+    Ok(saved)
+}
+
+/// Saves what `member` holds in `file`, which is empty; `path` is what errors call it.
+pub fn save_offline_to_file(
+    member: &StoppedMember,
+    path: &Path,
+    file: &File,
+    on_finding: &mut dyn FnMut(Finding),
+    interrupted: &dyn Fn() -> bool,
+) -> Result<SavedOffline, OfflineError> {
+    let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
+    let state = Search::new(member, &sources)?.find_state(on_finding)?;
+    write_database(member, &state.applied, &mut &*file, path, interrupted)?;
+    let built = Snapshot::of_file(path, file).map_err(OfflineError::Unsound)?;
+    let digests = built.digests_with_trailer().map_err(OfflineError::Unsound)?;
+    (&mut &*file)
+        .write_all(&digests.database.0)
+        .map_err(|source| OfflineError::Write { path: path.to_owned(), source })?;
+    let snapshot = Snapshot::of_file(path, file)
+        .and_then(|snapshot| {
+            snapshot.with_digests(digests).verify(DigestRule::Required, on_finding)
+        })
+        .map_err(OfflineError::Unsound)?;
+    Ok(SavedOffline { snapshot, report: state.report })
+}
+
+/// Writes a state to the file that errors call `path`, stands at its end then, and says how long it is.
+pub(crate) fn write_database(
+    member: &StoppedMember,
+    state: &Applied<'_>,
+    file: &mut dyn DatabaseFile,
+    path: &Path,
+    interrupted: &dyn Fn() -> bool,
+) -> Result<u64, OfflineError> {
+    state.write(file, interrupted).map_err(|error| match error {
+        WriteError::Read(error) => OfflineError::of_apply(member, error),
+        WriteError::Build(source) => OfflineError::Build { path: path.to_owned(), source },
+        WriteError::Interrupted => OfflineError::Interrupted,
+    })
+}

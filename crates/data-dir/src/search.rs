@@ -1,0 +1,332 @@
+//! The search for a base that the log continues.
+//!
+//! Bases are tried in the order of what they cost: the database, its previous commit, one that the leader has sent, nothing at
+//! all, backups, other members' databases. The first that leads to the end of the log is taken. Where the log has a hole and none
+//! does, it is the one that leads furthest.
+
+mod trial;
+
+use crate::{
+    error::OfflineError,
+    files::MemberFiles,
+    log::MemberLog,
+    member::{BackupSupply, StoppedMember, UseLog},
+    point::HistoryPoint,
+    report::{BaseOrigin, StateReport},
+};
+use bolt::Db;
+use etcd_apply::{
+    Applied, ApplyError, RaftLog, Witnesses, consistent_index, empty_database, salvage,
+};
+use etcd_raftfiles::wal::EndKind;
+use snapshot::{Depth, Finding, Snapshot, Verified, survey};
+use std::cell::OnceCell;
+pub(crate) use trial::Unfit;
+use units::Revision;
+
+/// So many backups in a row may be of no use for another reason than their age, before the rest is left alone.
+const UNFIT_BACKUPS_MAX: usize = 3;
+
+/// The files that a state borrows from.
+pub(crate) struct Sources {
+    pub(crate) files: MemberFiles,
+    other_members: Vec<MemberFiles>,
+    backup: OnceCell<Snapshot<Verified>>,
+}
+
+/// A state of the member, ready to be written.
+pub(crate) struct FoundState<'a> {
+    pub(crate) applied: Applied<'a>,
+    pub(crate) report: StateReport,
+    /// The stretch of the log in which it ends, if there is one.
+    pub(crate) stretch: Option<RaftLog<'a>>,
+    /// The last entry that its base leads to, whichever point was asked for.
+    reach: u64,
+}
+
+pub(crate) struct Search<'a> {
+    member: &'a StoppedMember,
+    sources: &'a Sources,
+    /// `None` if it is left out.
+    pub(crate) log: Option<MemberLog<'a>>,
+    witnesses: Witnesses<'a>,
+}
+
+/// How far a search has come.
+struct Progress<'a, 'w> {
+    best: Option<FoundState<'a>>,
+    is_done: bool,
+    unfit: Vec<(BaseOrigin, Unfit)>,
+    has_enough_history: &'w dyn Fn(&Applied<'_>) -> bool,
+}
+
+impl Sources {
+    pub(crate) fn new(member: &StoppedMember, files: MemberFiles) -> Result<Self, OfflineError> {
+        let others = member
+            .other_members
+            .iter()
+            .map(|dir| MemberFiles::open_stopped(&StoppedMember::new(dir, None)));
+        Ok(Self {
+            files,
+            other_members: others.collect::<Result<_, _>>()?,
+            backup: OnceCell::new(),
+        })
+    }
+}
+
+impl FoundState<'_> {
+    /// A state that leads further is better, and then one that knows more of the past.
+    fn rank(&self) -> (u64, i64) {
+        (self.reach, -self.applied.oldest_revision().unwrap_or(i64::MAX))
+    }
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(
+        member: &'a StoppedMember,
+        sources: &'a Sources,
+    ) -> Result<Self, OfflineError> {
+        let read = || {
+            (member.log != UseLog::No)
+                .then(|| MemberLog::read(&sources.files, &sources.other_members))
+        };
+        let log = match read().transpose() {
+            Err(OfflineError::NoLog { .. } | OfflineError::Wal { .. }) if member.salvage => None,
+            log => log?,
+        };
+        Ok(Self {
+            member,
+            sources,
+            log,
+            witnesses: Witnesses::gather(sources.files.database_bytes()),
+        })
+    }
+
+    /// Finds the state that is asked for. What is wrong with the member's database goes to `on_finding`.
+    pub(crate) fn find_state(
+        &self,
+        on_finding: &mut dyn FnMut(Finding),
+    ) -> Result<FoundState<'a>, OfflineError> {
+        self.find_history(on_finding, &|_| true)
+    }
+
+    /// The same, but goes on to older bases until one has enough history.
+    pub(crate) fn find_history(
+        &self,
+        on_finding: &mut dyn FnMut(Finding),
+        has_enough_history: &dyn Fn(&Applied<'_>) -> bool,
+    ) -> Result<FoundState<'a>, OfflineError> {
+        let files = &self.sources.files;
+        let mut progress =
+            Progress { best: None, is_done: false, unfit: Vec::new(), has_enough_history };
+        self.try_base(&mut progress, BaseOrigin::Database, || match files.database {
+            None => Err(Unfit::Missing),
+            Some(_) if files.is_running => Err(Unfit::InUse),
+            Some(_) => walk(Db::open(files.database_bytes())?, on_finding),
+        });
+        // What keeps the log from being applied to a sound database is the same for any other base.
+        if let Some((_, Unfit::Apply(source))) =
+            progress.unfit.pop_if(|(_, why)| why.holds_for_any_base() && !self.member.salvage)
+        {
+            return Err(OfflineError::Apply { path: files.log_dir.clone(), source });
+        }
+        if let Some(log) = &self.log {
+            self.try_other_bases(&mut progress, log);
+        }
+        let Progress { best, unfit, .. } = progress;
+        // A sound database that merely does not reach back far enough is no news.
+        let told = unfit.iter().filter(|(_, why)| !matches!(why, Unfit::Point(_) | Unfit::InUse));
+        let passed_over = told.map(|(base, why)| format!("{base}: {why}")).collect();
+        let is_short = |state: &FoundState<'_>| {
+            self.witnesses.newest_revision() > Some(state.applied.revision)
+                && state.report.loss.is_some()
+        };
+        let mut state = match best {
+            Some(state) if !(self.member.salvage && is_short(&state)) => state,
+            _ if self.member.salvage => self.salvage_pages()?,
+            _ => return Err(self.explain_failure(unfit, passed_over)),
+        };
+        state.report.passed_over = passed_over;
+        state.report.log_damage = self.log.as_ref().and_then(MemberLog::describe_damage);
+        Ok(state)
+    }
+
+    fn try_other_bases(&self, progress: &mut Progress<'a, '_>, log: &MemberLog<'a>) {
+        let files = &self.sources.files;
+        if let Some(previous) = Db::open_previous(files.database_bytes()) {
+            self.try_base(progress, BaseOrigin::PreviousCommit, || walk(previous, &mut drop));
+        }
+        for (path, bytes) in &files.received {
+            self.try_base(progress, BaseOrigin::Received(path.clone()), || {
+                walk(Db::open(bytes)?, &mut drop)
+            });
+        }
+        self.try_base(progress, BaseOrigin::Empty, || {
+            match log.stretches.iter().map(|stretch| stretch.start).min() {
+                _ if log.stretches.iter().any(|stretch| stretch.begins_with_cluster) => {
+                    Ok(empty_database())
+                }
+                Some(start @ 1..) => Err(Unfit::Purged { first: start.saturating_add(1) }),
+                _ => Err(Unfit::Restored),
+            }
+        });
+        for base in &self.member.bases {
+            self.try_base(progress, BaseOrigin::Backup(base.path().display().to_string()), || {
+                Ok(base.db())
+            });
+        }
+        if let Some(supply) = self.member.backups.as_deref().filter(|_| !progress.is_done)
+            && let Some((name, backup)) = self.choose_backup(progress, supply)
+        {
+            self.try_base(progress, BaseOrigin::Backup(name), || {
+                Ok(self.sources.backup.get_or_init(|| backup).db())
+            });
+        }
+        for other in &self.sources.other_members {
+            let origin = BaseOrigin::OtherMember(other.database_path.clone());
+            self.try_base(progress, origin.clone(), || {
+                walk(Db::open(other.database_bytes())?, &mut drop)
+            });
+            if let Some(previous) = Db::open_previous(other.database_bytes()) {
+                self.try_base(progress, origin, || walk(previous, &mut drop));
+            }
+        }
+    }
+
+    fn try_base(
+        &self,
+        progress: &mut Progress<'a, '_>,
+        origin: BaseOrigin,
+        open: impl FnOnce() -> Result<Db<'a>, Unfit>,
+    ) {
+        if progress.is_done {
+            return;
+        }
+        match open().and_then(|base| self.continue_base(&origin, base)) {
+            Ok(state) => {
+                progress.is_done = self.is_good_enough(&state, progress);
+                if progress.is_done
+                    || progress.best.as_ref().is_none_or(|best| state.rank() > best.rank())
+                {
+                    progress.best = Some(state);
+                }
+            }
+            Err(why) => progress.unfit.push((origin, why)),
+        }
+    }
+
+    fn is_good_enough(&self, state: &FoundState<'_>, progress: &Progress<'_, '_>) -> bool {
+        // A state that was cut out of a newer database has the leases of that, so one that the log leads to is better.
+        let is_cut_out = state.report.point.is_some() && state.stretch.is_none();
+        let reaches_end = self.log.as_ref().is_none_or(|log| state.reach >= log.newest_index());
+        reaches_end && !is_cut_out && (progress.has_enough_history)(&state.applied)
+    }
+
+    /// Fetches backups from the newest on, and keeps the best one.
+    fn choose_backup(
+        &self,
+        progress: &mut Progress<'a, '_>,
+        supply: &dyn BackupSupply,
+    ) -> Option<(String, Snapshot<Verified>)> {
+        let up_to = match self.member.at {
+            Some(
+                HistoryPoint::Revision(revision) | HistoryPoint::BeforeChange { revision, .. },
+            ) => revision,
+            _ => Revision::MAX,
+        };
+        let names = supply.list(up_to).unwrap_or_else(|why| {
+            progress.unfit.push((
+                BaseOrigin::Backup("in the repository".to_owned()),
+                Unfit::Unavailable(why),
+            ));
+            Vec::new()
+        });
+        let (mut best, mut best_reach, mut unfit) = (None, 0, 0);
+        for name in names {
+            let origin = BaseOrigin::Backup(name.clone());
+            let tried = supply.fetch(&name).map_err(Unfit::Unavailable).and_then(|backup| {
+                let state = self.continue_base(&origin, backup.db())?;
+                let is_short =
+                    self.log.as_ref().is_some_and(|log| state.reach < log.newest_index());
+                Ok((state.reach, is_short || self.is_good_enough(&state, progress), backup))
+            });
+            let is_last = match tried {
+                Ok((reach, is_last, backup)) => {
+                    if reach >= best_reach {
+                        (best, best_reach, unfit) = (Some((name, backup)), reach, 0);
+                    }
+                    is_last
+                }
+                Err(why) => {
+                    let is_too_old = matches!(why, Unfit::Apply(ApplyError::MissingEntries { .. }));
+                    unfit += usize::from(!matches!(
+                        why,
+                        Unfit::Point(_) | Unfit::Apply(ApplyError::LogBehindDatabase { .. })
+                    ));
+                    progress.unfit.push((origin, why));
+                    is_too_old || unfit == UNFIT_BACKUPS_MAX
+                }
+            };
+            if is_last {
+                break;
+            }
+        }
+        best
+    }
+
+    fn salvage_pages(&self) -> Result<FoundState<'a>, OfflineError> {
+        // Behind a hole that a power cut has left lie only scraps, so the longest stretch tells the most.
+        let stretch = self
+            .log
+            .as_ref()
+            .and_then(|log| log.stretches.iter().max_by_key(|stretch| stretch.entries.len()));
+        let is_complete = stretch
+            .is_some_and(|stretch| stretch.last_index() >= self.newest_index())
+            && !self.ends_in_damage();
+        let (applied, report) = salvage(self.sources.files.database_bytes(), stretch, is_complete)
+            .map_err(|error| OfflineError::of_apply(self.member, error.into()))?;
+        let revision = Revision(applied.revision);
+        let report = StateReport {
+            revision,
+            base: BaseOrigin::Salvage,
+            salvage: Some(report),
+            ..StateReport::default()
+        };
+        Ok(FoundState { applied, report, stretch: None, reach: 0 })
+    }
+
+    /// The greatest index that the member is known to have had, by its log or by its database.
+    pub(crate) fn newest_index(&self) -> u64 {
+        let of_database = Db::open(self.sources.files.database_bytes())
+            .ok()
+            .and_then(|db| consistent_index(&db).ok());
+        self.log.as_ref().map(MemberLog::newest_index).max(of_database).unwrap_or(0)
+    }
+
+    /// Whether the member's own log is the most recent one, and nothing can be read behind its damage.
+    fn ends_in_damage(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| {
+            log.own.parts.last().is_some_and(|last| {
+                last.end.kind == EndKind::Damaged && last.last_index >= log.newest_index()
+            })
+        })
+    }
+
+    fn explain_failure(&self, unfit: Vec<(BaseOrigin, Unfit)>, tried: Vec<String>) -> OfflineError {
+        let points = unfit
+            .into_iter()
+            .filter_map(|(_, why)| if let Unfit::Point(error) = why { Some(error) } else { None });
+        match points.min_by_key(|error| error.oldest) {
+            Some(error) => error.into(),
+            None => OfflineError::NoState { path: self.member.data_dir.clone(), tried },
+        }
+    }
+}
+
+/// Walks every page and record, so that no damage is carried over into a file that looks sound.
+fn walk<'d>(db: Db<'d>, on_finding: &mut dyn FnMut(Finding)) -> Result<Db<'d>, Unfit> {
+    match survey(&db, Depth::Records, on_finding).findings {
+        0 => Ok(db),
+        findings => Err(Unfit::Damaged { findings }),
+    }
+}

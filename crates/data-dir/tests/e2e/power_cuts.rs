@@ -1,0 +1,179 @@
+//! Two hundred power cuts: 25 for each release, alone and as one of three.
+
+use crate::{assert_true_state, back_up, lay_out, save, start};
+use data_dir::{BaseOrigin, DatabaseCheck, KeyVerdict, OfflineError, SavedOffline, StoppedMember};
+use etcd_apply::Change;
+use std::collections::BTreeMap;
+use testbed::{DiskImage, Etcd, SplitMix};
+
+#[test]
+fn a_member_that_is_alone_comes_back_whole() {
+    Etcd::for_each_release(|release| cut_power(release, 1));
+}
+
+#[test]
+fn one_of_three_members_comes_back_whole() {
+    Etcd::RELEASES.into_iter().for_each(|release| cut_power(release, 3));
+}
+
+fn cut_power(release: Etcd, members: usize) {
+    let seed = release as u64 * 10 + members as u64;
+    let ((cluster, mut workload), mut random) = (start(release, members, seed), SplitMix(seed));
+    workload.run(80);
+    let before_log = workload.read_keys();
+    workload.run(40);
+    let backup = back_up(&cluster);
+    let (mut earlier, mut rebuilt, mut sure_keys) = (DiskImage::take(&cluster.members()[0]), 0, 0);
+    for round in 0..5 {
+        workload.run(60);
+        let (image, keys) = (DiskImage::take(&cluster.members()[0]), workload.read_keys());
+        for sound in [image.clone(), image.clone().purge_log(80)] {
+            let report = save(&lay_out(&cluster, "sound", &sound)).unwrap().report;
+            assert!(
+                report.base == BaseOrigin::Database && report.is_exact(),
+                "{release:?}: a false alarm: {report:?}"
+            );
+        }
+        for arrived in [30, 50, 70, 90, 97] {
+            let case =
+                &format!("{release:?}, {members} members, round {round}, {arrived} % arrived");
+            let torn = image.clone().tear(DiskImage::DATABASE, &earlier, arrived, &mut random);
+            let purged = lay_out(&cluster, "purged", &torn.clone().purge_log(80));
+
+            // With the whole log, or with a backup that the rest of it continues, nothing is lost.
+            for member in [
+                lay_out(&cluster, "whole", &torn),
+                StoppedMember { bases: vec![backup.clone()], ..purged.clone() },
+            ] {
+                let saved = save(&member).unwrap_or_else(|error| panic!("{case}: {error}"));
+                assert_eq!(assert_true_state(&saved, &workload, case), workload.revision, "{case}");
+                assert!(
+                    saved.report.is_exact() && saved.report.check == DatabaseCheck::Complete,
+                    "{case}: {:?}",
+                    saved.report
+                );
+                rebuilt += usize::from(saved.report.base != BaseOrigin::Database);
+            }
+
+            // With a log that is torn too, it is a state that the server has had, unless it is said to be unchecked.
+            let saved = save(&lay_out(
+                &cluster,
+                "both",
+                &torn.tear(DiskImage::LOG, &earlier, arrived, &mut random),
+            ))
+            .unwrap();
+            if saved.report.check == DatabaseCheck::Complete
+                && assert_true_state(&saved, &workload, case) < workload.revision
+            {
+                assert!(
+                    saved.report.loss.is_some() || saved.report.replayed.unwrap().torn.is_some(),
+                    "{case}: {:?}",
+                    saved.report
+                );
+            }
+
+            // With neither, it is refused unless pages may be salvaged.
+            match save(&purged) {
+                Ok(saved) => assert_eq!(saved.report.check, DatabaseCheck::NewestRecords, "{case}"),
+                Err(OfflineError::NoState { .. }) => {
+                    sure_keys += assert_true_verdicts(
+                        &save(&StoppedMember { salvage: true, ..purged }).unwrap(),
+                        &keys,
+                        &before_log,
+                        case,
+                    );
+                }
+                Err(error) => panic!("{case}: {error}"),
+            }
+        }
+        earlier = image;
+    }
+    assert!(
+        rebuilt > 0 && sure_keys > 0,
+        "{release:?}: too little was damaged to prove anything: {rebuilt}, {sure_keys}"
+    );
+}
+
+/// Says that no key is wrong or missing without a word, and counts those that are sure.
+fn assert_true_verdicts(
+    saved: &SavedOffline,
+    truth: &BTreeMap<Vec<u8>, Vec<u8>>,
+    before_log: &BTreeMap<Vec<u8>, Vec<u8>>,
+    case: &str,
+) -> usize {
+    let report = saved.report.salvage.as_ref().unwrap();
+    let verdicts: BTreeMap<_, _> =
+        report.keys.iter().map(|(key, verdict)| (&key[..], *verdict)).collect();
+    let mut sure = 0;
+    for Change { kv, .. } in Change::all_after(&saved.snapshot.db(), 0).unwrap().map(Result::unwrap)
+    {
+        if !kv.key.is_empty() && verdicts[kv.key] == KeyVerdict::Sure {
+            assert!(
+                truth.get(kv.key).is_some_and(|value| value == kv.value),
+                "{case}: {} is wrong",
+                kv.key.escape_ascii()
+            );
+            sure += 1;
+        }
+    }
+    // A key can vanish without a trace only if it was last written before the log begins.
+    for (key, value) in truth.iter().filter(|(key, _)| !verdicts.contains_key(&key[..])) {
+        assert!(
+            before_log.get(key) == Some(value),
+            "{case}: {} is missing without a word",
+            key.escape_ascii()
+        );
+    }
+    sure
+}
+
+#[test]
+fn other_members_fill_a_hole_in_the_log_and_reach_further_back() {
+    let (cluster, mut workload) = start(Etcd::V3_7, 3, 1);
+    workload.run(200);
+    // A linearizable read waits until that member has all entries.
+    testbed::until(
+        "the answer of m2",
+        || (cluster.try_etcdctl_at(1, ["get", "x"]).code == Some(0)).then_some(()),
+        String::new,
+    );
+    let other = DiskImage::take(&cluster.members()[1]).wipe_database();
+    workload.run(20);
+    let own = DiskImage::take(&cluster.members()[0]).wipe_database();
+    let other_members = vec![lay_out(&cluster, "other", &other.damage_log(75)).data_dir];
+
+    let holed = lay_out(&cluster, "holed", &own.clone().damage_log(30));
+    let alone = save(&holed).unwrap();
+    let missing = workload.revision - assert_true_state(&alone, &workload, "up to the hole");
+    assert!(
+        missing > 0 && alone.report.loss.unwrap().entries >= missing.unsigned_abs(),
+        "{:?}",
+        alone.report
+    );
+
+    for member in [holed, lay_out(&cluster, "purged", &own.purge_log(50))] {
+        let saved =
+            save(&StoppedMember { other_members: other_members.clone(), ..member }).unwrap();
+        assert_eq!(assert_true_state(&saved, &workload, "joined"), workload.revision);
+        assert!(saved.report.is_exact(), "{:?}", saved.report);
+    }
+}
+
+#[test]
+fn neither_backup_nor_log_of_an_earlier_life_with_the_same_ids_is_continued() {
+    let (mut cluster, mut workload) = start(Etcd::V3_5, 1, 1);
+    workload.run(100);
+    let bases = vec![back_up(&cluster)];
+    cluster.kill_all();
+    let other_members = vec![cluster.set_data_aside().join("m1")];
+    cluster.start_all();
+    testbed::Workload::new(&cluster, 2).run(150);
+    let image = DiskImage::take(&cluster.members()[0]).purge_log(50).wipe_database();
+    let error = save(&StoppedMember { bases, ..lay_out(&cluster, "anew", &image) }).unwrap_err();
+    assert!(
+        matches!(&error, OfflineError::NoState { tried, .. } if tried.last().unwrap().contains("backup.db")),
+        "{error}"
+    );
+    let joined = save(&StoppedMember { other_members, ..lay_out(&cluster, "anew", &image) });
+    assert!(matches!(joined, Err(OfflineError::OtherCluster { .. })), "{joined:?}");
+}

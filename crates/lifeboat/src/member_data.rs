@@ -1,0 +1,15 @@
+//! Commands and flags for what the data directory of a member still knows.
+
+mod args;
+mod backups;
+mod log;
+mod point;
+mod repair;
+mod report;
+
+pub(crate) use args::{BaseArgs, BaseRepositoryArgs, StateArgs};
+pub(crate) use backups::{FileBackup, RepositoryBackups};
+pub(crate) use log::LogArgs;
+pub(crate) use point::RestorePoint;
+pub(crate) use repair::RepairArgs;
+pub(crate) use report::{StateJson, print_first_findings, report_state};

@@ -1,0 +1,123 @@
+//! The flags that all commands share which read a data directory. Each of them has its directory under the id `member_dir`.
+
+use super::RepositoryBackups;
+use crate::{
+    backups::{IdentityArgs, RepositoryArgs},
+    commands::findings::print_finding,
+    context::block_on,
+    report::Failure,
+};
+use backup::{
+    Watcher,
+    fetch::{From as FetchFrom, fetch},
+};
+use data_dir::{HistoryPoint, StoppedMember};
+use repository::ClusterName;
+use snapshot::{DigestRule, Snapshot, Verified};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+const HEADING: &str = "Data directory";
+
+/// What a log is applied to where the member's own files are not enough
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct BaseArgs {
+    /// A snapshot of the same cluster that the write-ahead log may continue; may be given several times
+    #[arg(long = "base", value_name = "FILE", requires = "member_dir", help_heading = HEADING)]
+    bases: Vec<PathBuf>,
+
+    /// The data directory of another stopped member, whose log may fill a hole or reach further back; may be given several times
+    #[arg(long = "other-member", value_name = "DIR", requires = "member_dir", help_heading = HEADING)]
+    other_members: Vec<PathBuf>,
+}
+
+/// Which state of a member is wanted
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct StateArgs {
+    /// An earlier state: revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m (so long ago)
+    #[arg(long, value_name = "POINT", requires = "member_dir", help_heading = HEADING)]
+    at: Option<HistoryPoint>,
+
+    /// Where nothing gives the data exactly, take what the damaged pages still hold, and list each key that is doubtful or lost
+    #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
+    salvage: bool,
+
+    #[command(flatten)]
+    pub(crate) bases: BaseArgs,
+}
+
+/// The repository in which a backup is looked for, for commands that have none otherwise
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct BaseRepositoryArgs {
+    #[command(flatten)]
+    pub(super) repository: RepositoryArgs,
+
+    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    #[arg(long, value_name = "NAME", help_heading = "Repository")]
+    pub(super) cluster: Option<ClusterName>,
+
+    #[command(flatten)]
+    pub(super) identities: IdentityArgs,
+}
+
+impl BaseArgs {
+    /// Adds the snapshots, each proved, and the other members. `spool` is where packed ones are unpacked.
+    pub(crate) fn add_to(
+        &self,
+        member: StoppedMember,
+        identities: &IdentityArgs,
+        spool: &Path,
+    ) -> Result<StoppedMember, Failure> {
+        let bases =
+            self.bases.iter().map(|file| open_snapshot(file, identities, spool).map(Arc::new));
+        Ok(StoppedMember {
+            bases: bases.collect::<Result<_, _>>()?,
+            other_members: self.other_members.clone(),
+            ..member
+        })
+    }
+}
+
+impl StateArgs {
+    pub(crate) fn choose_state(&self, data_dir: &Path, wal_dir: Option<PathBuf>) -> StoppedMember {
+        StoppedMember {
+            at: self.at.clone(),
+            salvage: self.salvage,
+            ..StoppedMember::new(data_dir, wal_dir)
+        }
+    }
+}
+
+impl BaseRepositoryArgs {
+    /// Adds the repository, if one is named, and the bases.
+    pub(crate) fn add_to(
+        &self,
+        member: StoppedMember,
+        bases: &BaseArgs,
+        spool: &Path,
+    ) -> Result<StoppedMember, Failure> {
+        let backups = RepositoryBackups::if_named(
+            &self.repository,
+            self.cluster.as_ref(),
+            &self.identities,
+            spool,
+        );
+        bases.add_to(StoppedMember { backups, ..member }, &self.identities, spool)
+    }
+}
+
+/// Unpacks and proves a snapshot file. A copied `db` has no digest, and is taken by its pages and records.
+pub(super) fn open_snapshot(
+    file: &Path,
+    identities: &IdentityArgs,
+    spool: &Path,
+) -> Result<Snapshot<Verified>, Failure> {
+    let (from, identities) = (FetchFrom::File(file.to_owned()), identities.read()?);
+    let fetched =
+        block_on(async { Ok(fetch(&from, &identities, spool, &Watcher::none()).await?) })?;
+    let rule =
+        if fetched.stored_digest().is_some() { DigestRule::Required } else { DigestRule::Skip };
+    Ok(fetched.verify(rule, &mut |finding| print_finding(&finding))?)
+}

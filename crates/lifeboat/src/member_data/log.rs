@@ -1,0 +1,291 @@
+use super::{
+    BaseArgs, BaseRepositoryArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson,
+};
+use crate::{
+    context::CommandContext,
+    control_characters::escape_bytes,
+    output::{self, Format},
+    report::{Exit, Failure},
+};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use data_dir::{
+    ChangePage, ChangeQuery, ListedChange, StoppedMember, list_changes, list_changes_of_snapshot,
+    read_new_changes,
+};
+use std::{
+    ffi::OsString,
+    io::{self, Write},
+    num::NonZeroUsize,
+    os::unix::ffi::OsStringExt,
+    path::PathBuf,
+    time::Duration,
+};
+use units::Revision;
+
+/// etcd commits to its database twice as often.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
+
+const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LEASE", "VALUE"];
+
+/// Show what happened: puts and deletions, the newest first
+///
+/// Of a data directory, which is only read, also while etcd runs on it: all that
+/// its write-ahead log covers, whatever etcd has compacted. Where etcd has purged
+/// the beginning of the log, it needs a backup to go on from: --base or --repo.
+/// Of a snapshot file, or of a backup in a repository: the history that is in it.
+///
+/// The log has no clock. Times come from the leases of Kubernetes and from the
+/// files, and are never given more exactly than they are known.
+///
+/// Examples:
+///   lifeboat log /var/lib/etcd /registry/namespaces/
+///   lifeboat log /var/lib/etcd --follow --value
+///   lifeboat log newest --repo s3://backups/etcd -w json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct LogArgs {
+    /// A data directory or a snapshot file; with --repo also the name of a backup, or `newest`
+    #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
+    source: PathBuf,
+
+    /// Only keys that begin so
+    #[arg(value_name = "PREFIX")]
+    prefix: Option<OsString>,
+
+    /// How many changes make a page; a revision is never split
+    #[arg(long, short = 'n', value_name = "N", default_value = "50")]
+    limit: NonZeroUsize,
+
+    /// Only revisions below this one: the next page
+    #[arg(long, value_name = "REVISION", conflicts_with = "follow", value_parser = clap::value_parser!(i64).range(1..))]
+    before: Option<i64>,
+
+    /// Show the values too, which may be secrets
+    #[arg(long)]
+    value: bool,
+
+    /// Show the page with the oldest change first, and then each new change of a running member
+    #[arg(long, short = 'f')]
+    follow: bool,
+
+    /// WAL directory of that member [default: DIR/member/wal]
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    bases: BaseArgs,
+
+    #[command(flatten)]
+    repository: BaseRepositoryArgs,
+}
+
+/// One line of the JSON output.
+#[derive(serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ChangeJson<'a> {
+    revision: Revision,
+    #[serde(flatten)]
+    written: TimeBoundsJson,
+    change: &'static str,
+    key: std::borrow::Cow<'a, str>,
+    /// The exact bytes of a key that is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    bytes: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+}
+
+impl LogArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let query = ChangeQuery {
+            prefix: self.prefix.clone().unwrap_or_default().into_vec(),
+            before: self.before.map_or(Revision::MAX, Revision),
+            limit: self.limit.get(),
+            with_values: self.value,
+        };
+        if !self.source.is_dir() {
+            return self.print_page(
+                context,
+                &self.read_backup(&query)?,
+                "an older backup has more",
+            );
+        }
+        let member = StoppedMember::new(&self.source, self.wal_dir.clone());
+        let member = self.repository.add_to(member, &self.bases, &std::env::temp_dir())?;
+        let page = list_changes(&member, &query)?;
+        page.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+        match self.follow {
+            true => self.follow_member(context, &member, &query, page),
+            false => self.print_page(
+                context,
+                &page,
+                "an older backup that the log continues gives more: --base FILE, or --repo URL",
+            ),
+        }
+    }
+
+    fn read_backup(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
+        if self.follow {
+            let message =
+                format!("{} is no folder, so it cannot be followed", self.source.display());
+            return Err(Failure::new(
+                Exit::Usage,
+                message,
+                "give the data directory of a running member",
+            ));
+        }
+        let (BaseRepositoryArgs { repository, cluster, identities }, spool) =
+            (self.repository.clone(), std::env::temp_dir());
+        let name = self
+            .source
+            .to_str()
+            .filter(|name| repository.is_given() && !name.contains('/') && !self.source.exists());
+        let (snapshot, made) = match name.and_then(|name| name.parse().ok()) {
+            Some(wanted) => {
+                let (snapshot, manifest) =
+                    RepositoryBackups { repository, cluster, identities, spool }
+                        .fetch_backup(&wanted)?;
+                (snapshot, Some(manifest.finished))
+            }
+            None => (open_snapshot(&self.source, &identities, &spool)?, None),
+        };
+        Ok(list_changes_of_snapshot(&snapshot, made, query)?)
+    }
+
+    fn print_page(
+        &self,
+        context: &CommandContext,
+        page: &ChangePage,
+        way_to_more: &str,
+    ) -> Result<(), Failure> {
+        output::print_result(&self.render_changes(context.format, page.changes.iter(), true))?;
+        let oldest = page.changes.back().map(|oldest| oldest.revision);
+        if page.compacted > Revision::FIRST && (!page.has_more || oldest <= Some(page.compacted)) {
+            stderr_line!(
+                "note: up to revision {}, only the last put of each key is known; {way_to_more}",
+                page.compacted
+            );
+        }
+        match oldest {
+            Some(oldest) if page.has_more => {
+                stderr_line!("older changes: the same command with --before {oldest}");
+            }
+            Some(_) => {}
+            None => stderr_line!("no such change is known up to revision {}", page.newest),
+        }
+        Ok(())
+    }
+
+    /// Ends by a signal, or when nobody reads any more.
+    fn follow_member(
+        &self,
+        context: &CommandContext,
+        member: &StoppedMember,
+        query: &ChangeQuery,
+        mut page: ChangePage,
+    ) -> Result<(), Failure> {
+        loop {
+            let text = self.render_changes(context.format, page.changes.iter().rev(), false);
+            match io::stdout()
+                .write_all(crate::control_characters::escape_control_characters(&text).as_bytes())
+            {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+                written => written?,
+            }
+            std::thread::sleep(FOLLOW_INTERVAL);
+            let seen = page.newest;
+            page = read_new_changes(member, query, seen)?;
+            if page.compacted > seen {
+                stderr_line!(
+                    "warning: etcd has compacted revisions {seen} to {} before they were read; some may be missing",
+                    page.compacted
+                );
+            }
+        }
+    }
+
+    fn render_changes<'c>(
+        &self,
+        format: Format,
+        changes: impl Iterator<Item = &'c ListedChange>,
+        with_headers: bool,
+    ) -> String {
+        if format == Format::Json {
+            return changes.map(|change| output::to_json_line(&ChangeJson::from(change))).collect();
+        }
+        let headers = &HEADERS[..HEADERS.len() - usize::from(!self.value)];
+        let mut rows: Vec<_> =
+            changes.map(|change| list_cells(change)[..headers.len()].to_vec()).collect();
+        match (with_headers && !rows.is_empty(), format) {
+            (true, Format::Table) => return output::draw_table(headers, &rows),
+            (true, _) => rows.insert(0, headers.iter().map(ToString::to_string).collect()),
+            (false, _) => {}
+        }
+        align_columns(&rows)
+    }
+}
+
+fn list_cells(change: &ListedChange) -> [String; HEADERS.len()] {
+    [
+        change.revision.to_string(),
+        change.written.to_string(),
+        name_change(change).to_owned(),
+        escape_bytes(&change.key),
+        if change.is_delete { "-".to_owned() } else { change.size.to_string() },
+        name_lease(change).unwrap_or_else(|| "-".to_owned()),
+        escape_bytes(change.value.as_deref().unwrap_or_default()),
+    ]
+}
+
+/// Pads cells to the width of their column. One very long key does not widen all lines.
+fn align_columns(rows: &[Vec<String>]) -> String {
+    const PADDED_MAX: usize = 80;
+    let width_of = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .filter(|width| *width <= PADDED_MAX)
+            .max()
+    };
+    let widths: Vec<_> = (1..rows.first().map_or(0, Vec::len))
+        .map(|column| width_of(column - 1).unwrap_or(0))
+        .chain([0])
+        .collect();
+    let line = |row: &Vec<String>| {
+        row.iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:width$}"))
+            .collect::<Vec<_>>()
+            .join("  ")
+            + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+fn name_change(change: &ListedChange) -> &'static str {
+    if change.is_delete { "delete" } else { "put" }
+}
+
+/// The id as etcdctl prints and takes it.
+fn name_lease(change: &ListedChange) -> Option<String> {
+    (change.lease != 0).then(|| format!("{:016x}", change.lease))
+}
+
+impl<'a> From<&'a ListedChange> for ChangeJson<'a> {
+    fn from(change: &'a ListedChange) -> Self {
+        Self {
+            revision: change.revision,
+            written: change.written.into(),
+            change: name_change(change),
+            key: String::from_utf8_lossy(&change.key),
+            key_base64: str::from_utf8(&change.key)
+                .is_err()
+                .then(|| BASE64_STANDARD.encode(&change.key)),
+            bytes: change.size,
+            lease: name_lease(change),
+            value_base64: change.value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
+        }
+    }
+}

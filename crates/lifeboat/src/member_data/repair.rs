@@ -1,0 +1,181 @@
+use super::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state};
+use crate::{
+    context::CommandContext,
+    interrupt::Interrupt,
+    output::{self, Format, humanize_bytes},
+    report::Failure,
+};
+use data_dir::repair::{RepairOptions, RepairPlan, repair, undo_repair};
+use std::path::{Path, PathBuf};
+use units::Revision;
+
+/// Make an etcd that does not start run again, from what its own disk still knows
+///
+/// Stop etcd first. What is damaged is told, the damaged files are set aside in
+/// DIR/lifeboat-repair-N, and a database is built that fits the write-ahead log.
+/// The member stays what it was: name, ids, URLs, owner. A sound member is left
+/// alone.
+///
+/// Where etcd has purged the beginning of the log, a backup that the log continues
+/// is needed: --base or --repo. In a cluster of several, a member whose log is
+/// damaged is refused: `lifeboat recover replace` is for that.
+///
+/// Examples:
+///   lifeboat repair /var/lib/etcd --dry-run
+///   lifeboat repair /var/lib/etcd
+///   lifeboat repair /var/lib/etcd --base last-night.db --aside-dir /mnt/spare
+///   lifeboat repair /var/lib/etcd --undo
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct RepairArgs {
+    /// The data directory, which has the folder `member`
+    #[arg(id = "member_dir", value_name = "DIR")]
+    data_dir: PathBuf,
+
+    /// WAL directory of that member [default: DIR/member/wal]
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+
+    /// Say what is damaged and what would be done, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    /// Build the new files and keep the old ones in this folder, on another disk if this one is full [default: DIR]
+    #[arg(long, value_name = "DIR")]
+    aside_dir: Option<PathBuf>,
+
+    /// Put back the files that the last repair has set aside; those in their place are kept in turn
+    #[arg(long, conflicts_with_all = ["at", "salvage", "bases", "other_members"])]
+    undo: bool,
+
+    #[command(flatten)]
+    state: StateArgs,
+
+    #[command(flatten)]
+    repository: BaseRepositoryArgs,
+}
+
+#[derive(serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RepairJson<'a> {
+    /// `sound`, `planned` or `repaired`.
+    outcome: &'static str,
+    member: &'a str,
+    member_id: String,
+    cluster_size: usize,
+    revision: Revision,
+    database_bytes: Option<u64>,
+    log_bytes: Option<u64>,
+    kept_in: Option<String>,
+    #[serde(flatten)]
+    state: StateJson,
+}
+
+impl RepairArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let member = self.state.choose_state(&self.data_dir, self.wal_dir.clone());
+        let (aside_dir, dry_run) = (self.aside_dir.as_deref(), self.dry_run);
+        if self.undo {
+            return output::print_result(
+                &self.render_undo(context, &undo_repair(&member, aside_dir, dry_run)?),
+            );
+        }
+        let spool = self.aside_dir.clone().unwrap_or_else(std::env::temp_dir);
+        let member = self.repository.add_to(member, &self.state.bases, &spool)?;
+        let interrupt = Interrupt::watch()?;
+        let (on_finding, on_plan, interrupted) =
+            (&mut print_first_findings(), &mut report_plan, &|| interrupt.is_requested());
+        let plan = repair(
+            &member,
+            RepairOptions { aside_dir, dry_run, on_finding, on_plan, interrupted },
+        )?;
+        output::print_result(&match context.format {
+            Format::Json => self.render_json(&plan),
+            _ => self.render_text(&plan),
+        })
+    }
+
+    fn render_text(&self, plan: &RepairPlan) -> String {
+        let (dir, kept_in, revision) =
+            (self.data_dir.display(), plan.kept_in.display(), plan.state.revision);
+        let member = format!("member {} ({}) in {dir}", plan.member.name, plan.member.id);
+        if plan.database_bytes.is_none() {
+            return format!(
+                "Nothing to repair: {member} is sound, at revision {revision}.\nIf etcd does not start, look at its flags, its certificates and the free room of its disk.\n"
+            );
+        }
+        let state = match (plan.state.is_exact(), plan.state.point) {
+            (true, None) => format!("revision {revision}, with every write that its log has"),
+            (true, Some(_)) => format!("revision {revision}, as it was then"),
+            (false, _) => format!("revision {revision}, WITHOUT what the warnings name"),
+        };
+        if self.dry_run {
+            return format!(
+                "Would repair {member}: {state}.\nThe old files would be kept in {kept_in}. Nothing was changed.\n"
+            );
+        }
+        let clients = match plan.state.is_exact() && plan.state.point.is_none() {
+            true => "",
+            false => {
+                " Then restart its clients, such as kube-apiserver: they may have seen writes that are gone."
+            }
+        };
+        format!(
+            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo puts them back.\nStart etcd now.{clients}\n"
+        )
+    }
+
+    fn render_json(&self, plan: &RepairPlan) -> String {
+        output::to_json_line(&RepairJson {
+            outcome: match (plan.database_bytes, self.dry_run) {
+                (None, _) => "sound",
+                (_, true) => "planned",
+                (_, false) => "repaired",
+            },
+            member: &plan.member.name,
+            member_id: plan.member.id.to_string(),
+            cluster_size: plan.cluster_size,
+            revision: plan.state.revision,
+            database_bytes: plan.database_bytes,
+            log_bytes: plan.log_bytes,
+            kept_in: plan.database_bytes.map(|_| plan.kept_in.display().to_string()),
+            state: StateJson::from(&plan.state),
+        })
+    }
+
+    fn render_undo(&self, context: &CommandContext, kept_in: &Path) -> String {
+        let (dir, kept_in) = (self.data_dir.display(), kept_in.display().to_string());
+        match (context.format, self.dry_run) {
+            (Format::Json, dry_run) => output::to_json_line(
+                &serde_json::json!({"outcome": if dry_run { "planned" } else { "undone" }, "keptIn": kept_in}),
+            ),
+            (_, true) => format!(
+                "Would undo the last repair of {dir}, and keep its files in {kept_in}. Nothing was changed.\n"
+            ),
+            (_, false) => {
+                format!("The last repair of {dir} is undone. Its files are in {kept_in}.\n")
+            }
+        }
+    }
+}
+
+fn report_plan(plan: &RepairPlan) {
+    plan.snapshot_fault.iter().for_each(|fault| stderr_line!("warning: {fault}"));
+    report_state(&plan.state);
+    if let Some(database) = plan.database_bytes.map(humanize_bytes) {
+        match plan.log_bytes.map(humanize_bytes) {
+            Some(log) => stderr_line!(
+                "the new database has {database}, and the log is written anew with {log}"
+            ),
+            None => stderr_line!("the new database has {database}; the log stays as it is"),
+        }
+    }
+    for room in &plan.rooms {
+        stderr_line!(
+            "room in {}: {} needed, {} free",
+            room.path.display(),
+            humanize_bytes(room.needed),
+            humanize_bytes(room.available)
+        );
+    }
+}

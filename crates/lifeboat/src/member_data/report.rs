@@ -1,0 +1,254 @@
+//! What a state was made of and what may be missing in it, for people and as JSON.
+
+use crate::{commands::findings::print_finding, control_characters::escape_bytes};
+use data_dir::{
+    BaseOrigin, DatabaseCheck, GUESSED_TTL_SECONDS, KeyVerdict, Replayed, SalvageReport,
+    StateReport, TimeBounds,
+};
+use jiff::Timestamp;
+use serde::Serialize;
+use snapshot::Finding;
+use units::Revision;
+
+/// A torn database has hundreds of findings, which would push what matters off the screen.
+const FINDINGS_SHOWN: usize = 3;
+
+/// Prints the first findings in a member's database; their number is told with its verdict.
+pub(crate) fn print_first_findings() -> impl FnMut(Finding) {
+    let mut places = 0..FINDINGS_SHOWN;
+    move |finding| places.next().into_iter().for_each(|_| print_finding(&finding))
+}
+
+pub(crate) fn report_state(report: &StateReport) {
+    report.passed_over.iter().for_each(|why| stderr_line!("warning: passed over {why}"));
+    report.log_damage.iter().for_each(|damage| stderr_line!("warning: {damage}"));
+    stderr_line!("the data are made of {}", report.base);
+    match (&report.replayed, &report.salvage) {
+        (_, Some(salvage)) => report_salvage(salvage),
+        (Some(replayed), None) => report_log(report, replayed),
+        (None, None) => stderr_line!("the write-ahead log was left out, as --db-only says"),
+    }
+    if let Some(point) = report.point {
+        let later = point.newest.writes_since(report.revision);
+        stderr_line!(
+            "took revision {}, written {}; later revisions left out: {later}",
+            report.revision,
+            point.written
+        );
+        if point.guessed_leases > 0 {
+            stderr_line!(
+                "warning: the TTL of {} leases is not known; they get {GUESSED_TTL_SECONDS} s",
+                point.guessed_leases
+            );
+        }
+    }
+}
+
+fn report_log(
+    report: &StateReport,
+    Replayed { entries, beyond_commit, index, term, torn }: &Replayed,
+) {
+    match report.check {
+        DatabaseCheck::Complete => {}
+        DatabaseCheck::NewestRecords => stderr_line!(
+            "note: only its newest records could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
+        ),
+        DatabaseCheck::None => stderr_line!(
+            "warning: the log does not reach its newest records, so they could not be checked"
+        ),
+    }
+    if *index > 0 {
+        stderr_line!(
+            "{entries} entries of the write-ahead log were applied, {beyond_commit} of them beyond the commit that it tells"
+        );
+        stderr_line!(
+            "the last entry is {index}{}",
+            term.map(|term| format!(" of term {term}")).unwrap_or_default()
+        );
+    }
+    match (report.loss, torn) {
+        (Some(loss), _) => stderr_line!("warning: {loss}"),
+        (None, Some(torn)) if report.log_damage.is_none() => stderr_line!(
+            "warning: the log breaks off in a write at offset {} of {}: what stood there was not acknowledged, unless the disk has lost \
+             what it had confirmed",
+            torn.offset,
+            torn.segment
+        ),
+        (None, _) => {}
+    }
+}
+
+fn report_salvage(salvage: &SalvageReport) {
+    let keys = SalvageJson::new(salvage).keys;
+    for key in &keys {
+        key.why.iter().for_each(|why| stderr_line!("{}: {}: {why}", key.verdict, key.key));
+    }
+    for lost in &salvage.lost_revisions {
+        let end =
+            if *lost.end() == i64::MAX { "the end".to_owned() } else { lost.end().to_string() };
+        stderr_line!(
+            "lost: records between revision {} and {end}: keys that were last written there may have left no trace",
+            lost.start()
+        );
+    }
+    salvage
+        .lost_buckets
+        .iter()
+        .for_each(|name| stderr_line!("lost: some or all rows of the bucket {name}"));
+    let [sure, doubtful, lost] = ["sure", "doubtful", "lost"]
+        .map(|verdict| keys.iter().filter(|key| key.verdict == verdict).count());
+    stderr_line!(
+        "warning: the data are salvaged, and not exact: {sure} keys are sure, {doubtful} doubtful, {lost} lost; a key of which neither \
+         pages nor log have a trace cannot be counted"
+    );
+}
+
+/// The fields that tell how a state was found.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StateJson {
+    /// Whether nothing is known to be missing, or in doubt.
+    exact: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caveat: Option<String>,
+    base: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base_name: Option<String>,
+    checked: &'static str,
+    passed_over: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<ReplayedLogJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<PointJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    salvage: Option<SalvageJson>,
+}
+
+/// What the write-ahead log has added to its base.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ReplayedLogJson {
+    entries: usize,
+    beyond_commit: usize,
+    last_index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_term: Option<u64>,
+    torn: bool,
+    /// Whether all data were made of the log alone.
+    rebuilt: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    damage: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_entries: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_seconds: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PointJson {
+    #[serde(flatten)]
+    written: TimeBoundsJson,
+    newest_revision: Revision,
+    guessed_leases: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TimeBoundsJson {
+    not_before: Option<Timestamp>,
+    not_after: Option<Timestamp>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SalvageJson {
+    keys: Vec<SalvagedKeyJson>,
+    /// The first and the last revision of each range; no last one where it is the end.
+    lost_revisions: Vec<(i64, Option<i64>)>,
+    lost_buckets: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct SalvagedKeyJson {
+    key: String,
+    verdict: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+}
+
+impl From<&StateReport> for StateJson {
+    fn from(report: &StateReport) -> Self {
+        let (base, base_name) = match &report.base {
+            BaseOrigin::Database => ("database", None),
+            BaseOrigin::PreviousCommit => ("previous-commit", None),
+            BaseOrigin::Received(path) => ("received", Some(path.display().to_string())),
+            BaseOrigin::Empty => ("log", None),
+            BaseOrigin::Backup(name) => ("backup", Some(name.clone())),
+            BaseOrigin::OtherMember(path) => ("other-member", Some(path.display().to_string())),
+            BaseOrigin::Salvage => ("salvage", None),
+        };
+        Self {
+            exact: report.is_exact(),
+            caveat: report.caveat(),
+            base,
+            base_name,
+            checked: match report.check {
+                DatabaseCheck::None => "no",
+                DatabaseCheck::NewestRecords => "newest",
+                DatabaseCheck::Complete => "all",
+            },
+            passed_over: report.passed_over.clone(),
+            log: report.replayed.map(|replayed| ReplayedLogJson {
+                entries: replayed.entries,
+                beyond_commit: replayed.beyond_commit,
+                last_index: replayed.index,
+                last_term: replayed.term,
+                torn: replayed.torn.is_some(),
+                rebuilt: report.base == BaseOrigin::Empty,
+                damage: report.log_damage.clone(),
+                missing_entries: report.loss.map(|loss| loss.entries),
+                missing_seconds: report.loss.and_then(|loss| loss.seconds),
+            }),
+            at: report.point.map(|point| PointJson {
+                written: point.written.into(),
+                newest_revision: point.newest,
+                guessed_leases: point.guessed_leases,
+            }),
+            salvage: report.salvage.as_ref().map(SalvageJson::new),
+        }
+    }
+}
+
+impl From<TimeBounds> for TimeBoundsJson {
+    fn from(bounds: TimeBounds) -> Self {
+        Self { not_before: bounds.earliest, not_after: bounds.latest }
+    }
+}
+
+impl SalvageJson {
+    fn new(salvage: &SalvageReport) -> Self {
+        let keys = salvage.keys.iter().map(|(key, verdict)| {
+            let (verdict, why) = match verdict {
+                KeyVerdict::Sure => ("sure", None),
+                KeyVerdict::Doubtful(doubt) => ("doubtful", Some(doubt.to_string())),
+                KeyVerdict::LikelyDeleted => {
+                    ("doubtful", Some("it was most likely deleted, and is left out".to_owned()))
+                }
+                KeyVerdict::Lost => {
+                    ("lost", Some("it may have existed, but no value is left".to_owned()))
+                }
+            };
+            SalvagedKeyJson { key: escape_bytes(key), verdict, why }
+        });
+        let ranges = salvage
+            .lost_revisions
+            .iter()
+            .map(|lost| (*lost.start(), Some(*lost.end()).filter(|end| *end < i64::MAX)));
+        Self {
+            keys: keys.collect(),
+            lost_revisions: ranges.collect(),
+            lost_buckets: salvage.lost_buckets.clone(),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The state of a member, made on this machine where its own host cannot make it: the backup is here, and the logs of the
+//! other members can only meet here.
+
+use super::{RescueSource, RescuedSnapshot};
+use crate::{
+    run::{RecoveryRun, RunError, RunEvent, retry_patiently},
+    shell::quote_path,
+    ssh::HostError,
+};
+use data_dir::{
+    BackupSupply, OfflineError, SavedOffline, StateReport, StoppedMember, UseLog, save_offline,
+};
+use etcd_raftfiles::wal::SegmentName;
+use snapshot::Existing;
+use std::{
+    fs,
+    path::Path,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+impl RecoveryRun<'_> {
+    /// Fetches database and log of every host that has data, and saves what they give as the rescued snapshot.
+    pub(super) async fn gather_member_data(
+        &self,
+        rescue: &RescueSource,
+        backups: Option<Arc<dyn BackupSupply>>,
+    ) -> Result<(RescuedSnapshot, StateReport), RunError> {
+        let folder = self.journal.gathered_dir();
+        // What an earlier try has left may be cut short.
+        let _ = fs::remove_dir_all(&folder);
+        let mut member = StoppedMember {
+            log: if rescue.db_only { UseLog::No } else { UseLog::Whole },
+            at: rescue.at.clone(),
+            backups,
+            salvage: rescue.salvage,
+            ..StoppedMember::default()
+        };
+        for (index, host) in self.fleet.hosts().iter().enumerate() {
+            let copy = folder.join(host.label.replace('/', "_"));
+            if host.label == rescue.member {
+                member.data_dir.clone_from(&copy);
+            } else if self.plan.survivors.iter().any(|survivor| survivor.label == host.label) {
+                member.other_members.push(copy.clone());
+            } else {
+                continue;
+            }
+            let fetched = self.fetch_member_files(index, &StoppedMember::new(copy, None)).await;
+            fetched.map_err(|error| RunError::Hosts {
+                step: "Fetch database and log".to_owned(),
+                failures: vec![error],
+            })?;
+        }
+        let path = self.journal.rescued_snapshot_path();
+        let saved =
+            tokio::task::spawn_blocking(move || save_without_strangers(member, &path)).await;
+        let _ = fs::remove_dir_all(&folder);
+        let SavedOffline { snapshot, report } =
+            saved.expect("saving does not panic").map_err(Box::new)?;
+        let rescued = RescuedSnapshot {
+            sha256: snapshot.digests().file.to_string(),
+            bytes: snapshot.file_bytes(),
+            revision: report.revision,
+            log: report.replayed.map(Into::into),
+            caveat: report.caveat(),
+        };
+        Ok((rescued, report))
+    }
+
+    /// The files are not compared with those on the host: they are checked in full as any that may be damaged.
+    async fn fetch_member_files(
+        &self,
+        index: usize,
+        copy: &StoppedMember,
+    ) -> Result<(), HostError> {
+        let (remote, watcher) = (self.fleet.remote(index), &self.fleet.watcher);
+        let dirs = self.plan.host_dirs(&self.fleet.hosts()[index]);
+        let there =
+            StoppedMember::new(dirs.data_dir(), dirs.wal.as_ref().map(|wal| wal.current.clone()));
+        let list = format!(
+            "for file in {} {}/*.wal; do [ ! -f \"$file\" ] || echo \"${{file##*/}} $(stat -L -c '%s %Y' \"$file\")\"; done",
+            quote_path(&there.database()),
+            quote_path(&there.log_dir())
+        );
+        let listed = retry_patiently(remote, watcher, || remote.run_script(&list)).await?;
+        for (name, numbers) in listed.lines().filter_map(|line| line.split_once(' ')) {
+            let [from, to] = match name.parse::<SegmentName>() {
+                Ok(_) => [&there, copy].map(|member| member.log_dir().join(name)),
+                Err(_) if name == "db" => [&there, copy].map(StoppedMember::database),
+                Err(_) => continue,
+            };
+            let numbers = numbers
+                .split_once(' ')
+                .and_then(|(size, time)| size.parse().ok().zip(time.parse::<u32>().ok()));
+            let (of, modified) = numbers.ok_or_else(|| remote.unexpected_answer(&listed))?;
+            let write_error = |source| HostError::Write { path: to.clone(), source };
+            to.parent().map_or(Ok(()), fs::create_dir_all).map_err(write_error)?;
+            let on_bytes =
+                |bytes| watcher(RunEvent::Sent { label: remote.label().to_owned(), bytes, of });
+            let command = format!("exec cat {}", quote_path(&from));
+            retry_patiently(remote, watcher, || remote.fetch_file(&command, &to, of, &on_bytes))
+                .await?;
+            // Revisions are dated by the times of the files.
+            let modified = UNIX_EPOCH + Duration::from_secs(modified.into());
+            fs::File::open(&to)
+                .and_then(|file| file.set_modified(modified))
+                .map_err(write_error)?;
+        }
+        Ok(())
+    }
+}
+
+/// A host may have nothing of etcd's in its data directory, or a cluster that began anew there.
+fn save_without_strangers(
+    mut member: StoppedMember,
+    path: &Path,
+) -> Result<SavedOffline, OfflineError> {
+    member.other_members.retain(|copy| copy.exists());
+    loop {
+        match save_offline(&member, path, Existing::Replace, &mut drop, &|| false) {
+            Err(OfflineError::OtherCluster { path }) => {
+                member.other_members.retain(|copy| !path.starts_with(copy));
+            }
+            saved => return saved,
+        }
+    }
+}
