@@ -4,7 +4,8 @@
 #
 # A backup is taken, and more is written. etcd's database is damaged, the power is cut, and the host boots: kubelet starts etcd in vain, and
 # has reached no API server since it runs. `lifeboat recover run` brings the cluster back over ssh, and `kubectl get nodes` answers; the script
-# says after how many seconds. The API server has what was in the backup, and pods run again.
+# says after how many seconds. The API server has what was in the backup, and pods run again. Before that, the member's
+# log must give back a deleted namespace without any backup, and date it by the leases of this very Kubernetes.
 # Needs ssh, and what the header of tools/kube-node.sh says.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -32,14 +33,23 @@ Host node1
   UserKnownHostsFile $work/known_hosts
 CONFIG
 kubectl create configmap before --from-literal=greeting='hello from before' >/dev/null
+backup_began=$(date +%s)
 pki=$NODE/disk/etc/kubernetes/pki/etcd
 "$binary" backup --repo "$work/backups" --cluster prod --endpoints https://10.200.0.2:2379 \
   --cacert "$pki/ca.crt" --cert "$pki/healthcheck-client.crt" --key "$pki/healthcheck-client.key" 2>"$work/backup.log"
 kubectl create configmap after --from-literal=greeting='too late' >/dev/null
 
+kubectl create namespace doomed >/dev/null
+kubectl create configmap precious --namespace doomed >/dev/null
+kubectl delete namespace doomed >/dev/null
+
 # --- the disaster
 inside dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=64 conv=notrunc status=none
 cut_power
+"$binary" snapshot save "$work/earlier.db" --data-dir "$NODE/disk/var/lib/etcd" --at before-delete:/registry/namespaces/doomed
+"$binary" log "$work/earlier.db" /registry/configmaps/doomed/precious --limit 1 -w json | has '"change":"put"'
+not_before=$("$binary" log "$NODE/disk/var/lib/etcd" /registry/namespaces/doomed --limit 1 -w json | sed -E 's/.*"notBefore":"([^"]*)".*/\1/')
+[ "$(date +%s --date "$not_before")" -ge "$((backup_began - 60))" ] || fail "no lease dates the deletion: $not_before"
 power_on
 waits_for_etcd() { inside crictl ps --name kube-apiserver --quiet | has .; }
 until_true 120 'kubelet has started an API server, which waits for etcd' waits_for_etcd

@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Iterator
 from pathlib import Path
 
 import hosts
@@ -141,7 +142,7 @@ class Case:
 
 
 def cases(data, work, options):
-    return local_cases(data, work) + store_cases(data, work, options) + recover_cases(data, work)
+    return local_cases(data, work) + store_cases(data, work, options) + recover_cases(data, work) + repair_cases(data, work)
 
 
 def local_cases(data, work):
@@ -252,6 +253,26 @@ def store_cases(data, work, options):
                  seconds=2, cold=True, around=[many])
         )  # fmt: skip
     return found
+
+
+def repair_cases(data: Data, work: str) -> list[Case]:
+    """A database made anew of nothing but a log, which is half as large as the data of the other cases."""
+    log, log_bytes = f"{work}/log", parse_size(data.size) // 2
+
+    @contextlib.contextmanager
+    def written() -> Iterator[None]:
+        run([TESTBED, "log", log, "--name=bench", f"--peer-url=http://127.0.0.1:{PEER_PORT}", f"--bytes={log_bytes}"])
+        yield
+        shutil.rmtree(log)
+
+    def copy_log() -> None:
+        shutil.copytree(log, f"{work}/ours/data")
+
+    theirs = [str(ROOT / "tools/bench/etcd-replay.sh"), Server.endpoint, *Server(f"{work}/ours/data").command]
+    title = f"database rebuilt from a log of {log_bytes / 1e6:,.0f} MB"
+    return [
+        Case("repair", title, [theirs], [[LIFEBOAT, "repair", f"{work}/ours/data"]], seconds=4, heap=64, around=[written], before=copy_log)
+    ]
 
 
 def recover_cases(data, work):
@@ -439,6 +460,8 @@ page; the loader in `crates/testbed` makes the data.
   healthy; a host after the other, or all at once. *Ours* is one command, `lifeboat recover run`, from a repository on the
   same disk; it also puts itself on the hosts, checks what arrived, compares the HashKV of all members with the
   backup's, and writes, reads and removes a key.
+- **Rebuilt from a log**: updates of 1 KiB to 20,000 keys, as Kubernetes writes them, with compactions. *Theirs* is etcd itself,
+  started without its database, until it is healthy; its memory is not in the columns. *Ours* is `lifeboat repair`.
 - **List**: {BACKUPS:,} backups of one cluster, their manifests read by a new process, the machine's page cache dropped.
 - **Not in the page cache**: {how} before each run.
 - **CPU** is user and system time. **Peak RSS** counts mapped files, which the kernel takes back when it needs the
