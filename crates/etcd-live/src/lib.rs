@@ -40,6 +40,7 @@ mod choice;
 mod cluster;
 mod connection;
 mod dial;
+mod discovery;
 mod endpoint;
 mod error;
 mod options;
@@ -51,6 +52,7 @@ pub use choice::{Candidate, Choice, Flaw, LAG_ENTRIES_MAX, PassedOver, Reason, W
 pub use cluster::members_of;
 pub use connection::{Connection, Connector, Health};
 pub use dial::DialError;
+pub use discovery::{DiscoveryError, SrvDiscovery};
 pub use endpoint::{DEFAULT_PORT, Endpoint, EndpointError};
 pub use error::{LiveError, Lost, PassedOverAll, Refusal, Request, one_line};
 pub use options::{ConnectOptions, Credentials, Identity, TlsOptions};

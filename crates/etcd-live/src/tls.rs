@@ -6,6 +6,7 @@
 //! broke for no reason; [`Encrypted`] keeps it in a [`FaultSlot`] before that happens.
 
 mod config;
+mod p521;
 
 use advice::{Advice, advise};
 use std::io;
@@ -19,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 
 pub use config::TlsSetupError;
 pub(crate) use config::client_config;
-use config::is_authority_as_server;
+use config::{is_authority_as_server, is_version_1};
 
 /// What went wrong between two sides that did reach each other.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -78,7 +79,7 @@ impl TlsFault {
             }
             Self::NothingInCommon => {
                 advise!(
-                    "give the server a certificate with an RSA, P-256, P-384 or Ed25519 key (`etcd --auto-tls` makes P-521 keys)"
+                    "give the server a certificate with an RSA, P-256, P-384, P-521 or Ed25519 key"
                 )
             }
             Self::NotTls => {
@@ -98,7 +99,8 @@ impl TlsFault {
         use CertificateError as Certificate;
         match error {
             rustls::Error::InvalidCertificate(defect) => match defect {
-                Certificate::UnknownIssuer => Self::UnknownAuthority,
+                // A bad signature is what an authority of the same name with another key leads to.
+                Certificate::UnknownIssuer | Certificate::BadSignature => Self::UnknownAuthority,
                 Certificate::Expired | Certificate::ExpiredContext { .. } => Self::Expired,
                 Certificate::NotValidYet | Certificate::NotValidYetContext { .. } => {
                     Self::NotYetValid
@@ -107,6 +109,8 @@ impl TlsFault {
                 Certificate::NotValidForNameContext { presented, .. } => {
                     Self::WrongHost(presented.iter().map(|name| plain_name(name)).collect())
                 }
+                // Names stand in an extension, and version 1 has none.
+                _ if is_version_1(error) => Self::WrongHost(Vec::new()),
                 _ if is_authority_as_server(error) => Self::UnknownAuthority,
                 _ => Self::Other(Box::new(error.clone())),
             },

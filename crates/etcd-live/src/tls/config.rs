@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
@@ -17,6 +17,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use userfile::name_of;
 use userfile::pem::{PemError, read_certificates, read_private_key};
 
+use super::p521::{SIGNATURE_ALGORITHMS, load_p521_key};
 use crate::options::{Identity, TlsOptions};
 
 /// gRPC runs on HTTP/2 only.
@@ -36,7 +37,10 @@ pub enum TlsSetupError {
     #[error("cannot use an authority in {}", name_of(path))]
     Authority { path: PathBuf, source: Box<rustls::Error> },
     /// The key is framed as one, but is damaged, or of a kind that TLS has no use for here.
-    #[error("the key {} is damaged, or neither RSA, P-256, P-384 nor Ed25519", name_of(path))]
+    #[error(
+        "the key {} is damaged, or neither RSA, P-256, P-384, P-521 nor Ed25519",
+        name_of(path)
+    )]
     Key { path: PathBuf },
     /// Certificate and key do not fit together.
     #[error("the key {} belongs to another certificate than {}", name_of(key), name_of(cert))]
@@ -61,12 +65,15 @@ impl TlsSetupError {
 
 /// Reads the files and builds the configuration of all TLS connections.
 pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, TlsSetupError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(CryptoProvider {
+        signature_verification_algorithms: *SIGNATURE_ALGORITHMS,
+        ..ring::default_provider()
+    });
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .expect("ring supports TLS 1.2 and 1.3");
     let builder = if options.skip_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer::new(&provider)))
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer))
     } else {
         let verifier = TrustedServer::new(options.ca.as_deref(), Arc::clone(&provider))?;
         builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
@@ -158,11 +165,21 @@ fn is_about_trust(error: &rustls::Error) -> bool {
 
 /// Whether a server shows an authority's certificate as its own, as `openssl req -x509` makes one.
 pub(super) fn is_authority_as_server(error: &rustls::Error) -> bool {
-    let rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(inner))) = error
-    else {
-        return false;
-    };
-    matches!(inner.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+    matches!(find_webpki_error(error), Some(webpki::Error::CaUsedAsEndEntity))
+}
+
+/// Whether a server's certificate is of X.509 version 1, as `openssl x509 -req` makes one.
+pub(super) fn is_version_1(error: &rustls::Error) -> bool {
+    matches!(find_webpki_error(error), Some(webpki::Error::UnsupportedCertVersion))
+}
+
+fn find_webpki_error(error: &rustls::Error) -> Option<&webpki::Error> {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(inner))) => {
+            inner.downcast_ref()
+        }
+        _ => None,
+    }
 }
 
 fn authorities_in(path: &Path) -> Result<(RootCertStore, Chain), TlsSetupError> {
@@ -186,11 +203,18 @@ fn system_roots() -> Result<RootCertStore, TlsSetupError> {
 
 /// Accepts any certificate. The handshake is still checked to be signed with that certificate's key.
 #[derive(Debug)]
-struct AnyServer(WebPkiSupportedAlgorithms);
+struct AnyServer;
 
 impl AnyServer {
-    fn new(provider: &CryptoProvider) -> Self {
-        Self(provider.signature_verification_algorithms)
+    /// webpki does not read the key of a certificate of X.509 version 1. Nothing is lost without that check, since whoever sits
+    /// in the middle could show a certificate of their own anyway.
+    fn pass_version_1(
+        checked: Result<HandshakeSignatureValid, rustls::Error>,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match checked {
+            Err(error) if is_version_1(&error) => Ok(HandshakeSignatureValid::assertion()),
+            checked => checked,
+        }
     }
 }
 
@@ -212,7 +236,12 @@ impl ServerCertVerifier for AnyServer {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls12_signature(message, cert, dss, &self.0)
+        Self::pass_version_1(rustls::crypto::verify_tls12_signature(
+            message,
+            cert,
+            dss,
+            &SIGNATURE_ALGORITHMS,
+        ))
     }
 
     fn verify_tls13_signature(
@@ -221,11 +250,16 @@ impl ServerCertVerifier for AnyServer {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        rustls::crypto::verify_tls13_signature(message, cert, dss, &self.0)
+        Self::pass_version_1(rustls::crypto::verify_tls13_signature(
+            message,
+            cert,
+            dss,
+            &SIGNATURE_ALGORITHMS,
+        ))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        SIGNATURE_ALGORITHMS.supported_schemes()
     }
 }
 
@@ -237,11 +271,14 @@ fn read_identity(
 ) -> Result<CertifiedKey, TlsSetupError> {
     let Identity { cert, key } = identity;
     let chain = read_certificates(cert)?;
+    let der = read_private_key(key)?;
     // The library's error says no more, and its words are not ours to vouch for.
     let private = provider
         .key_provider
-        .load_private_key(read_private_key(key)?)
-        .map_err(|_| TlsSetupError::Key { path: key.clone() })?;
+        .load_private_key(der.clone_key())
+        .ok()
+        .or_else(|| load_p521_key(&der))
+        .ok_or_else(|| TlsSetupError::Key { path: key.clone() })?;
     // A certificate has the public key in it, byte for byte, whatever its version.
     let belongs = private.public_key().is_none_or(|public| {
         chain
