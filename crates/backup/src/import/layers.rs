@@ -5,6 +5,7 @@
 //!   28 b5 2f fd    zstd                      78 .. % 31     zlib
 //!   5. 2a 4d 18    zstd, of pzstd
 //!   00 .1          LZW (see `lzw`)           1f 9d          Unix compress: refused
+//!   ustar, at 257  tar, with one database    and others     xz, bzip2, lz4, 7z: refused by name
 //!   age-encryption.org/v1                    age: taken off before these
 //!
 //!   0  page header  16  ed0cdaed …           a database: meta page 0, or 1 at the size of a page
@@ -13,6 +14,8 @@
 //! * Names of entries become no paths.
 //! * Memory does not grow with the input; output stops at the room that there is, whatever an archive
 //!   says of itself.
+
+mod tarball;
 
 use super::lzw::{self, LzwReader};
 use advice::{Advice, advise};
@@ -53,6 +56,8 @@ pub enum Layer {
     Lzw,
     /// zstd.
     Zstd,
+    /// A tar archive with one database among its files.
+    Tar,
     /// age.
     Age,
 }
@@ -65,6 +70,7 @@ impl fmt::Display for Layer {
             Self::Zlib => "zlib",
             Self::Lzw => "LZW",
             Self::Zstd => "zstd",
+            Self::Tar => "tar",
             Self::Age => "age",
         })
     }
@@ -91,11 +97,17 @@ pub enum LayerError {
     #[error("the zip archive has {files} files, but a snapshot is one: {}", names.join(", "))]
     Entries { files: usize, names: Vec<String> },
     /// Nothing of what is known here.
-    #[error("it is no snapshot, nor one wrapped in zip, gzip, zlib, LZW, zstd or age")]
+    #[error("it is no snapshot, nor one wrapped in zip, tar, gzip, zlib, LZW, zstd or age")]
     Unknown,
-    /// Made by Unix `compress`.
-    #[error("it is compressed by Unix `compress`")]
-    UnixCompress,
+    /// A format that is recognised, and not read.
+    #[error("it is compressed by {format}, which is not read here")]
+    Unsupported { format: &'static str },
+    /// No file of a tar archive is a database.
+    #[error("it is a tar archive without an uncompressed snapshot; it begins with: {}", names.join(", "))]
+    NoneInTar { names: Vec<String> },
+    /// It cannot be told which file of a tar archive is meant.
+    #[error("it is a tar archive with several snapshots: {first}, {second}")]
+    SeveralInTar { first: String, second: String },
     /// Sound, perhaps, but made with a window that would take too much memory.
     #[error(
         "it is compressed by zstd with a window of {} MiB, and at most {} MiB are read here",
@@ -127,7 +139,12 @@ impl LayerError {
             }
             Self::Entries { .. } => advise!("unpack it, and give the snapshot that is in it"),
             Self::Unknown => advise!("check that this is the backup, and that it was copied whole"),
-            Self::UnixCompress => advise!("decompress it by `uncompress`, and give the result"),
+            Self::Unsupported { .. } => {
+                advise!("decompress it with that tool, and give the result")
+            }
+            Self::NoneInTar { .. } | Self::SeveralInTar { .. } => {
+                advise!("unpack it by `tar -xf`, and give the snapshot that is meant")
+            }
             Self::ZstdWindow { .. } => {
                 advise!("decompress it by `zstd -d --long=31`, and give the result")
             }
@@ -148,18 +165,26 @@ impl LayerError {
 enum HeadKind {
     Database,
     Wrapped(Layer),
-    UnixCompress,
+    Unsupported(&'static str),
     Unknown,
 }
 
 fn kind_of(head: &[u8]) -> HeadKind {
+    // Asked first: a database in a tar archive begins where the second meta page of another might.
+    if tarball::is_tar(head) {
+        return HeadKind::Wrapped(Layer::Tar);
+    }
     if is_database(head) {
         return HeadKind::Database;
     }
     match head {
         [b'P', b'K', 3, 4, ..] => HeadKind::Wrapped(Layer::Zip),
         [0x1f, 0x8b, ..] => HeadKind::Wrapped(Layer::Gzip),
-        [0x1f, 0x9d, ..] => HeadKind::UnixCompress,
+        [0x1f, 0x9d, ..] => HeadKind::Unsupported("Unix `compress`"),
+        [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => HeadKind::Unsupported("xz"),
+        [b'B', b'Z', b'h', b'1'..=b'9', ..] => HeadKind::Unsupported("bzip2"),
+        [0x04, 0x22, 0x4d, 0x18, ..] => HeadKind::Unsupported("lz4"),
+        [b'7', b'z', 0xbc, 0xaf, 0x27, 0x1c, ..] => HeadKind::Unsupported("7z"),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => HeadKind::Wrapped(Layer::Zstd),
         // pzstd begins with a frame that has no content but the size of the next.
         [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => HeadKind::Wrapped(Layer::Zstd),
@@ -183,7 +208,7 @@ pub(super) fn is_age(file: &mut File) -> io::Result<bool> {
 pub(super) fn is_wrapped(mut file: &File) -> io::Result<bool> {
     let kind = kind_of(&head_of(&mut file)?);
     file.rewind()?;
-    Ok(matches!(kind, HeadKind::Wrapped(_) | HeadKind::UnixCompress))
+    Ok(matches!(kind, HeadKind::Wrapped(_) | HeadKind::Unsupported(_)))
 }
 
 /// Whether one of the meta pages is there. Whether it is right is for others to find out.
@@ -282,10 +307,16 @@ impl Unwrapping<'_> {
             let window_bytes = zstd_window_bytes(&head).unwrap_or(0);
             let whole: Box<dyn Read> = Box::new(Cursor::new(head).chain(input));
             input = match kind {
-                HeadKind::Database => return self.copy(whole),
-                HeadKind::UnixCompress => return Err(LayerError::UnixCompress),
+                HeadKind::Database => return self.copy(whole).map(|()| self.layers),
+                HeadKind::Wrapped(Layer::Tar) => {
+                    return self.copy_from_tar(whole).map(|()| self.layers);
+                }
+                HeadKind::Unsupported(format) => return Err(LayerError::Unsupported { format }),
                 HeadKind::Wrapped(Layer::Age) => return Err(LayerError::EncryptedWithin),
-                HeadKind::Wrapped(Layer::Zip) | HeadKind::Unknown => {
+                HeadKind::Wrapped(Layer::Zip) => {
+                    return Err(LayerError::Unsupported { format: "zip within another wrapping" });
+                }
+                HeadKind::Unknown => {
                     return Err(LayerError::Unknown);
                 }
                 HeadKind::Wrapped(_) if self.layers.len() == LAYERS_MAX => {
@@ -302,7 +333,7 @@ impl Unwrapping<'_> {
         }
     }
 
-    fn copy(self, mut input: Box<dyn Read + '_>) -> Result<Vec<Layer>, LayerError> {
+    fn copy(&mut self, mut input: impl Read) -> Result<(), LayerError> {
         let mut piece = vec![0; 256 << 10];
         let mut written = 0;
         loop {
@@ -318,8 +349,7 @@ impl Unwrapping<'_> {
             }
             self.output.write_all(&piece[..read]).map_err(LayerError::Write)?;
         }
-        self.output.flush().map_err(LayerError::Write)?;
-        Ok(self.layers)
+        self.output.flush().map_err(LayerError::Write)
     }
 
     /// Whether the data or the disk is at fault cannot be told apart in every decoder; the file itself
@@ -344,6 +374,6 @@ fn unwrapped<'r>(layer: Layer, input: Box<dyn Read + 'r>) -> io::Result<Box<dyn 
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
             Box::new(decoder)
         }
-        Layer::Zip | Layer::Age => unreachable!("these are opened from their files"),
+        Layer::Zip | Layer::Tar | Layer::Age => unreachable!("these are no plain streams"),
     })
 }

@@ -52,6 +52,28 @@ fn what_real_tools_wrap_is_unwrapped_whatever_its_name() {
     comes_out_of("gzip -c s.db | zstd -q > out", &[Layer::Zstd, Layer::Gzip]);
 }
 
+#[test]
+fn the_one_snapshot_of_a_tar_archive_is_taken_whatever_lies_beside_it() {
+    comes_out_of("tar cf out s.db", &[Layer::Tar]);
+    let with_others =
+        "mkdir pki; seq 300000 > pki/ca; date > z; tar czf out --format=pax pki s.db z";
+    comes_out_of(with_others, &[Layer::Gzip, Layer::Tar]);
+}
+
+#[test]
+fn what_is_sound_and_not_read_is_named_and_not_called_damaged() {
+    for (command, words) in [
+        ("xz -0 -c s.db > out", "by xz"),
+        ("python3 -c \"import bz2; open('out', 'wb').write(bz2.compress(b'x'))\"", "by bzip2"),
+        ("cp s.db t.db; tar cf out s.db t.db", "several snapshots: s.db, t.db"),
+        ("gzip s.db; tar cf out s.db.gz", "it begins with: s.db.gz"),
+    ] {
+        let error = unwrapped(&made_by(command).path().join("out")).unwrap_err();
+        let message = etcd_live::one_line(&error);
+        assert!(!error.is_damage() && message.contains(words), "{command}: {message}");
+    }
+}
+
 /// It is no damage, and `zstd` can read it.
 #[test]
 fn a_window_of_zstd_that_takes_too_much_memory_is_told() {
@@ -91,6 +113,8 @@ fn every_wrapping_that_is_cut_short_is_refused() {
     for command in [
         "gzip -c s.db > out",
         "zstd -q s.db -o out",
+        "tar czf out s.db",
+        "tar cf out s.db; truncate -s 20000 out",
         &format!("python3 -c \"{zlib}\""),
         &format!("python3 -c \"{zip}\""),
     ] {
