@@ -12,6 +12,10 @@
 //! | hard links too | mounts of object stores, some shares | a look and a rename, by whoever is alone with the name |
 //! | fsync of folders | some FUSE file systems | nothing: the name is as durable as it can be |
 
+mod lock;
+
+pub use lock::{LockOutcome, has_only_local_locks, try_lock};
+
 use rustix::{
     fs::{CWD, RenameFlags, renameat_with},
     io::Errno,

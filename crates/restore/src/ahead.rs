@@ -148,7 +148,8 @@ mod tests {
         let all = Destination::AllMembers { dir: full.clone() };
         assert!(matches!(refused(all), RestoreError::NotEmpty { .. }));
         assert!(matches!(refused(member(&file, None)), RestoreError::Exists { .. }));
-        assert!(matches!(refused(member(&absent, Some(&empty))), RestoreError::Exists { .. }));
+        member(&absent, Some(&empty)).check(&cluster()).unwrap();
+        assert!(matches!(refused(member(&absent, Some(&full))), RestoreError::Exists { .. }));
         let inside = empty.join("wal");
         let error = refused(member(&empty, Some(&inside)));
         assert!(matches!(error, RestoreError::WalDirInDataDir { .. }));

@@ -7,7 +7,10 @@
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_raftfiles::restore::{self as raft, RestoredCluster, founding_member};
 use etcd_schema::Member;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv6Addr,
+};
 
 /// What is wrong with the description of the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +57,9 @@ impl Explain for ClusterError {
                 advise!("give all members of the new cluster" => Members)
             }
             Self::Url { .. } => advise!("give peer URLs of the form https://host:2380"),
-            Self::DuplicateUrl { .. } => advise!("give each member peer URLs of its own"),
+            Self::DuplicateUrl { .. } => {
+                advise!("give each member peer URLs of its own" => Members)
+            }
             Self::Raft(error) => error.advice(),
             Self::UnknownName { .. } => advise!("use one of the members' names"),
             Self::NameAsFolder { .. } => advise!("restore this member alone" => OneMember),
@@ -107,11 +112,9 @@ pub fn find_member<'a>(
 /// Checks `--initial-advertise-peer-urls` (a comma list) against the URLs of `member`: they must be
 /// the same set, as text or after host names are resolved.
 pub fn check_advertised(member: &Member, advertised: &str) -> Result<(), ClusterError> {
-    let mut urls: Vec<String> = advertised.split(',').map(|url| url.trim().to_owned()).collect();
+    let urls = advertised.split(',').map(|url| normalize_url(&member.name, url.trim()));
+    let mut urls = urls.collect::<Result<Vec<_>, _>>()?;
     urls.sort();
-    for url in &urls {
-        check_url(&member.name, url)?;
-    }
     if urls == member.peer_urls || resolved(&urls) == resolved(&member.peer_urls) {
         return Ok(());
     }
@@ -146,29 +149,65 @@ fn parse_items(initial_cluster: &str) -> Result<BTreeMap<String, Vec<String>>, C
             Some((name, url)) if !name.is_empty() => (name.trim(), url.trim()),
             _ => return Err(ClusterError::Item { item: item.to_owned() }),
         };
-        check_url(name, url)?;
-        if !seen.insert(url.to_owned()) {
-            return Err(ClusterError::DuplicateUrl { url: url.to_owned() });
+        let url = normalize_url(name, url)?;
+        if !seen.insert(url.clone()) {
+            return Err(ClusterError::DuplicateUrl { url });
         }
-        by_name.entry(name.to_owned()).or_default().push(url.to_owned());
+        by_name.entry(name.to_owned()).or_default().push(url);
     }
     by_name.values_mut().for_each(|urls| urls.sort());
     if by_name.is_empty() { Err(ClusterError::Empty) } else { Ok(by_name) }
 }
 
-/// The rules of etcd (`pkg/types/urls.go`): http, https, unix or unixs; host:port; no path.
-fn check_url(name: &str, url: &str) -> Result<(), ClusterError> {
-    let why = match url.split_once("://") {
-        None => "it has no scheme (http, https)",
-        Some(("unix" | "unixs", address)) if !address.is_empty() => return Ok(()),
-        Some(("http" | "https", address)) => match address.rsplit_once(':') {
-            _ if address.contains('/') => "it has a path",
-            Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => return Ok(()),
-            _ => "its address is not of the form host:port",
-        },
-        Some(_) => "its scheme is not http, https, unix or unixs",
+/// Checks a URL by the rules of etcd (`pkg/types/urls.go`): http, https, unix or unixs; host:port; no path. Returns it as etcd
+/// writes it, which is what member ids are made of.
+fn normalize_url(name: &str, url: &str) -> Result<String, ClusterError> {
+    let refuse = |why| ClusterError::Url { name: name.to_owned(), url: url.to_owned(), why };
+    let (scheme, address) =
+        url.split_once("://").ok_or_else(|| refuse("it has no scheme (http, https)"))?;
+    let scheme = scheme.to_ascii_lowercase();
+    match scheme.as_str() {
+        "http" | "https" => check_address(address),
+        "unix" | "unixs" => check_socket_name(address),
+        _ => Err("its scheme is not http, https, unix or unixs"),
+    }
+    .map_err(refuse)?;
+    Ok(format!("{scheme}://{address}"))
+}
+
+fn check_address(address: &str) -> Result<(), &'static str> {
+    if address.contains('/') {
+        return Err("it has a path");
+    }
+    let parts = address.rsplit_once(':').filter(|(host, port)| {
+        !host.is_empty() && !port.starts_with('+') && port.parse::<u16>().is_ok()
+    });
+    let (host, _) = parts.ok_or("its address is not of the form host:port")?;
+    let Some(bracketed) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) else {
+        return check_host_name(host);
     };
-    Err(ClusterError::Url { name: name.to_owned(), url: url.to_owned(), why })
+    let (ip, interface) = bracketed.split_once("%25").unwrap_or((bracketed, ""));
+    ip.parse::<Ipv6Addr>().map_err(|_| "what stands in brackets is no IPv6 address")?;
+    check_host_name(interface)
+}
+
+/// A socket is a path, or a name in etcd's working directory that looks like `host:port`.
+fn check_socket_name(address: &str) -> Result<(), &'static str> {
+    match address.split('/').next().unwrap_or_default() {
+        _ if address.is_empty() => Err("it names no socket"),
+        name if name.contains(':') => check_address(name),
+        name => check_host_name(name),
+    }
+}
+
+/// Go's parser lets some more characters pass, such as those of `$HOST`, but no member could be reached under such a name.
+fn check_host_name(host: &str) -> Result<(), &'static str> {
+    match host.chars().find(|c| !c.is_alphanumeric() && !matches!(c, '-' | '.' | '_')) {
+        None => Ok(()),
+        Some(':') => Err("it has two ports, or an IPv6 address that is not in brackets"),
+        Some('$' | '{' | '<' | '%') => Err("it has a variable that was not filled in"),
+        Some(_) => Err("its host has a blank, or another character that no host name has"),
+    }
 }
 
 #[cfg(test)]
@@ -198,12 +237,42 @@ mod tests {
     }
 
     #[test]
+    fn what_etcd_takes_is_taken_and_written_as_etcd_writes_it() {
+        for url in [
+            "http://[fd00::1]:1",
+            "http://[fe80::1%25eth0]:1",
+            "https://Etcd_0.a-b.:1",
+            "unix://m1:1",
+            "unixs:///run/m 1",
+        ] {
+            assert_eq!(normalize_url("m", url).unwrap(), url);
+        }
+        assert_eq!(normalize_url("m", "HTTP://a:1").unwrap(), "http://a:1");
+    }
+
+    #[test]
     fn what_etcd_refuses_is_refused() {
         let error = |text: &str| parse_cluster(text, "t", &[]).unwrap_err();
         assert_eq!(error(""), ClusterError::Empty);
         assert!(matches!(error("m1"), ClusterError::Item { .. }));
         assert!(matches!(error("=http://a:1"), ClusterError::Item { .. }));
-        for url in ["a:1", "ftp://a:1", "http://a", "http://a:1/x", "http://:1", "http://a:70000"] {
+        for url in [
+            "a:1",
+            "ftp://a:1",
+            "http://a",
+            "http://a:1/x",
+            "http://:1",
+            "http://a:70000",
+            "http://fd00::1:2380",
+            "http://${HOST}:2380",
+            "http://10.0.0.1:2380:2380",
+            "http://a b:2380",
+            "http://[a]:1",
+            "http://[fe80::1%eth0]:1",
+            "http://a:+1",
+            "http://a#b:1",
+            "unix://a b",
+        ] {
             assert!(matches!(error(&format!("m={url}")), ClusterError::Url { .. }), "{url}");
         }
         let twice = error("m1=http://a:1,m2=http://a:1");

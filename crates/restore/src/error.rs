@@ -44,6 +44,9 @@ pub enum RestoreError {
     /// `--bump-revision` leads past the greatest revision.
     #[error("revision {revision} cannot be raised by {by}")]
     BumpTooFar { revision: Revision, by: u64 },
+    /// Without locks, what a killed run has left cannot be told from what a running one writes.
+    #[error("{} exists, and its file system has no locks to tell whether another run is writing it", path.display())]
+    MaybeBusy { path: PathBuf },
     /// The file system said no.
     #[error("cannot {action} {}", path.display())]
     Io {
@@ -72,6 +75,7 @@ impl Explain for RestoreError {
             Self::NotEmpty { .. }
             | Self::Exists { .. }
             | Self::Busy { .. }
+            | Self::MaybeBusy { .. }
             | Self::NotOurs { .. }
             | Self::Leftover { .. } => FailureKind::Refused,
             Self::Cluster(_)
@@ -92,6 +96,9 @@ impl Explain for RestoreError {
             }
             Self::WalDirInDataDir { .. } => {
                 advise!("leave it out, or give one outside of the data directory" => WalDir)
+            }
+            Self::MaybeBusy { .. } => {
+                advise!("remove it if no other run is at work, here or on another machine")
             }
             Self::Busy { .. } => advise!("wait for the other run to end"),
             Self::Leftover { .. } => {

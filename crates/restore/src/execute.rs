@@ -8,6 +8,7 @@ use crate::{
     ahead::free_in,
     database::{self, Amendment, BuiltDatabase, DatabaseError, Rewrite},
     error::RestoreError,
+    owner::DirectoryOwner,
     plan::{Destination, RestorePlan},
     staging::{Staging, Target, absolute, io_error, make_dir},
 };
@@ -55,6 +56,7 @@ pub struct Staged {
     staging: Staging,
     source: PathBuf,
     adopted: Option<Adopted>,
+    owner: Option<DirectoryOwner>,
     report: RestoreReport,
 }
 
@@ -66,6 +68,7 @@ impl Staged {
         // Nobody may look at the file while it is changed.
         drop(source);
         self.adopted.iter().try_for_each(Adopted::amend)?;
+        self.owner.iter().try_for_each(|owner| self.staging.change_owner(*owner))?;
         self.staging.commit()?;
         Ok(self.report)
     }
@@ -95,7 +98,8 @@ impl RestorePlan<'_> {
             .collect();
         let report = RestoreReport { data_dirs, database_bytes };
         let source = self.source.path().to_owned();
-        Ok(Staged { staging: layout.staging, source, adopted, report })
+        let owner = DirectoryOwner::find(&self.destination.named_dirs());
+        Ok(Staged { staging: layout.staging, source, adopted, owner, report })
     }
 
     /// Makes the empty folders, after a look at the free space.
@@ -123,7 +127,9 @@ impl RestorePlan<'_> {
         let wal_dir = wal_dir.map(|wal_dir| elsewhere(wal_dir, data_dir)).transpose()?.flatten();
         let in_existing = data_dir.is_dir();
         let tree = if in_existing { data_dir.join("member") } else { data_dir.to_owned() };
-        let mut targets: Vec<Target> = wal_dir.into_iter().map(Target::Far).collect();
+        let segment = RestoredCluster::wal_name().to_string();
+        let mut targets: Vec<Target> =
+            wal_dir.into_iter().map(|dir| Target::for_wal_dir(dir, &segment)).collect();
         targets.push(Target::Near(tree));
         let staging = Staging::begin(data_dir, &targets)?;
         let mut trees = staging.trees();

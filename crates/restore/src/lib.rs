@@ -22,6 +22,7 @@ mod execute;
 pub const BUMP_AUTO: u64 = 1_000_000_000;
 
 mod hash;
+mod owner;
 mod plan;
 mod staging;
 mod target;
@@ -32,5 +33,6 @@ pub use error::RestoreError;
 pub use etcd_raftfiles::restore::RestoredCluster;
 pub use execute::{Progress, RestoreReport, Staged};
 pub use hash::hash_restored;
+pub use owner::DirectoryOwner;
 pub use plan::{Destination, RestorePlan};
 pub use target::{TargetVersion, release_of};

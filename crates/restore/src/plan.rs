@@ -17,7 +17,7 @@ pub enum Destination {
         name: String,
         /// Its data directory: absent or empty.
         data_dir: PathBuf,
-        /// Its WAL directory, if that is not `member/wal` of the data directory: absent.
+        /// Its WAL directory, if that is not `member/wal` of the data directory: absent or empty.
         wal_dir: Option<PathBuf>,
     },
     /// All members: `dir/<name>` for each.
@@ -28,6 +28,14 @@ pub enum Destination {
 }
 
 impl Destination {
+    /// All directories that the user named, the one for the data first.
+    pub fn named_dirs(&self) -> Vec<&Path> {
+        match self {
+            Self::Member { data_dir, wal_dir: Some(wal_dir), .. } => vec![data_dir, wal_dir],
+            _ => vec![self.path()],
+        }
+    }
+
     /// The directory that the user named.
     pub(crate) fn path(&self) -> &Path {
         match self {

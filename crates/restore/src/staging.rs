@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   TARGET.part/            or TARGET/.lifeboat-part/ where TARGET exists, so that its owner, its
-//!     lifeboat-staging        modes and its mount stay; and WAL-DIR.part/, on its own file system
+//!     lifeboat-staging        modes and its mount stay; and the same for a WAL directory
 //!     placing
 //!     0, 1, …                 what is being built
 //! ```
@@ -14,8 +14,9 @@
 //! * A staging folder is locked while its run lives, so two runs never share one. Only folders with
 //!   our marker are cleared; anything else of that name is left alone and refused.
 
-use crate::error::RestoreError;
-use rustix::fs::{FlockOperation, OFlags, flock};
+use crate::{error::RestoreError, owner::DirectoryOwner};
+use durable::LockOutcome;
+use rustix::fs::OFlags;
 use std::{
     ffi::OsString,
     fs::{self, DirBuilder, File, OpenOptions},
@@ -37,12 +38,22 @@ pub(crate) enum Target {
     Near(PathBuf),
     /// Perhaps on another: it is staged beside itself.
     Far(PathBuf),
+    /// One file in an empty folder, which may be a mount point: it is staged inside that folder.
+    FarFile(PathBuf),
 }
 
 impl Target {
+    /// The target of a WAL directory whose one segment is called `segment`.
+    pub(crate) fn for_wal_dir(wal_dir: PathBuf, segment: &str) -> Self {
+        match wal_dir.join(INSIDE).exists() || check_empty(&wal_dir).is_ok() {
+            true => Self::FarFile(wal_dir.join(segment)),
+            false => Self::Far(wal_dir),
+        }
+    }
+
     fn path(&self) -> &Path {
         match self {
-            Self::Near(path) | Self::Far(path) => path,
+            Self::Near(path) | Self::Far(path) | Self::FarFile(path) => path,
         }
     }
 }
@@ -50,6 +61,8 @@ impl Target {
 /// A tree, and where it goes.
 #[derive(Clone, Debug)]
 struct Move {
+    /// The folder that is filled: `staged` itself, or the one around it if that is a file.
+    built_in: PathBuf,
     staged: PathBuf,
     target: PathBuf,
 }
@@ -76,20 +89,29 @@ impl Staging {
             Self { folders: vec![Folder::claim(root)?], moves: Vec::new(), keep: false };
         for (number, target) in targets.iter().enumerate() {
             let path = absolute(target.path())?;
-            if let Target::Far(_) = target {
-                staging.folders.push(Folder::claim(beside(&path))?);
+            match target {
+                Target::Near(_) => {}
+                Target::Far(_) => staging.folders.push(Folder::claim(beside(&path))?),
+                Target::FarFile(_) => {
+                    staging.folders.push(Folder::claim(path.with_file_name(INSIDE))?);
+                }
             }
             let folder = match target {
                 Target::Near(_) => &staging.folders[0],
-                Target::Far(_) => staging.folders.last().expect("it was just put there"),
+                _ => staging.folders.last().expect("it was just put there"),
             };
-            staging.moves.push(Move { staged: folder.path.join(number.to_string()), target: path });
+            let built_in = folder.path.join(number.to_string());
+            let staged = match (target, path.file_name()) {
+                (Target::FarFile(_), Some(name)) => built_in.join(name),
+                _ => built_in.clone(),
+            };
+            staging.moves.push(Move { built_in, staged, target: path });
         }
         staging.keep = true;
         staging.take_back_placed()?;
         staging.keep = false;
-        if inside {
-            check_empty(&place)?;
+        for folder in staging.folders.iter().filter(|folder| folder.path.ends_with(INSIDE)) {
+            check_empty(folder.path.parent().expect("it lies inside a folder"))?;
         }
         for tree in &staging.moves {
             if tree.target.symlink_metadata().is_ok() {
@@ -97,18 +119,27 @@ impl Staging {
             }
         }
         staging.folders.iter().try_for_each(Folder::clear)?;
-        staging.moves.iter().try_for_each(|tree| make_dir(&tree.staged))?;
+        staging.moves.iter().try_for_each(|tree| make_dir(&tree.built_in))?;
         Ok(staging)
     }
 
     /// Where the trees are built, in the order of the targets.
     pub(crate) fn trees(&self) -> Vec<PathBuf> {
-        self.moves.iter().map(|tree| tree.staged.clone()).collect()
+        self.moves.iter().map(|tree| tree.built_in.clone()).collect()
     }
 
     /// Makes all trees durable.
     pub(crate) fn sync(&self) -> Result<(), RestoreError> {
         self.moves.iter().try_for_each(|tree| sync_tree(&tree.staged))
+    }
+
+    /// Gives all that was built to `owner`, as far as this process may.
+    pub(crate) fn change_owner(&self, owner: DirectoryOwner) -> Result<(), RestoreError> {
+        self.folders.iter().try_for_each(|folder| {
+            owner
+                .take_subfolders(&folder.handle)
+                .map_err(io_error("change owners in", &folder.path))
+        })
     }
 
     /// Puts all trees, which must be [synced](Self::sync), in place. The last rename is the commit; if
@@ -119,7 +150,7 @@ impl Staging {
         }
         self.folders.iter().try_for_each(Folder::sync_made_parents)?;
         for number in 0..self.moves.len() {
-            let Move { staged, target } = &self.moves[number];
+            let Move { staged, target, .. } = &self.moves[number];
             let renamed = fs::rename(staged, target).map_err(|error| match error.kind() {
                 io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotADirectory => {
                     RestoreError::Exists { path: target.clone() }
@@ -146,7 +177,7 @@ impl Staging {
 
     fn write_placing(&self) -> Result<(), RestoreError> {
         let mut text = String::new();
-        for Move { staged, target } in &self.moves {
+        for Move { staged, target, .. } in &self.moves {
             let path = target.to_str().ok_or_else(|| RestoreError::NotUtf8(target.clone()))?;
             text += &format!("{} {path}\n", wal_bytes(staged).unwrap_or(0));
         }
@@ -181,6 +212,9 @@ impl Staging {
             if tree.staged.exists() {
                 fs::remove_dir_all(&tree.staged).map_err(io_error("remove", &tree.staged))?;
             }
+            if tree.built_in != tree.staged && !tree.built_in.exists() {
+                make_dir(&tree.built_in)?;
+            }
             tree.take_back().map_err(io_error("take back", target))?;
         }
         Ok(())
@@ -206,7 +240,7 @@ impl Move {
 struct Folder {
     path: PathBuf,
     /// Holds the lock.
-    _lock: File,
+    handle: File,
     /// Folders above it that this run made, innermost first; removed if nothing comes of them.
     made_parents: Vec<PathBuf>,
 }
@@ -215,12 +249,12 @@ impl Folder {
     /// Makes and locks the folder, or takes over what a dead run left.
     fn claim(path: PathBuf) -> Result<Self, RestoreError> {
         let made_parents = make_parents(&path)?;
-        let claimed = lock_folder(&path).and_then(|lock| {
-            check_ours(&path)?;
+        let claimed = lock_folder(&path).and_then(|(lock, is_new)| {
+            check_ours(&path, is_new)?;
             Ok(lock)
         });
         match claimed {
-            Ok(lock) => Ok(Self { path, _lock: lock, made_parents }),
+            Ok(lock) => Ok(Self { path, handle: lock, made_parents }),
             Err(error) => {
                 remove_empty(&made_parents);
                 Err(error)
@@ -256,15 +290,14 @@ impl Folder {
 }
 
 /// Makes `path` if need be and locks it. A run that ends removes its folder, so what was locked must
-/// still be what the name says.
-fn lock_folder(path: &Path) -> Result<File, RestoreError> {
+/// still be what the name says. Returns whether it was made just now, too.
+fn lock_folder(path: &Path) -> Result<(File, bool), RestoreError> {
     loop {
-        match DirBuilder::new().mode(0o700).create(path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(io_error("create", path)(error));
-            }
-            _ => {}
-        }
+        let is_new = match DirBuilder::new().mode(0o700).create(path) {
+            Ok(()) => true,
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
+            Err(error) => return Err(io_error("create", path)(error)),
+        };
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW;
         let mut options = OpenOptions::new();
         let opened = options.read(true).custom_flags(flags.bits().cast_signed()).open(path);
@@ -275,17 +308,18 @@ fn lock_folder(path: &Path) -> Result<File, RestoreError> {
             }
             opened => opened.map_err(io_error("open", path))?,
         };
-        match flock(&folder, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => {
-                return Err(RestoreError::Busy { path: path.to_owned() });
+        match durable::try_lock(&folder).map_err(io_error("lock", path))? {
+            LockOutcome::Locked => {}
+            LockOutcome::Unsupported if is_new => {}
+            LockOutcome::Unsupported => {
+                return Err(RestoreError::MaybeBusy { path: path.to_owned() });
             }
-            Err(errno) => return Err(io_error("lock", path)(errno.into())),
+            LockOutcome::Busy => return Err(RestoreError::Busy { path: path.to_owned() }),
         }
         let locked = folder.metadata().map_err(io_error("inspect", path))?;
         let named = path.symlink_metadata().ok();
         if named.is_some_and(|named| (named.dev(), named.ino()) == (locked.dev(), locked.ino())) {
-            return Ok(folder);
+            return Ok((folder, is_new));
         }
     }
 }
@@ -295,12 +329,14 @@ fn is_symlink(path: &Path) -> bool {
 }
 
 /// Marks a fresh folder as ours, and refuses one with content that bears no mark.
-fn check_ours(path: &Path) -> Result<(), RestoreError> {
+fn check_ours(path: &Path, is_new: bool) -> Result<(), RestoreError> {
     let marker = path.join(MARKER);
     let owner = path.metadata().map_err(io_error("inspect", path))?.uid();
     let mut entries = fs::read_dir(path).map_err(io_error("list", path))?;
     let ours = marker.symlink_metadata().is_ok_and(|marker| marker.is_file());
-    if owner != rustix::process::geteuid().as_raw() || !ours && entries.next().is_some() {
+    // Shares show a new folder with an owner of their own choice: that of the mount, or nobody in place of root.
+    let is_foreign = !is_new && owner != rustix::process::geteuid().as_raw();
+    if is_foreign || !ours && entries.next().is_some() {
         return Err(RestoreError::NotOurs { path: path.to_owned() });
     }
     fs::write(&marker, b"").map_err(io_error("write", &marker))
@@ -334,7 +370,7 @@ pub(crate) fn check_absent_or_empty(place: &Path, far: Option<&Path>) -> Result<
     if inside {
         check_empty(&place)?;
     }
-    match far.filter(|far| far.symlink_metadata().is_ok()) {
+    match far.filter(|far| far.symlink_metadata().is_ok() && check_empty(far).is_err()) {
         Some(far) => Err(RestoreError::Exists { path: far.to_owned() }),
         None => Ok(()),
     }
@@ -357,8 +393,11 @@ fn beside(target: &Path) -> PathBuf {
 }
 
 /// Bytes of the one WAL segment in a tree that nobody has run on: a data directory, its `member`
-/// folder, or a WAL directory.
+/// folder, a WAL directory, or the segment itself.
 fn wal_bytes(tree: &Path) -> Option<u64> {
+    if tree.is_file() {
+        return Some(tree.metadata().ok()?.len());
+    }
     let places = ["member/wal", "wal", ""];
     let wal = places.iter().map(|place| tree.join(place)).find(|place| place.is_dir())?;
     let mut entries = fs::read_dir(wal).ok()?.filter_map(Result::ok);
@@ -565,25 +604,31 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_on_another_file_system_is_staged_there_and_taken_back_there() {
-        let (here, there) =
-            (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
-        let (data, wal) = (here.path().join("data"), there.path().join("wal"));
-        let targets = [Target::Far(wal.clone()), Target::Near(data.clone())];
-        let begin = || {
-            let staging = Staging::begin(&data, &targets).unwrap();
-            fs::write(staging.trees()[0].join("0.wal"), b"wal").unwrap();
-            staging
-        };
-        let staging = begin();
-        staging.write_placing().unwrap();
-        fs::rename(&staging.moves[0].staged, &staging.moves[0].target).unwrap();
-        killed(staging);
-        assert!(wal.exists() && !data.exists());
-        begin().commit().unwrap();
-        assert_eq!(
-            (names(here.path()), names(there.path())),
-            (vec!["data".into()], vec!["wal".into()])
-        );
+    fn a_wal_on_another_file_system_is_staged_there_and_taken_back_there() {
+        for wal_dir_exists in [false, true] {
+            let (here, there) =
+                (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+            let (data, wal) = (here.path().join("data"), there.path().join("wal"));
+            if wal_dir_exists {
+                fs::create_dir(&wal).unwrap();
+            }
+            let begin = || {
+                let targets =
+                    [Target::for_wal_dir(wal.clone(), "0.wal"), Target::Near(data.clone())];
+                let staging = Staging::begin(&data, &targets).unwrap();
+                fs::write(staging.trees()[0].join("0.wal"), b"wal").unwrap();
+                staging
+            };
+            let staging = begin();
+            staging.write_placing().unwrap();
+            fs::rename(&staging.moves[0].staged, &staging.moves[0].target).unwrap();
+            killed(staging);
+            assert!(wal.join("0.wal").exists() && !data.exists());
+            begin().commit().unwrap();
+            assert_eq!(
+                [here.path(), there.path(), &wal].map(names),
+                [["data"], ["wal"], ["0.wal"]]
+            );
+        }
     }
 }

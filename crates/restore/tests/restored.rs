@@ -287,7 +287,7 @@ fn a_learner_is_a_learner_everywhere() {
 }
 
 #[test]
-fn a_wal_directory_elsewhere_is_filled_and_an_existing_one_refused() {
+fn a_wal_directory_elsewhere_is_filled_and_a_used_one_refused() {
     let (source, dir) = (walked("3.4.23"), tempfile::tempdir().unwrap());
     let plan = |data: &str| {
         let cluster = parse_cluster("m=http://127.0.0.1:1", "t", &[]).unwrap();

@@ -8,12 +8,14 @@
 //!   `PATH.part`, which the next run takes over; its lock died with the run.
 //! * Only what looks like such a leftover is taken over: a regular file of ours, with no other name,
 //!   that nobody else may read. Anything else of that name is not touched.
-//! * Two runs that write the same `PATH` never mix: the second finds the lock and is refused.
+//! * Two runs that write the same `PATH` never mix: the second finds the lock and is refused. Where there
+//!   are no locks, it finds the file, and no leftover is taken over.
 //! * An existing `PATH` is refused at the start, and again by the rename, so that one that appeared
 //!   meanwhile is not lost.
 
 use advice::{Advice, Explain, FailureKind, advise};
-use rustix::fs::{FlockOperation, OFlags, flock};
+use durable::LockOutcome;
+use rustix::fs::OFlags;
 use std::{
     ffi::OsString,
     fs::{File, Metadata, OpenOptions, Permissions},
@@ -45,6 +47,9 @@ pub enum PartFileError {
     /// Another run holds the lock of the part file.
     #[error("another run is writing {}", part.display())]
     Busy { part: PathBuf },
+    /// Without locks, what a killed run has left cannot be told from what a running one writes.
+    #[error("{} exists, and its file system has no locks to tell whether another run is writing it", part.display())]
+    MaybeBusy { part: PathBuf },
     /// The file system said no.
     #[error("cannot {action} {}", path.display())]
     Io {
@@ -69,6 +74,9 @@ impl Explain for PartFileError {
             Self::Exists { .. } => advise!("choose another name", "replace it" => Force),
             Self::Folder { .. } => advise!("give the name of a file in it"),
             Self::NotALeftover { .. } => advise!("move it away, or choose another name"),
+            Self::MaybeBusy { .. } => {
+                advise!("remove it if no other run is at work, here or on another machine")
+            }
             Self::Busy { .. } => advise!("wait for the other run to end"),
             Self::Io { source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => advise!("make the folder first"),
@@ -175,12 +183,13 @@ fn lock_new(part: &Path) -> Result<File, PartFileError> {
     let error = |action, source| PartFileError::Io { action, path: part.to_owned(), source };
     loop {
         let Some((file, is_new)) = open_or_create(part)? else { continue };
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => {
-                return Err(PartFileError::Busy { part: part.to_owned() });
+        match durable::try_lock(&file).map_err(|e| error("lock", e))? {
+            LockOutcome::Locked => {}
+            LockOutcome::Unsupported if is_new => {}
+            LockOutcome::Unsupported => {
+                return Err(PartFileError::MaybeBusy { part: part.to_owned() });
             }
-            Err(errno) => return Err(error("lock", errno.into())),
+            LockOutcome::Busy => return Err(PartFileError::Busy { part: part.to_owned() }),
         }
         let locked = file.metadata().map_err(|e| error("inspect", e))?;
         let named = part.symlink_metadata().ok();
