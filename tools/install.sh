@@ -211,6 +211,7 @@ want_test() {
   want git git
   want node nodejs
   want strace strace
+  want rpmbuild rpm
   want python3 python3
   want_package python3-pip
   want_package python3-yaml

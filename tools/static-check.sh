@@ -25,26 +25,7 @@ ip link set lo up
 mkdir -p "$root"
 cp "$binary" "$root/lifeboat"
 
-# A name server that knows one name, and says of every other that there is none.
-cat >"$work/dns.py" <<'PY'
-import socket, struct
-server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-server.bind(("127.0.0.1", 53))
-print("ready", flush=True)
-while True:
-    query, client = server.recvfrom(4096)
-    at, labels = 12, []
-    while query[at]:
-        labels.append(query[at + 1:at + 1 + query[at]].decode().lower())
-        at += 1 + query[at]
-    question, kind = query[12:at + 5], struct.unpack(">H", query[at + 1:at + 3])[0]
-    known = labels == ["by-dns", "example"]
-    answers = [b"\xc0\x0c" + struct.pack(">HHIH", 1, 1, 60, 4) + bytes([127, 0, 0, 1])] if known and kind == 1 else []
-    flags = 0x8580 | (0 if known else 3)
-    head = query[:2] + struct.pack(">HHHHH", flags, 1, len(answers), 0, 0)
-    server.sendto(head + question + b"".join(answers), client)
-PY
-python3 "$work/dns.py" >"$work/dns.log" 2>&1 &
+python3 "$(dirname "$self")/name-server.py" >"$work/dns.log" 2>&1 &
 "${LIFEBOAT_ETCD_3_5:?run: env=\$(tools/install.sh test) && eval \"\$env\"}/etcd" --data-dir "$work/etcd" >"$work/etcd.log" 2>&1 &
 for _ in $(seq 1200); do
   grep -q ready "$work/dns.log" && [ "$(curl -s 127.0.0.1:2379/health)" != '' ] && break
@@ -53,11 +34,12 @@ done
 
 export LIFEBOAT_DIAL_TIMEOUT=20s LIFEBOAT_COMMAND_TIMEOUT=20s # on a machine that is busy
 failed=0
-# expect CODE NAME WHAT: how asking the etcd under that name ends.
+# expect CODE NAME WHAT: how asking the etcd under that name ends. NAME may be a flag that finds the name.
 expect() {
-  local code=0
-  timeout 60 chroot "$root" /lifeboat endpoint health --endpoints "http://$2:2379" >"$work/out" 2>&1 || code=$?
-  if [ "$code" = 4 ] && ! grep -q 'cannot look up the host' "$work/out"; then code='4, without the reason'; fi
+  local code=0 flag=$2
+  [[ $flag = --* ]] || flag=--endpoints=http://$2:2379
+  timeout 60 chroot "$root" /lifeboat endpoint health "$flag" >"$work/out" 2>&1 || code=$?
+  if [ "$code" = 4 ] && ! grep -qE 'cannot look up the host|SRV record' "$work/out"; then code='4, without the reason'; fi
   if [ "$code" = "$1" ]; then
     echo "ok: $3"
   else
@@ -79,6 +61,14 @@ expect 0 etcd-1 'its alias'
 expect 0 by-dns.example 'a name that only the name server knows'
 expect 4 unknown.example 'a name that nobody knows is an error'
 
+expect 0 --discovery-srv=example 'endpoints by SRV records'
+LIFEBOAT_DISCOVERY_SRV_NAME=large expect 0 --discovery-srv=example 'SRV records that need TCP'
+LIFEBOAT_DISCOVERY_SRV_NAME=other expect 4 --discovery-srv=example 'a service without SRV records is an error'
+LIFEBOAT_INSECURE_DISCOVERY=false LIFEBOAT_INSECURE_SKIP_TLS_VERIFY=true \
+  expect 4 --discovery-srv=example 'secure discovery takes no endpoint without TLS'
+echo 'search other example' >>"$root/etc/resolv.conf"
+expect 0 --discovery-srv=short 'SRV records in a search domain'
+
 echo 'hosts: mymachines mdns4_minimal [NOTFOUND=return] resolve [!UNAVAIL=return] files myhostname sss dns' >"$root/etc/nsswitch.conf"
 expect 0 etcd-1.example 'modules of nsswitch.conf that are not there are passed over: /etc/hosts'
 expect 0 by-dns.example 'modules of nsswitch.conf that are not there are passed over: DNS'
@@ -96,6 +86,7 @@ expect 4 unknown.example 'modules of another glibc are not loaded: an unknown na
 
 echo 'nameserver 127.0.0.9' >"$root/etc/resolv.conf"
 expect 4 unknown.example 'a name server that does not answer is an error'
+expect 4 --discovery-srv=example 'for SRV records too'
 expect 0 etcd-1 '/etc/hosts works without a name server'
 
 exit "$failed"

@@ -64,7 +64,7 @@ stop_everything
 run mv data data.lost
 
 tell "5. What would be restored, how old it is, and what is lost:"
-run lifeboat restore --plan
+run lifeboat restore --dry-run
 
 tell "   All members are restored from it, in one pass. No etcd runs meanwhile. Names and URLs are those of the backup."
 tell "   (The revision is raised above what clients have seen, unless one says not to. Here it is left as it was, so

@@ -121,7 +121,8 @@ pub async fn fetch(
 ) -> Result<Snapshot<Fetched>, FetchError> {
     match from {
         From::Backup { store, manifest } => {
-            fetch_backup(store, manifest, identities, dir, watcher).await
+            let file = room::create_temporary(dir, manifest.db.bytes)?;
+            fetch_backup_into(store, manifest, identities, &file, dir, watcher).await
         }
         From::Object { store, path } => fetch_object(store, path, identities, dir, watcher).await,
         From::File(path) => {
@@ -161,15 +162,16 @@ pub async fn fetch_include(
     Ok(Some(unpacking.await.expect("unpacking does not panic")?))
 }
 
-async fn fetch_backup(
+/// Decodes a backup into an empty `file` of the caller's, which lies in `dir`.
+pub async fn fetch_backup_into(
     store: &Store,
     manifest: &Manifest,
     identities: &Identities,
+    file: &File,
     dir: &Path,
     watcher: &Watcher,
 ) -> Result<Snapshot<Fetched>, FetchError> {
     let path = manifest.db_path();
-    let file = room::create_temporary(dir, manifest.db.bytes)?;
     let progress = {
         let watcher = watcher.clone();
         move |bytes| watcher.tell(Event::Received(bytes))
@@ -181,7 +183,7 @@ async fn fetch_backup(
     let read = codec::download(store, &path, &expected, identities, output, progress).await?;
     read.output.finish().map_err(write)?;
     let name = PathBuf::from(format!("{}/{path}", store.url().trim_end_matches('/')));
-    let snapshot = Snapshot::of_temporary(&name, &file)?;
+    let snapshot = Snapshot::of_temporary(&name, file)?;
     Ok(match known_digests(manifest, &snapshot) {
         Some(digests) => snapshot.with_digests(digests),
         None => snapshot,

@@ -1,10 +1,11 @@
-//! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey` and `restore`: the repository.
+//! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey`, `export` and `restore`: the repository.
 
 mod args;
 mod backup;
 mod copy;
 mod encoding;
 mod events;
+mod export;
 mod keep;
 mod list;
 mod policy;
@@ -18,6 +19,7 @@ pub(crate) use args::{IdentityArgs, RepositoryArgs, one_cluster, place, setting}
 pub(crate) use backup::BackupArgs;
 pub(crate) use copy::CopyArgs;
 pub(crate) use events::Show;
+pub(crate) use export::ExportArgs;
 pub(crate) use keep::KeepArgs;
 pub(crate) use list::{ListArgs, warn_fallen, warn_unreadable};
 pub(crate) use prune::PruneArgs;

@@ -8,8 +8,10 @@ use crate::{
     context::{CommandContext, InvokedAs},
     etcd_version::{EtcdVersion, find_version_flag},
     exit_codes::{ExitCodes, etcd_code_of_usage},
-    live, member_data,
+    live, manuals, member_data,
     output::{self, Format, Style},
+    quiet,
+    real_tool::{describe_stand_in, exec_real_tool, find_real_tool},
     recover::RecoverCommand,
     report::Failure,
     serve,
@@ -20,8 +22,8 @@ use std::process::ExitCode;
 /// Back up etcd clusters and bring them back
 ///
 /// Called through a link named `etcdctl` or `etcdutl`, it takes that tool's command line for the
-/// commands below. Settings come from flags, then LIFEBOAT_* variables, then ETCDCTL_* variables, then
-/// the config file.
+/// commands below, and passes other commands on to the real tool. Settings come from flags, then
+/// LIFEBOAT_* variables, then ETCDCTL_* variables, then the config file.
 ///
 /// Exit codes: 0 success; 1 failed; 2 wrong usage; 3 damage found, or members differ; 4 the cluster or the
 /// store cannot be reached; 5 refused, as it would overwrite or expose something; 130 interrupted.
@@ -42,6 +44,13 @@ pub(crate) struct Cli {
     /// etcd 3.6 has marked with its storage version is described as 3.6 does.
     #[arg(long, global = true, value_enum, value_name = "VERSION")]
     etcd_version: Option<EtcdVersion>,
+
+    /// Print only warnings, errors and what is asked for; for cron
+    ///
+    /// Progress and notes are left out. So is the report of a command that makes, checks or removes
+    /// backups, unless it fails, is a dry run, or --write-out is given.
+    #[arg(short, long, global = true)]
+    quiet: bool,
 
     /// Accepted wherever etcdctl takes it; see `member list`
     #[arg(long, global = true, hide = true)]
@@ -70,6 +79,7 @@ pub(crate) enum Command {
     Restore(backups::RestoreArgs),
     Repair(member_data::RepairArgs),
     Log(member_data::LogArgs),
+    Export(backups::ExportArgs),
     Prune(backups::PruneArgs),
     Keep(backups::KeepArgs),
     Copy(backups::CopyArgs),
@@ -79,6 +89,8 @@ pub(crate) enum Command {
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Config(serve::ConfigCommand),
+    Completions(manuals::CompletionsArgs),
+    ManPages(manuals::ManPagesArgs),
     /// Print Lifeboat's version
     Version,
     #[cfg(feature = "operator")]
@@ -93,7 +105,7 @@ const VERSION_LINE: &str = concat!("lifeboat ", env!("CARGO_PKG_VERSION"), "\n")
 const ETCD_COMMANDS: [&str; 4] = ["snapshot", "member", "endpoint", "cluster-health"];
 
 /// The commands that never connect to an etcd; where one has subcommands, none of these does.
-const OFFLINE_COMMANDS: [&str; 26] = [
+const OFFLINE_COMMANDS: &[&str] = &[
     "snapshot status",
     "snapshot verify",
     "snapshot hashkv",
@@ -104,6 +116,7 @@ const OFFLINE_COMMANDS: [&str; 26] = [
     "restore",
     "repair",
     "log",
+    "export",
     "prune",
     "keep",
     "copy",
@@ -115,6 +128,8 @@ const OFFLINE_COMMANDS: [&str; 26] = [
     "recover adopt",
     "serve",
     "config",
+    "completions",
+    "man-pages",
     "version",
     "operator",
     "backup-job",
@@ -135,6 +150,22 @@ fn hide_connection_flags(flags: &[Arg], command: clap::Command, path: &str) -> c
 }
 
 impl Command {
+    /// Whether the command's output only reports what it has done, and is not what it was run for.
+    fn only_reports(&self) -> bool {
+        match self {
+            Self::Snapshot(SnapshotCommand::Save(_) | SnapshotCommand::Verify(_))
+            | Self::Backup(_)
+            | Self::Verify(_)
+            | Self::Export(_)
+            | Self::Copy(_)
+            | Self::Rekey(_) => true,
+            Self::Snapshot(SnapshotCommand::Restore(args)) => !args.new_cluster.dry_run,
+            Self::Restore(args) => !args.new_cluster.dry_run,
+            Self::Prune(args) => !args.dry_run,
+            _ => false,
+        }
+    }
+
     /// Chooses whose exit codes the command ends with. Those of etcd's tools are for scripts that call the program by the
     /// name of such a tool, and say for which release they were written.
     fn exit_codes(&self, invoked_as: InvokedAs, release: Option<EtcdVersion>) -> ExitCodes {
@@ -165,11 +196,16 @@ impl Cli {
 
     /// Parses the process's arguments. Ends the program if they are wrong or ask for help.
     pub(crate) fn parse_or_exit(invoked_as: InvokedAs) -> Self {
-        let mut commands = Self::build_commands();
-        let arguments = rewrite_arguments(&commands, std::env::args_os());
-        let parsed = commands.try_get_matches_from_mut(arguments);
+        // In etcd's tools a flag may be given twice, and the last one counts.
+        let mut commands =
+            Self::build_commands().args_override_self(invoked_as == InvokedAs::EtcdTool);
+        let line = rewrite_arguments(&commands, std::env::args_os());
+        let parsed = commands.try_get_matches_from_mut(line.arguments);
         let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
         parsed.map_err(|error| error.format(&mut commands)).unwrap_or_else(|error| {
+            if invoked_as == InvokedAs::EtcdTool {
+                pass_on_if_foreign(&error, line.has_own_command);
+            }
             let exit_code = exit_code_of_usage(invoked_as, &error);
             // A key begins with dashes, so clap takes it for a flag, and its message would repeat the key.
             if userfile::holds_key(&error.to_string()) {
@@ -180,10 +216,7 @@ impl Cli {
             // A failure to print leaves nothing better to do than to end.
             let _ = error.print();
             if invoked_as == InvokedAs::EtcdTool && error.kind() == ErrorKind::InvalidSubcommand {
-                stderr_line!(
-                    "help: this is lifeboat under the name of an etcd tool; it stands in for \
-                     snapshot, member list, endpoint and cluster-health only"
-                );
+                stderr_line!("help: {}", describe_stand_in());
             }
             std::process::exit(exit_code)
         })
@@ -198,7 +231,20 @@ impl Cli {
             Ok(style) => self.command.exit_codes(invoked_as, style.release),
             Err(_) => ExitCodes::Lifeboat,
         };
-        codes.report(style.and_then(|style| self.run_command(invoked_as, style)))
+        codes.report(style.and_then(|style| match self.quiet {
+            true => self.run_quietly(invoked_as, style),
+            false => self.run_command(invoked_as, style),
+        }))
+    }
+
+    fn run_quietly(self, invoked_as: InvokedAs, style: Style) -> Result<(), Failure> {
+        quiet::silence_progress();
+        if self.write_out.is_some() || !self.command.only_reports() {
+            return self.run_command(invoked_as, style);
+        }
+        let (outcome, report) = quiet::capture_report(|| self.run_command(invoked_as, style));
+        // The report says which backups are concerned. If it cannot be printed, the first failure is the one that counts.
+        outcome.inspect_err(|_| drop(output::print_result(&report)))
     }
 
     fn run_command(self, invoked_as: InvokedAs, style: Style) -> Result<(), Failure> {
@@ -216,6 +262,7 @@ impl Cli {
             Command::Restore(args) => args.run(&context),
             Command::Repair(args) => args.run(&context),
             Command::Log(args) => args.run(&context),
+            Command::Export(args) => args.run(&context),
             Command::Prune(args) => args.run(&context),
             Command::Keep(args) => args.run(&context),
             Command::Copy(args) => args.run(&context),
@@ -223,11 +270,41 @@ impl Cli {
             Command::Recover(command) => command.run(&context),
             Command::Serve(args) => args.run(),
             Command::Config(command) => command.run(&context),
-            Command::Version => output::print_result(VERSION_LINE),
+            Command::Completions(args) => args.run(Self::build_commands()),
+            Command::ManPages(args) => args.run(Self::build_commands()),
+            Command::Version => print_version(invoked_as),
             #[cfg(feature = "operator")]
             Command::Kubernetes(command) => command.run(&context),
         }
     }
+}
+
+fn print_version(invoked_as: InvokedAs) -> Result<(), Failure> {
+    output::print_result(VERSION_LINE)?;
+    if invoked_as == InvokedAs::EtcdTool {
+        info_line!("note: {}", describe_stand_in());
+    }
+    Ok(())
+}
+
+/// Hands the process over to etcd's own tool if there is one, and the line has a command or a flag that Lifeboat lacks.
+fn pass_on_if_foreign(error: &clap::Error, has_own_command: bool) {
+    let is_foreign = match error.kind() {
+        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => true,
+        ErrorKind::InvalidValue => !has_own_command,
+        _ => false,
+    };
+    let Some(tool) = is_foreign.then(find_real_tool).flatten() else { return };
+    if has_own_command {
+        // The user counts on Lifeboat's checks here.
+        stderr_line!(
+            "warning: lifeboat does not know one of these arguments, so {} runs the command",
+            tool.display()
+        );
+    }
+    let failure = exec_real_tool(&tool);
+    stderr_text!("{}", failure.render());
+    std::process::exit(failure.exit as i32);
 }
 
 /// The exit code for a command line that is wrong, or asks for help.
@@ -317,7 +394,7 @@ mod tests {
             assert!(help.contains(&format!("[env: LIFEBOAT_{name}, ETCDCTL_{name}]")), "{help}");
             flags += 1;
         }
-        assert_eq!(flags, 14);
+        assert_eq!(flags, 17);
     }
 
     #[test]
@@ -359,6 +436,6 @@ mod tests {
                 assert!(line.chars().count() <= 80, "{path}: {line}");
             }
         }
-        assert_eq!(with_examples, 11);
+        assert_eq!(with_examples, 12);
     }
 }

@@ -9,17 +9,25 @@
 use clap::{Arg, ArgAction, Command};
 use std::ffi::OsString;
 
+/// A command line as clap takes it.
+pub(crate) struct RewrittenLine {
+    pub(crate) arguments: Vec<OsString>,
+    /// Whether it names a command that Lifeboat has, whatever else may be wrong with it.
+    pub(crate) has_own_command: bool,
+}
+
 /// Rewrites the arguments of a process, of which the first is the program, for the command `root`. What clap understands by
 /// itself stays as it is.
 pub(crate) fn rewrite_arguments(
     root: &Command,
     arguments: impl IntoIterator<Item = OsString>,
-) -> Vec<OsString> {
+) -> RewrittenLine {
     let mut arguments = arguments.into_iter().peekable();
     let mut rewritten: Vec<OsString> = arguments.next().into_iter().collect();
     let mut end_of_command = rewritten.len();
     let mut early_flags = Vec::new();
     let mut path = vec![root];
+    let mut has_operand = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default().to_owned();
         let command = path[path.len() - 1];
@@ -41,15 +49,20 @@ pub(crate) fn rewrite_arguments(
             }
         } else {
             rewritten.push(argument);
-            if let Some(below) = command.find_subcommand(&text) {
-                path.push(below);
-                end_of_command = rewritten.len();
+            // In `get version`, the second word is no command.
+            match command.find_subcommand(&text).filter(|_| !has_operand) {
+                Some(below) => {
+                    path.push(below);
+                    end_of_command = rewritten.len();
+                }
+                None => has_operand = true,
             }
         }
     }
     rewritten.splice(end_of_command..end_of_command, early_flags);
-    let rewritten = rewritten.into_iter().filter_map(|argument| resolve_switch(&path, argument));
-    rewritten.chain(arguments).collect()
+    let mut resolved = resolve_switches(&path, rewritten);
+    resolved.extend(arguments);
+    RewrittenLine { arguments: resolved, has_own_command: !path[path.len() - 1].has_subcommands() }
 }
 
 /// Reads a truth value in any of the spellings that Go takes.
@@ -61,18 +74,24 @@ pub(crate) fn parse_go_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Writes `--switch=true` as `--switch`, and leaves `--switch=false` out.
-fn resolve_switch(path: &[&Command], argument: OsString) -> Option<OsString> {
-    let Some((name, value)) = argument.to_str().and_then(|text| text.split_once('=')) else {
-        return Some(argument);
-    };
-    let known = Flag::parse(name).and_then(|flag| flag.find_in(path));
-    let is_switch = known.is_some_and(|known| matches!(known.get_action(), ArgAction::SetTrue));
-    match parse_go_bool(value).filter(|_| is_switch) {
-        Some(true) => Some(name.into()),
-        Some(false) => None,
-        None => Some(argument),
+/// Writes `--switch=true` as `--switch`. `--switch=false` is left out, and takes back what has set the switch before.
+fn resolve_switches(path: &[&Command], arguments: Vec<OsString>) -> Vec<OsString> {
+    let mut resolved: Vec<OsString> = Vec::new();
+    for argument in arguments {
+        match argument.to_str().and_then(|text| parse_switch(path, text)) {
+            Some((name, true)) => resolved.push(name.into()),
+            Some((name, false)) => resolved.retain(|earlier| earlier != name),
+            None => resolved.push(argument),
+        }
     }
+    resolved
+}
+
+/// Splits `--switch=BOOL`.
+fn parse_switch<'a>(path: &[&Command], text: &'a str) -> Option<(&'a str, bool)> {
+    let (name, value) = text.split_once('=')?;
+    let known = Flag::parse(name)?.find_in(path)?;
+    matches!(known.get_action(), ArgAction::SetTrue).then_some((name, parse_go_bool(value)?))
 }
 
 /// Whether the flag takes the argument after it as its value.
@@ -152,7 +171,7 @@ mod tests {
     fn check(line: &str, expected: &str) {
         let arguments = line.split(' ').map(OsString::from);
         let rewritten = rewrite_arguments(&Cli::build_commands(), arguments);
-        assert_eq!(rewritten.join(OsStr::new(" ")).to_str(), Some(expected));
+        assert_eq!(rewritten.arguments.join(OsStr::new(" ")).to_str(), Some(expected));
     }
 
     #[test]
@@ -175,6 +194,7 @@ mod tests {
             "etcdutl snapshot restore --skip-hash-check f",
         );
         check("etcdutl snapshot restore f --skip-hash-check=0", "etcdutl snapshot restore f");
+        check(&format!("{restored} --skip-hash-check=false"), "etcdutl snapshot restore f");
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod hashkv;
 mod restore;
 pub(crate) mod save;
 mod status;
+mod unpack;
 mod verify;
 
 pub(crate) use hashkv::SnapshotHashKvArgs;

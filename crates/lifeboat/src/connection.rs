@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use etcd_live::{ConnectOptions, Credentials, Endpoint, Identity};
+use etcd_live::{ConnectOptions, Credentials, Endpoint, Identity, SrvDiscovery};
 use userfile::Secret;
 
 use crate::cobra_arguments::parse_go_bool;
@@ -63,7 +63,7 @@ pub(crate) struct ConnectionArgs {
     user: Option<String>,
 
     /// Password of --user [env: LIFEBOAT_PASSWORD, ETCDCTL_PASSWORD]
-    #[arg(long, help_heading = HEADING, global = true, value_name = "PASSWORD")]
+    #[arg(long, help_heading = HEADING, global = true, value_name = "PASSWORD", allow_hyphen_values = true)]
     password: Option<String>,
 
     /// Longest time to connect to a member, such as 5s or 500ms [default: 2s] [env: LIFEBOAT_DIAL_TIMEOUT, ETCDCTL_DIAL_TIMEOUT]
@@ -108,9 +108,35 @@ pub(crate) struct ConnectionArgs {
     )]
     insecure_skip_tls_verify: Option<String>,
 
-    /// Not supported: find the members by DNS
-    #[arg(long, short = 'd', global = true, value_name = "DOMAIN", hide = true)]
+    /// Take the endpoints from the SRV records of this domain [env: LIFEBOAT_DISCOVERY_SRV, ETCDCTL_DISCOVERY_SRV]
+    #[arg(long, short = 'd', help_heading = HEADING, global = true, value_name = "DOMAIN")]
     discovery_srv: Option<String>,
+
+    /// Suffix of those records, where a domain has several clusters [env: LIFEBOAT_DISCOVERY_SRV_NAME, ETCDCTL_DISCOVERY_SRV_NAME]
+    #[arg(long, help_heading = HEADING, global = true, value_name = "NAME")]
+    discovery_srv_name: Option<String>,
+
+    /// Accept SRV records of endpoints without TLS [default: true] [env: LIFEBOAT_INSECURE_DISCOVERY, ETCDCTL_INSECURE_DISCOVERY]
+    ///
+    /// If it is false, the servers' certificates must have the domain itself among their names.
+    #[arg(
+        long,
+        help_heading = HEADING,
+        global = true,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    insecure_discovery: Option<String>,
+
+    /// Accepted for scripts written for etcdctl; no request is large
+    #[arg(long, global = true, value_name = "BYTES", hide = true)]
+    max_request_bytes: Option<u64>,
+
+    /// Accepted for scripts written for etcdctl; no reply is large
+    #[arg(long, global = true, value_name = "BYTES", hide = true)]
+    max_recv_bytes: Option<u64>,
 }
 
 /// Leaves the password out.
@@ -123,10 +149,10 @@ impl std::fmt::Debug for ConnectionArgs {
 impl ConnectionArgs {
     /// Whether a flag names endpoints.
     pub(crate) fn names_endpoints(&self) -> bool {
-        !self.endpoints.is_empty()
+        !self.endpoints.is_empty() || self.discovery_srv.is_some()
     }
 
-    /// The endpoints that were given, or etcd's usual one.
+    /// The endpoints that were given, those that DNS names, or etcd's usual one.
     pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         ConnectionSettings::of_process(self).endpoints()
     }
@@ -230,7 +256,33 @@ impl<'a> ConnectionSettings<'a> {
         find_variable(flag, self.environment)
     }
 
+    /// The SRV records to ask for. They come before endpoints, as in etcdctl, but a variable does not beat a flag.
+    fn srv_discovery(&self) -> Result<Option<SrvDiscovery>, Failure> {
+        let args = self.args;
+        if args.discovery_srv.is_none() && !args.endpoints.is_empty() {
+            return Ok(None);
+        }
+        let value = |flag, given| {
+            self.find(flag, given).map(|setting| setting.value).filter(|value| !value.is_empty())
+        };
+        let Some(domain) = value("discovery-srv", args.discovery_srv.as_ref()) else {
+            return Ok(None);
+        };
+        Ok(Some(SrvDiscovery {
+            domain,
+            service_name: value("discovery-srv-name", args.discovery_srv_name.as_ref()),
+            accepts_plain: self.switch(
+                "insecure-discovery",
+                args.insecure_discovery.as_ref(),
+                true,
+            )?,
+        }))
+    }
+
     fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        if let Some(discovery) = self.srv_discovery()? {
+            return Ok(discovery.find_endpoints()?);
+        }
         let given = match self.args.endpoints.as_slice() {
             [] => None,
             endpoints => Some(endpoints.join(",")),
@@ -258,10 +310,6 @@ impl<'a> ConnectionSettings<'a> {
         &self,
         ask: &dyn Fn(&str) -> io::Result<String>,
     ) -> Result<ConnectOptions, Failure> {
-        if let Some(setting) = self.find("discovery-srv", self.args.discovery_srv.as_ref()) {
-            let what = format!("{}: finding members by DNS is not supported", setting.from);
-            return Err(usage_failure(what, "list the members with --endpoints"));
-        }
         let args = self.args;
         let defaults = ConnectOptions::default();
         let duration = |flag: &str, given: &Option<String>, default| {
@@ -294,6 +342,9 @@ impl<'a> ConnectionSettings<'a> {
         };
         options.tls.ca = self.file_path("cacert", "ca-file", args.cacert.as_ref())?.map(Into::into);
         options.tls.identity = self.client_identity()?;
+        // Whoever forges a record chooses the host's name, so the certificate has to prove the domain.
+        let secure_discovery = self.srv_discovery()?.filter(|discovery| !discovery.accepts_plain);
+        options.tls.server_name = secure_discovery.map(|discovery| discovery.domain);
         options.tls.skip_verify = self.switch(
             "insecure-skip-tls-verify",
             args.insecure_skip_tls_verify.as_ref(),
@@ -522,9 +573,11 @@ mod tests {
     }
 
     #[test]
-    fn discovery_by_dns_is_refused_and_not_ignored() {
-        let error = options(&["--discovery-srv=example.org"], &[]).unwrap_err();
-        assert_eq!(error, "--discovery-srv: finding members by DNS is not supported");
-        assert!(options(&[], &["ETCDCTL_DISCOVERY_SRV=example.org"]).is_err());
+    fn secure_discovery_wants_the_domain_in_the_certificate_unless_a_flag_names_endpoints() {
+        let domain = ["ETCDCTL_DISCOVERY_SRV=etcd.test"];
+        let server_name = |line: &[&str]| options(line, &domain).unwrap().tls.server_name;
+        assert_eq!(server_name(&[]), None);
+        assert_eq!(server_name(&["--insecure-discovery=false"]).unwrap(), "etcd.test");
+        assert_eq!(server_name(&["--insecure-discovery=false", "--endpoints=a:1"]), None);
     }
 }

@@ -14,6 +14,15 @@ macro_rules! stderr_text {
     };
 }
 
+/// Prints a line of progress or a note to stderr, unless `--quiet` is given.
+macro_rules! info_line {
+    ($($text:tt)*) => {
+        if !$crate::quiet::is_quiet() {
+            stderr_line!($($text)*);
+        }
+    };
+}
+
 mod backups;
 mod cli;
 mod cobra_arguments;
@@ -29,11 +38,14 @@ mod interrupt;
 #[cfg(feature = "operator")]
 mod kubernetes;
 mod live;
+mod manuals;
 mod member_data;
 #[cfg(feature = "operator")]
 mod operator;
 mod output;
 mod progress;
+mod quiet;
+mod real_tool;
 mod recover;
 mod report;
 mod restore_args;

@@ -96,6 +96,9 @@ pub(crate) fn render_rows(format: Format, headers: &[&str], rows: &[Vec<String>]
 /// Writes a result to stdout, without control characters. A reader that went away (`| head`) is not an error worth a
 /// message.
 pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
+    if crate::quiet::append_to_report(text) {
+        return Ok(());
+    }
     crate::stderr::clear_live_table();
     let mut stdout = io::stdout().lock();
     match stdout.write_all(escape_control_characters(text).as_bytes()).and_then(|()| stdout.flush())

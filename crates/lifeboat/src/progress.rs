@@ -1,10 +1,11 @@
 //! Progress on stderr: a bar with rate and time to go on a terminal, plain lines otherwise.
 
-use crate::output::humanize_bytes;
+use crate::{output::humanize_bytes, quiet::is_quiet};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::{
     io::IsTerminal,
     sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
 };
 
 /// How many plain lines report a task whose size is known.
@@ -13,6 +14,9 @@ const LINES: u64 = 10;
 /// Where the size is unknown, the first plain line comes after this many bytes, and each further one at twice as many.
 const FIRST_LINE_BYTES: u64 = 64 << 20;
 
+/// A task that is over sooner leaves no plain line in a log.
+const FIRST_LINE_AFTER: Duration = Duration::from_secs(2);
+
 /// The progress of one task that is measured in bytes.
 pub(crate) struct ByteProgress {
     bar: Option<ProgressBar>,
@@ -20,17 +24,24 @@ pub(crate) struct ByteProgress {
     /// How many bytes there are in all; 0 while that is unknown.
     total: AtomicU64,
     done: AtomicU64,
+    begun: Instant,
 }
 
 impl ByteProgress {
     /// Begins at 0 bytes. `what` names the task, such as `fetching`. A `total` of 0 is unknown.
     pub(crate) fn new(what: &'static str, total: u64) -> Self {
-        let bar = std::io::stderr().is_terminal().then(|| {
+        let bar = (std::io::stderr().is_terminal() && !is_quiet()).then(|| {
             let bar = ProgressBar::new(total).with_message(what);
             bar.set_style(bar_style(total));
             bar
         });
-        Self { bar, what, total: AtomicU64::new(total), done: AtomicU64::new(0) }
+        Self {
+            bar,
+            what,
+            total: AtomicU64::new(total),
+            done: AtomicU64::new(0),
+            begun: Instant::now(),
+        }
     }
 
     /// Sets how many bytes there are in all, once that is known.
@@ -54,16 +65,28 @@ impl ByteProgress {
         self.report(before, bytes);
     }
 
+    /// Names the step that follows the task, if the task was slow enough to be reported.
+    pub(crate) fn announce_step(&self, step: &str) {
+        if self.begun.elapsed() >= FIRST_LINE_AFTER {
+            self.bar.iter().for_each(ProgressBar::finish_and_clear);
+            info_line!("{step}");
+        }
+    }
+
     fn report(&self, before: u64, after: u64) {
         let total = self.total.load(Ordering::Relaxed);
         match &self.bar {
             Some(bar) => bar.set_position(after),
-            None if count_lines(after, total) > count_lines(before, total) => {
-                stderr_line!("{}: {}", self.what, describe_progress(after, total));
+            None if is_line_due(self.begun.elapsed(), before, after, total) => {
+                info_line!("{}: {}", self.what, describe_progress(after, total));
             }
             None => {}
         }
     }
+}
+
+fn is_line_due(elapsed: Duration, before: u64, after: u64, total: u64) -> bool {
+    elapsed >= FIRST_LINE_AFTER && count_lines(after, total) > count_lines(before, total)
 }
 
 fn bar_style(total: u64) -> ProgressStyle {
@@ -106,6 +129,12 @@ impl Drop for ByteProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_transfer_of_a_second_prints_no_line() {
+        assert!(!is_line_due(Duration::from_secs(1), 0, 100, 100));
+        assert!(is_line_due(Duration::from_secs(3), 0, 100, 100));
+    }
 
     #[test]
     fn no_share_is_told_of_a_whole_that_is_unknown_or_too_small() {

@@ -1,36 +1,39 @@
 //! Making data directories from a snapshot: the flags and the steps that `snapshot restore` and `restore` share.
 
+mod members;
+mod notes;
+
 use crate::{
-    commands::findings,
+    commands::{findings, save::note_local_locks},
     context::{CommandContext, InvokedAs},
     interrupt::Interrupt,
     output::{self, Format},
     progress::ByteProgress,
     report::{Exit, Failure},
 };
-use repository::manifest::{Etcd, Member};
+use members::DEFAULT_NAME;
+use notes::{print_notes, print_owner_note};
+use repository::manifest::Etcd;
 use restore::{
-    BUMP_AUTO, Destination, Progress, RestorePlan, RestoreReport, RestoredCluster, Staged,
-    TargetVersion, check_advertised, find_member, format_members, parse_cluster, raised,
-    release_of,
+    BUMP_AUTO, Destination, Progress, RestorePlan, RestoredCluster, Room, Staged, TargetVersion,
+    format_members, raised, release_of,
 };
-use snapshot::{DigestRule, Fetched, Snapshot, Survey};
+use snapshot::{DigestRule, Fetched, Snapshot};
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 use units::Revision;
-
-/// `--initial-cluster` of etcd and its tools.
-const INITIAL_CLUSTER: &str = "default=http://localhost:2380";
 
 /// The new cluster that a snapshot is restored to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewClusterArgs {
     /// Name of the member to restore
-    #[arg(long, default_value = "default")]
-    name: String,
+    ///
+    /// [default: default; of `restore`: the member of the backup, if it has only one]
+    #[arg(long)]
+    name: Option<String>,
 
     /// All members of the new cluster, as name=peer-url[,…]
     ///
-    /// [default: default=http://localhost:2380; `restore --all-members` takes the members of the backup]
+    /// [default: with --name or --all-members those of the backup, else default=http://localhost:2380]
     #[arg(long, value_name = "MEMBERS")]
     initial_cluster: Option<String>,
 
@@ -48,7 +51,7 @@ pub(crate) struct NewClusterArgs {
     #[arg(long, value_name = "DIR", conflicts_with = "all_members")]
     data_dir: Option<PathBuf>,
 
-    /// WAL directory to make: absent [default: DIR/member/wal]
+    /// WAL directory to make: absent or empty [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", conflicts_with = "all_members")]
     wal_dir: Option<PathBuf>,
 
@@ -81,6 +84,17 @@ pub(crate) struct NewClusterArgs {
     /// Accepted for scripts written for etcdutl; no memory map is needed
     #[arg(long, value_name = "BYTES", hide = true)]
     initial_memory_map_size: Option<u64>,
+
+    /// Say what would be done, and do nothing
+    ///
+    /// Which members are made and where, and what speaks against it; the exit code is that of the restore. A file is read and
+    /// proved for that. Of a backup in a repository nothing is fetched, and its age, what is lost and the room it takes are told.
+    #[arg(long, short = 'n', alias = "plan")]
+    pub(crate) dry_run: bool,
+
+    /// Whether a line that names no member makes etcdutl's `default`, whoever the members were.
+    #[arg(skip)]
+    pub(crate) has_etcdutl_defaults: bool,
 }
 
 /// The value of `--bump-revision`: how much is added to the revision.
@@ -118,6 +132,8 @@ struct RestoreSummary {
     target_version: String,
     cluster_id: String,
     token: String,
+    #[serde(skip_serializing_if = "output::is_default")]
+    dry_run: bool,
     #[serde(skip)]
     member_ids: BTreeMap<String, String>,
 }
@@ -137,9 +153,13 @@ struct RestoredMemberJson {
     data_dir: String,
 }
 
-/// The cluster to be made. Its members were checked before anything was read or fetched.
+/// The cluster to be made.
 pub(crate) struct PlannedCluster {
     cluster: RestoredCluster,
+    /// The member that is restored, unless all are.
+    name: String,
+    /// Whether the members are those of the backup.
+    has_former_members: bool,
     token: String,
     /// The version that the backed-up cluster ran, if it is known.
     version: Option<TargetVersion>,
@@ -180,30 +200,9 @@ impl PlannedCluster {
 }
 
 impl NewClusterArgs {
-    /// Plans the cluster from the flags alone, and checks what can be checked without the snapshot.
-    pub(crate) fn plan_cluster(&self) -> Result<PlannedCluster, Failure> {
-        self.plan_members(
-            self.initial_cluster.as_deref().unwrap_or(INITIAL_CLUSTER),
-            &self.learners,
-        )
-    }
-
     /// Plans the cluster for a backup: with the members and the version that it names, unless the flags say otherwise.
     pub(crate) fn plan_cluster_of_backup(&self, etcd: &Etcd) -> Result<PlannedCluster, Failure> {
-        let learned =
-            etcd.members.iter().filter(|member| member.learner && !member.name.is_empty());
-        let learned: Vec<String> = learned.map(|member| member.name.clone()).collect();
-        // One without a name was added, and never started.
-        let started: Vec<&Member> =
-            etcd.members.iter().filter(|member| !member.name.is_empty()).collect();
-        let mut planned = match (&self.initial_cluster, &self.all_members) {
-            (None, Some(_)) if !started.is_empty() => self.plan_members(
-                &format_members(started.iter().map(|member| (&*member.name, &*member.peer_urls))),
-                &[self.learners.as_slice(), &learned].concat(),
-            ),
-            _ => self.plan_cluster(),
-        }?;
-        planned.note_learners(&learned);
+        let mut planned = self.plan_cluster_after(&etcd.members)?;
         if self.target_version.is_none()
             && let Some(release) = &etcd.version
         {
@@ -215,7 +214,7 @@ impl NewClusterArgs {
 
     /// The folder that the data directories will be in. It has room for them, so temporary files go there, too.
     pub(crate) fn parent_folder(&self) -> Result<PathBuf, Failure> {
-        Ok(self.destination().parent()?)
+        Ok(self.destination(DEFAULT_NAME).parent()?)
     }
 
     /// Fails now where the restore is known to fail later: if the destination is in use, or the revision cannot be raised by
@@ -225,7 +224,7 @@ impl NewClusterArgs {
         planned: &PlannedCluster,
         bump: u64,
     ) -> Result<(), Failure> {
-        self.destination().check(&planned.cluster)?;
+        self.destination(&planned.name).check(&planned.cluster)?;
         raised(planned.revision.unwrap_or(Revision::FIRST), bump)?;
         Ok(())
     }
@@ -236,7 +235,7 @@ impl NewClusterArgs {
         planned: &PlannedCluster,
         database_bytes: u64,
     ) -> (PathBuf, u64) {
-        let destination = self.destination();
+        let destination = self.destination(&planned.name);
         let bytes = destination.bytes(&planned.cluster, database_bytes);
         match destination {
             Destination::AllMembers { dir } => (dir, bytes),
@@ -246,30 +245,12 @@ impl NewClusterArgs {
 
     /// The data directory of each member that is made.
     pub(crate) fn data_dirs(&self, planned: &PlannedCluster) -> Vec<(String, PathBuf)> {
-        self.destination().data_dirs(&planned.cluster)
+        self.destination(&planned.name).data_dirs(&planned.cluster)
     }
 
     /// The etcd version that the directories are for, if the flags or the backup name one.
     pub(crate) fn target_version(&self, planned: &PlannedCluster) -> Option<TargetVersion> {
         self.target_version.as_ref().map(|said| said.version).or(planned.version)
-    }
-
-    fn plan_members(
-        &self,
-        initial_cluster: &str,
-        learners: &[String],
-    ) -> Result<PlannedCluster, Failure> {
-        let token = self.choose_token()?;
-        let cluster = parse_cluster(initial_cluster, &token, learners)?;
-        if self.all_members.is_none() {
-            let member = find_member(&cluster, "--name", &self.name)?;
-            if let Some(urls) = &self.initial_advertise_peer_urls {
-                check_advertised(member, urls)?;
-            }
-        }
-        let said = self.target_version.as_ref();
-        let notes = said.and_then(|said| said.version.note(&said.release)).into_iter().collect();
-        Ok(PlannedCluster { cluster, token, version: None, revision: None, hash: None, notes })
     }
 
     /// Verifies the snapshot, builds the data directories, and puts them in place.
@@ -314,15 +295,31 @@ impl NewClusterArgs {
             }
         };
         if planned.revision.is_none() {
-            // For a file, only now is it known which members were learners.
-            let learned = snapshot.survey().members.iter().filter(|member| member.is_learner);
-            planned.note_learners(&learned.map(|member| member.name.clone()).collect::<Vec<_>>());
-            planned.notes.iter().for_each(|note| stderr_line!("note: {note}"));
+            // For a file, only now is it known who the members were.
+            planned = self.plan_cluster_after(&snapshot.survey().members)?;
+            if planned.has_former_members {
+                info_line!(
+                    "note: the members are those of the snapshot: {}",
+                    planned.initial_cluster()
+                );
+            }
+            planned.notes.iter().for_each(|note| info_line!("note: {note}"));
+        }
+        let destination = self.destination(&planned.name);
+        if self.dry_run {
+            let needed = self.space_needed(&planned, snapshot.db().size());
+            Room::of(&[needed])?.iter().try_for_each(Room::check)?;
         }
         let PlannedCluster { cluster, token, .. } = planned;
-        let plan = RestorePlan::new(&snapshot, cluster, self.destination(), target, bump)?;
+        let plan = RestorePlan::new(&snapshot, cluster, destination.clone(), target, bump)?;
+        let restored = RestoreSummary::from_plan(&plan, token, self.dry_run);
+        if self.dry_run {
+            let data_dirs = destination.data_dirs(plan.cluster());
+            snapshot.prove(rule, &mut |finding| findings::print_finding(&finding))?;
+            return restored.print(context, &data_dirs);
+        }
+        destination.named_dirs().into_iter().for_each(note_local_locks);
         let staged = build_directories(&plan, interrupt)?;
-        let restored = RestoreSummary::from_plan(&plan, token);
         let snapshot = snapshot.prove(rule, &mut |finding| findings::print_finding(&finding))?;
         if interrupt.is_requested() {
             return Err(Failure::interrupted());
@@ -330,7 +327,8 @@ impl NewClusterArgs {
         let survey = snapshot.survey().clone();
         let report = staged.commit(snapshot)?;
         print_notes(&survey, bump, report.database_bytes);
-        restored.print(context, &report)
+        print_owner_note(&destination, &report);
+        restored.print(context, &report.data_dirs)
     }
 
     /// The value of `--bump-revision`, if it was given.
@@ -346,49 +344,20 @@ impl NewClusterArgs {
         }
     }
 
-    fn destination(&self) -> Destination {
+    fn destination(&self, member: &str) -> Destination {
+        let folder_name = self.name.as_deref().unwrap_or(DEFAULT_NAME);
         match &self.all_members {
             Some(dir) => Destination::AllMembers { dir: dir.clone() },
             None => Destination::Member {
-                name: self.name.clone(),
+                name: member.to_owned(),
                 data_dir: self
                     .data_dir
                     .clone()
-                    .unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name))),
+                    .unwrap_or_else(|| PathBuf::from(format!("{folder_name}.etcd"))),
                 wal_dir: self.wal_dir.clone(),
             },
         }
     }
-}
-
-/// Prints what the user should know before the cluster is started.
-fn print_notes(survey: &Survey, bump: u64, database_bytes: u64) {
-    for alarm in &survey.alarms {
-        let (kind, hint) = match alarm.alarm == 1 {
-            true => ("NOSPACE", no_space_hint(database_bytes)),
-            false => ("CORRUPT", String::new()),
-        };
-        stderr_line!("note: the {kind} alarm of member {:x} was dropped{hint}", alarm.member_id);
-    }
-    if survey.auth_enabled {
-        stderr_line!("note: authentication is on, with the users and passwords of the snapshot");
-    }
-    if bump == 0 {
-        stderr_line!(
-            "note: revisions go back to {}; restart clients that have seen later ones, or \
-             restore with --bump-revision auto",
-            survey.revision()
-        );
-    }
-}
-
-/// Advice that keeps the NOSPACE alarm from coming back with the first writes.
-fn no_space_hint(database_bytes: u64) -> String {
-    format!(
-        "; the new database has {database_bytes} bytes ({}): start etcd with a --quota-backend-bytes well above \
-         that, or the alarm comes back",
-        output::humanize_bytes(database_bytes)
-    )
 }
 
 /// Makes a token that no other restore has, as etcd takes two clusters with the same URLs and token for one.
@@ -406,19 +375,20 @@ fn build_directories(plan: &RestorePlan<'_>, interrupt: &Interrupt) -> Result<St
         match progress {
             Progress::Building(total) => bar.set_total(total),
             Progress::Built(more) => bar.add(more),
-            Progress::Syncing => stderr_line!("reading back and syncing"),
+            Progress::Syncing => bar.announce_step("reading back and syncing"),
         }
         if interrupt.is_requested() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?)
 }
 
 impl RestoreSummary {
-    fn from_plan(plan: &RestorePlan<'_>, token: String) -> Self {
+    fn from_plan(plan: &RestorePlan<'_>, token: String, dry_run: bool) -> Self {
         Self {
             revision: plan.revision(),
             target_version: plan.target().to_string(),
             cluster_id: plan.cluster().id().to_string(),
             token,
+            dry_run,
             member_ids: plan
                 .cluster()
                 .members()
@@ -428,8 +398,12 @@ impl RestoreSummary {
         }
     }
 
-    fn print(self, context: &CommandContext, report: &RestoreReport) -> Result<(), Failure> {
-        let members = report.data_dirs.iter().map(|(name, data_dir)| RestoredMemberJson {
+    fn print(
+        self,
+        context: &CommandContext,
+        data_dirs: &[(String, PathBuf)],
+    ) -> Result<(), Failure> {
+        let members = data_dirs.iter().map(|(name, data_dir)| RestoredMemberJson {
             name: name.clone(),
             id: self.member_ids.get(name).cloned().unwrap_or_default(),
             data_dir: data_dir.display().to_string(),
@@ -437,21 +411,24 @@ impl RestoreSummary {
         let members: Vec<_> = members.collect();
         match (context.invoked_as, context.format) {
             // etcdctl and etcdutl print nothing but logs.
-            (InvokedAs::EtcdTool, _) => stderr_text!("{}", self.render(&members)),
-            (InvokedAs::Lifeboat, Format::Json) => {
+            (InvokedAs::EtcdTool, _) if !self.dry_run => {
+                info_line!("{}", self.render(&members).trim_end())
+            }
+            (_, Format::Json) => {
                 output::print_result(&output::to_json_line(&RestoreSummaryJson {
                     restored: self,
                     members,
                 }))?;
             }
-            (InvokedAs::Lifeboat, _) => output::print_result(&self.render(&members))?,
+            _ => output::print_result(&self.render(&members))?,
         }
         Ok(())
     }
 
     fn render(&self, members: &[RestoredMemberJson]) -> String {
+        let verb = if self.dry_run { "would restore" } else { "restored" };
         let mut text = format!(
-            "restored revision {} for etcd {}, cluster {}, token {}\n",
+            "{verb} revision {} for etcd {}, cluster {}, token {}\n",
             self.revision, self.target_version, self.cluster_id, self.token
         );
         for member in members {

@@ -71,7 +71,7 @@ impl EncodingArgs {
 /// What must be said of backups that everyone can read.
 pub(crate) fn warn_unencrypted(encoding: &Encoding, place: &str) {
     if encoding.recipients.is_empty() {
-        stderr_line!(
+        info_line!(
             "note: backups in {place} are not encrypted; a snapshot of a Kubernetes cluster holds all its \
              Secrets (--recipient)"
         );

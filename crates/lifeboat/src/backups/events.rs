@@ -37,6 +37,9 @@ impl PrinterState {
         match event {
             Event::Received(bytes) => return bar.iter().for_each(|bar| bar.set_done(bytes)),
             Event::Uploaded { .. } => return,
+            Event::Verifying => {
+                return bar.take().iter().for_each(|bar| bar.announce_step("verifying"));
+            }
             Event::Fetching { total, .. } => {
                 *bar = Some(ByteProgress::new("fetching", total));
                 return;
@@ -44,14 +47,14 @@ impl PrinterState {
             _ => *bar = None,
         }
         match event {
-            Event::PassedOver { endpoint, why } => stderr_line!("passed over {endpoint}: {why}"),
+            Event::PassedOver { endpoint, why } => info_line!("passed over {endpoint}: {why}"),
             Event::Chosen { endpoint, why } => {
-                stderr_line!("taking the snapshot from {endpoint} ({why})");
+                info_line!("taking the snapshot from {endpoint} ({why})");
             }
             Event::FailedOver { why, next } => {
                 stderr_line!("warning: {why}; beginning again from {next}");
             }
-            Event::LeftOut(left) => stderr_line!("note: {left}"),
+            Event::LeftOut(left) => info_line!("note: {left}"),
             Event::Opened { repository, is_new: true, .. } => {
                 tell_new_repository(&self.repositories[repository]);
             }
@@ -68,7 +71,7 @@ impl PrinterState {
                 stderr_line!("WARNING: in {}: {doubt}", self.repositories[repository]);
                 stderr_line!("help: {}", in_flags(&doubt.advice()));
             }
-            Event::MayOverwrite { repository } => stderr_line!(
+            Event::MayOverwrite { repository } => info_line!(
                 "note: {} cannot refuse to overwrite: have one writer at a time there",
                 self.repositories[repository]
             ),
@@ -87,7 +90,6 @@ impl PrinterState {
                 self.repositories[repository]
             ),
             Event::Replayed(report) => crate::member_data::report_state(&report),
-            Event::Verifying => stderr_line!("verifying"),
             Event::Found(finding) => findings::print_finding(&finding),
             Event::HashKv { revision, agreed, differed, unasked } => {
                 tell_hash_kv(revision, &agreed, &differed, &unasked);
@@ -123,14 +125,14 @@ fn tell_hash_kv(revision: Revision, agreed: &[String], differed: &[String], unas
         );
     }
     if !agreed.is_empty() {
-        stderr_line!(
+        info_line!(
             "the data of {} member{} equal the snapshot's",
             agreed.len(),
             if agreed.len() == 1 { "" } else { "s" }
         );
     }
     if !unasked.is_empty() {
-        stderr_line!(
+        info_line!(
             "note: member{} {} could not be compared",
             if unasked.len() == 1 { "" } else { "s" },
             unasked.join(", ")

@@ -160,7 +160,7 @@ fn tell_rest(listing: &Listing) {
     let unfinished = || listing.orphans.iter().filter(|orphan| !orphan.is_only_closed());
     let (count, bytes) = (unfinished().count(), unfinished().map(OrphanFolder::stored_bytes).sum());
     if count > 0 {
-        stderr_line!(
+        info_line!(
             "note: {count} folder{} of {}, {}, unfinished or given up; `prune` clears them when they are a day old",
             if count == 1 { "" } else { "s" },
             listing.cluster,

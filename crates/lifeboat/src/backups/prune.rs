@@ -41,8 +41,8 @@ pub(crate) struct PruneArgs {
     clusters: Vec<ClusterName>,
 
     /// Say what would be done, and do nothing
-    #[arg(long)]
-    dry_run: bool,
+    #[arg(long, short = 'n')]
+    pub(crate) dry_run: bool,
 
     /// Say that this is the first backup since the cluster was set up anew, and remove nothing
     ///
@@ -178,7 +178,7 @@ impl PruneArgs {
             output::print_result(&format!("{cluster}: {would} {}\n", humanize_bytes(bytes_freed)))?;
         }
         if bytes_hidden > 0 {
-            stderr_line!(
+            info_line!(
                 "note: {} of {cluster} are deleted but not free: the store keeps old versions, or deleted objects for a while; a lifecycle rule of the bucket removes them for good",
                 humanize_bytes(bytes_hidden)
             );
@@ -302,7 +302,7 @@ fn explain(format: Format, cluster: &ClusterName, decisions: &[DecisionJson]) ->
 
 fn check(cluster: &ClusterName, report: &PruneReport) -> Result<(), Failure> {
     for locked in &report.locked {
-        stderr_line!("note: {locked}; it stays");
+        info_line!("note: {locked}; it stays");
     }
     for error in &report.failed {
         stderr_line!("warning: {error}");

@@ -48,7 +48,7 @@ use std::path::PathBuf;
 /// undone: --bump-revision 0 leaves that out.
 ///
 /// Examples:
-///   lifeboat restore --repo s3://backups/etcd --cluster prod --plan
+///   lifeboat restore --repo s3://backups/etcd --cluster prod --dry-run
 ///   lifeboat restore --repo s3://backups/etcd --cluster prod \
 ///       --identity identity.txt --all-members restored/ \
 ///       --initial-cluster m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380
@@ -72,13 +72,6 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
-    /// Say what would be done, and do nothing
-    ///
-    /// From which object, how old it is and what is lost; which members are made and where; what room that takes; and
-    /// what speaks against it. The exit code is then that of the restore.
-    #[arg(long)]
-    plan: bool,
-
     /// Put the files that were kept with the backup into this folder: absent or empty
     #[arg(long, value_name = "DIR", conflicts_with = "source")]
     include_to: Option<PathBuf>,
@@ -92,7 +85,7 @@ pub(crate) struct RestoreArgs {
     spool_dir: Option<PathBuf>,
 
     #[command(flatten)]
-    new_cluster: NewClusterArgs,
+    pub(crate) new_cluster: NewClusterArgs,
 
     #[command(flatten)]
     identities: IdentityArgs,
@@ -176,14 +169,14 @@ impl RestoreArgs {
         };
         plan.tell(context, &problems)?;
         if self.include_to.is_some() && manifest.include.is_none() {
-            stderr_line!("note: {}", no_files_kept(with_files));
+            info_line!("note: {}", no_files_kept(with_files));
         }
         let mut problems = problems.into_iter();
         if let Some(first) = problems.next() {
             problems.for_each(|problem| problem.warn());
             return Err(first);
         }
-        if self.plan {
+        if self.new_cluster.dry_run {
             return Ok(());
         }
         let store = repository.store().clone();
@@ -248,12 +241,6 @@ impl RestoreArgs {
     }
 
     fn restore_source(&self, context: &CommandContext, source: &str) -> Result<(), Failure> {
-        if self.plan {
-            return Err(usage(
-                "--plan is for backups of a repository",
-                "see `lifeboat snapshot status` for a file",
-            ));
-        }
         let planned = self.new_cluster.plan_cluster()?;
         self.new_cluster.check_feasible(&planned, self.bump())?;
         let interrupt = Interrupt::watch()?;
@@ -305,13 +292,13 @@ impl RestoreArgs {
                 // That there are none was told before.
                 let Some(unpacked) = unpacked else { return Ok(()) };
                 for (link, target) in &unpacked.links_left_out {
-                    stderr_line!(
+                    info_line!(
                         "note: the link {} to {} was not made",
                         link.display(),
                         target.display()
                     );
                 }
-                stderr_line!(
+                info_line!(
                     "unpacked {} file{} kept with the backup into {}",
                     unpacked.files,
                     plural(unpacked.files),
@@ -319,7 +306,7 @@ impl RestoreArgs {
                 );
             }
             (None, Some(paths)) => {
-                stderr_line!(
+                info_line!(
                     "note: files were kept with this backup ({paths}); --include-to DIR brings them back"
                 );
             }

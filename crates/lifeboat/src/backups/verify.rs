@@ -214,7 +214,7 @@ impl VerifyArgs {
         let SelectedBackups { share, backups } = self.choose(repository, &listing, sought).await?;
         if let Some(share) = share.filter(|_| self.sample.is_some()) {
             let all = listing.backups.len();
-            stderr_line!("{cluster}: share {share}, {} of {all} backups", backups.len());
+            info_line!("{cluster}: share {share}, {} of {all} backups", backups.len());
         }
         let identities = match self.quick {
             true => Identities::none(),

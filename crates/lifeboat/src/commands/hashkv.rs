@@ -1,10 +1,10 @@
-use super::findings;
+use super::{findings, unpack::UnpackArgs};
 use crate::{
     context::CommandContext,
     output::{self, Format, Style},
     report::Failure,
 };
-use snapshot::{DigestRule, Snapshot};
+use snapshot::DigestRule;
 use std::path::PathBuf;
 
 /// Print the HashKV of a snapshot file at a revision
@@ -20,6 +20,9 @@ pub(crate) struct SnapshotHashKvArgs {
     /// Revision to hash up to [default: the newest]
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     rev: i64,
+
+    #[command(flatten)]
+    unpack: UnpackArgs,
 }
 
 /// The fields in the order of etcdutl 3.6's JSON.
@@ -33,7 +36,7 @@ struct SnapshotHashKvJson {
 
 impl SnapshotHashKvArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let snapshot = Snapshot::open(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let rule = match snapshot.stored_digest() {
             Some(_) => DigestRule::Required,
             None => DigestRule::Skip,

@@ -1,7 +1,8 @@
+use super::unpack::UnpackArgs;
 use crate::{
     context::CommandContext, interrupt::Interrupt, report::Failure, restore_args::NewClusterArgs,
 };
-use snapshot::{DigestRule, Snapshot};
+use snapshot::DigestRule;
 use std::path::PathBuf;
 
 /// Make data directories for a new cluster from a snapshot file
@@ -36,14 +37,19 @@ pub(crate) struct SnapshotRestoreArgs {
     skip_hash_check: bool,
 
     #[command(flatten)]
-    new_cluster: NewClusterArgs,
+    pub(crate) new_cluster: NewClusterArgs,
+
+    #[command(flatten)]
+    unpack: UnpackArgs,
 }
 
 impl SnapshotRestoreArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
+        self.new_cluster.has_etcdutl_defaults = true;
         let planned = self.new_cluster.plan_cluster()?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
-        let snapshot = Snapshot::open(&self.file)?;
+        let spool = self.new_cluster.parent_folder()?;
+        let snapshot = self.unpack.open_snapshot_in(context, &self.file, &spool)?;
         let bump = self.new_cluster.given_bump().unwrap_or(0);
         self.new_cluster.restore(context, planned, snapshot, rule, bump, &Interrupt::watch()?)
     }

@@ -124,6 +124,7 @@ impl SnapshotSaveArgs {
         if !self.writes_to_stdout() {
             // This fails before a password is asked for or a member is dialled.
             PartFile::check_target(&self.file, self.existing_file_rule(context))?;
+            note_local_locks(&self.file);
         }
         let connector = Connector::new(context.connection.connect_options()?)?;
         let endpoints = context.connection.endpoints()?;
@@ -206,20 +207,30 @@ impl SnapshotSaveArgs {
     ) -> Result<(), Failure> {
         let text = report.render(context);
         if self.writes_to_stdout() {
-            stderr_text!("{text}");
+            info_line!("{}", text.trim_end());
             return Ok(());
         }
         output::print_result(&text)
     }
 }
 
+/// Says so if a run on another machine could write `target` at the same time without being noticed.
+pub(crate) fn note_local_locks(target: &Path) {
+    if durable::has_only_local_locks(target) {
+        info_line!(
+            "note: other machines may not see locks on the file system of {}: two that write this name at once can overwrite each other",
+            target.display()
+        );
+    }
+}
+
 /// Reports which member was chosen and why, and what is wrong with the others.
 fn report_choice(choice: &Choice) {
     for passed in &choice.passed_over {
-        stderr_line!("passed over {}: {}", passed.endpoint, passed.reason);
+        info_line!("passed over {}: {}", passed.endpoint, passed.reason);
     }
     if let Some(chosen) = choice.candidates.first() {
-        stderr_line!("taking the snapshot from {} ({})", chosen.connection.endpoint(), chosen.why);
+        info_line!("taking the snapshot from {} ({})", chosen.connection.endpoint(), chosen.why);
     }
 }
 

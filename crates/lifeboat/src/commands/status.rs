@@ -1,11 +1,10 @@
-use super::findings;
+use super::{findings, unpack::UnpackArgs};
 use crate::{
     context::CommandContext,
     etcd_version::EtcdVersion,
     output::{self, Format, Style},
     report::Failure,
 };
-use snapshot::Snapshot;
 use std::path::PathBuf;
 
 /// Print hash, revision, number of keys and size of a snapshot file
@@ -22,6 +21,9 @@ pub(crate) struct SnapshotStatusArgs {
     /// Snapshot file, or `db` of a stopped member
     #[arg(value_name = "FILE")]
     file: PathBuf,
+
+    #[command(flatten)]
+    unpack: UnpackArgs,
 }
 
 /// The fields in the order of etcd's JSON.
@@ -38,7 +40,7 @@ struct SnapshotStatusJson<'a> {
 
 impl SnapshotStatusArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let snapshot = Snapshot::open(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let (status, _) = snapshot.status(&mut |finding| findings::print_finding(&finding))?;
         let marked = if status.version.is_empty() { EtcdVersion::V3_5 } else { EtcdVersion::V3_6 };
         let as_3_6 = context.style.release.unwrap_or(marked) >= EtcdVersion::V3_6;

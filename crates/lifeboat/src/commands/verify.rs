@@ -1,10 +1,10 @@
-use super::findings;
+use super::{findings, unpack::UnpackArgs};
 use crate::{
     context::CommandContext,
     output::{self, Format},
     report::Failure,
 };
-use snapshot::{DigestRule, Snapshot};
+use snapshot::DigestRule;
 use std::path::PathBuf;
 use units::Revision;
 
@@ -23,6 +23,9 @@ pub(crate) struct SnapshotVerifyArgs {
     /// Accept a file without a digest, or with a wrong one
     #[arg(long)]
     skip_hash_check: bool,
+
+    #[command(flatten)]
+    unpack: UnpackArgs,
 }
 
 #[derive(serde::Serialize)]
@@ -41,7 +44,7 @@ struct VerifiedSnapshotJson {
 impl SnapshotVerifyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
-        let snapshot = Snapshot::open(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let snapshot = snapshot.verify(rule, &mut |finding| findings::print_finding(&finding))?;
         let survey = snapshot.survey();
         let report = VerifiedSnapshotJson {

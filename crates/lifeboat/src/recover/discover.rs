@@ -23,7 +23,7 @@ use std::{
 const HEADING: &str = "Discovery";
 
 /// Where the cluster's file is made from
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct DiscoverArgs {
     /// Make CLUSTER.yaml first, from what these hosts tell over ssh: units, static pods, config files
     ///

@@ -48,6 +48,17 @@ pub(crate) struct PlanArgs {
 }
 
 impl PlanArgs {
+    /// The plan that `recover run --dry-run` prints.
+    pub(super) fn for_dry_run(
+        cluster: ClusterArgs,
+        backup: BackupArgs,
+        program: ProgramArgs,
+        patience: PatienceArgs,
+    ) -> Self {
+        let discover = DiscoverArgs::default();
+        Self { cluster, as_shell: false, ask: false, discover, backup, program, patience }
+    }
+
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.discover.make_spec_file(context, &self.cluster.spec, Some(&self.backup))?;
         let spec = self.cluster.load_spec()?;

@@ -34,7 +34,8 @@ struct HostTable {
 impl ProgressView {
     pub(super) fn new(spec: &ClusterSpec) -> Self {
         clear_live_table();
-        let table = std::io::stderr().is_terminal().then(|| HostTable::new(spec));
+        let table = (std::io::stderr().is_terminal() && !crate::quiet::is_quiet())
+            .then(|| HostTable::new(spec));
         let state = Arc::new(ViewState { table, printed: Mutex::default() });
         let table: Arc<dyn LiveTable> = state.clone();
         set_live_table(Arc::downgrade(&table));
@@ -73,13 +74,13 @@ impl LiveTable for ViewState {
 impl ViewState {
     fn print_line(&self, event: RunEvent) {
         match event {
-            RunEvent::Step { number, of, title } => stderr_line!("[{number}/{of}] {title}"),
+            RunEvent::Step { number, of, title } => info_line!("[{number}/{of}] {title}"),
             RunEvent::Remark { text } => stderr_line!("{text}"),
             RunEvent::CatchingUp { label, index, of } => {
-                stderr_line!("  {label}: has entry {index} of {of}");
+                info_line!("  {label}: has entry {index} of {of}");
             }
-            RunEvent::Done { label, already: false } => stderr_line!("  {label}: done"),
-            RunEvent::Done { label, already: true } => stderr_line!("  {label}: was done before"),
+            RunEvent::Done { label, already: false } => info_line!("  {label}: done"),
+            RunEvent::Done { label, already: true } => info_line!("  {label}: was done before"),
             RunEvent::Waiting { label, why } => stderr_line!("  {label}: {why}"),
             RunEvent::Again { label, why, left } => {
                 stderr_line!(
@@ -109,7 +110,7 @@ impl ViewState {
                 };
                 // Small files arrive before there is anything to report.
                 if is_new && of > 1 << 20 {
-                    stderr_line!("  {label}: {} of {}", humanize_bytes(bytes), humanize_bytes(of));
+                    info_line!("  {label}: {} of {}", humanize_bytes(bytes), humanize_bytes(of));
                 }
             }
             _ => {}

@@ -5,6 +5,7 @@ use super::{
     backup::{BackupArgs, BackupSource, read_variables},
     confirm::{check_run_on_hosts, confirm_by_name, unless_interrupted},
     next_commands::NextCommands,
+    plan::PlanArgs,
     preflight::check_plan,
     progress_view::ProgressView,
     rescue::fetch_member_data,
@@ -21,7 +22,8 @@ use jiff::Timestamp;
 use recover::{
     AgentAnswer, BuiltData, ChosenBackup, ClusterInUse, ClusterSurvey, DENIED, Fleet, Journal,
     RecoveryPlan, RecoveryRun, RunError, RunState, RunStore, VerifiedCluster, build_member_data,
-    describe_built_data, list_old_data, refuse_cluster_in_use, render_summary, spec::ClusterSpec,
+    describe_built_data, list_old_data, refuse_cluster_in_use, render_runbook, render_summary,
+    spec::ClusterSpec,
 };
 use std::{ops::ControlFlow, time::Instant};
 
@@ -40,6 +42,10 @@ use std::{ops::ControlFlow, time::Instant};
 pub(crate) struct RunArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
+
+    /// Print what would be done, as `recover plan` does, and change nothing
+    #[arg(long, short = 'n')]
+    dry_run: bool,
 
     /// Do not ask for the cluster's name
     #[arg(long)]
@@ -67,6 +73,9 @@ impl RunArgs {
         let begun = Instant::now();
         let spec = self.cluster.load_spec()?;
         let runs = self.cluster.runs.open_store()?;
+        if self.dry_run {
+            return self.print_plan(context, runs.newest_run(&spec.cluster)?);
+        }
         let lock = runs.lock_cluster(&spec.cluster)?;
         let next = NextCommands::for_cluster(&self.cluster);
         let interrupt = Interrupt::watch()?;
@@ -85,6 +94,26 @@ impl RunArgs {
         executed.map_err(|failure| explain_broken_run(context, failure, &plan, &journal, &next))?;
         stderr_line!("{} is back after {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
         Ok(())
+    }
+
+    /// Prints the run that would be continued, or else the one that would begin.
+    fn print_plan(
+        self,
+        context: &CommandContext,
+        newest: Option<(RecoveryPlan, RunState)>,
+    ) -> Result<(), Failure> {
+        let next = NextCommands::for_cluster(&self.cluster);
+        match newest {
+            Some((plan, RunState::Unfinished)) if plan.replace.is_some() => {
+                Err(next.refuse_unfinished_run(&plan))
+            }
+            Some((plan, RunState::Unfinished)) => {
+                output::print_result(&render_runbook(&plan, Timestamp::now()))
+            }
+            Some((plan, RunState::RollingBack)) => Err(next.refuse_during_rollback(&plan)),
+            _ => PlanArgs::for_dry_run(self.cluster, self.backup, self.program, self.patience)
+                .run(context),
+        }
     }
 
     /// Inspects the cluster, plans the run and begins it.

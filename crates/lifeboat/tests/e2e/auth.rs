@@ -28,7 +28,7 @@ fn users_and_roles_come_back_and_alarms_do_not() {
         assert_log_with_users_is_refused(&old);
 
         let mut new = Cluster::builder(release).members(1).security(Security::Plain).lay_out();
-        restore_all(&new, &file, &[]).ok();
+        restore_all(&new, &file, &[]).ok().stderr_has(&["NOSPACE", "--quota-backend-bytes"]);
         new.start_all();
         new.try_etcdctl(["get", "large/0"]).code_is(1).stderr_has(&["user name is empty"]);
         assert_eq!(new.etcdctl([USER, "alarm", "list"]).stdout, "");

@@ -67,6 +67,19 @@ pub(crate) fn common_hash(cluster: &Cluster) -> u64 {
     hashes[0].as_u64().expect("a hash is a number")
 }
 
+/// Asked by number for the compacted revision, a member gives a hash that it stored before, unless it was restarted since.
+#[test]
+fn members_of_an_idle_cluster_agree_after_a_compaction_and_a_restart() {
+    let mut cluster = Cluster::builder(Etcd::V3_5).members(2).security(Security::Plain).start();
+    cluster.put("kept", "1");
+    cluster.put("kept", "2");
+    cluster.etcdctl(["compaction", "--physical", &cluster.revision().to_string()]);
+    let before = common_hash(&cluster);
+    cluster.stop(0);
+    cluster.start(0);
+    assert_eq!(common_hash(&cluster), before);
+}
+
 /// A member that hangs keeps `endpoint hashkv` no longer than it is told to wait.
 #[test]
 fn the_command_timeout_holds_for_endpoint_hashkv() {

@@ -6,12 +6,16 @@
 
 mod auth;
 mod bad_input;
+mod certificates;
+mod command_line;
 mod compatibility;
+mod file_systems;
 mod interrupted;
 mod live;
 mod member_data;
 mod offline;
 mod releases;
+mod restore_forms;
 mod round_trip;
 mod versions;
 
@@ -22,6 +26,33 @@ use testbed::{Cluster, Etcd, Run, Tool};
 
 fn lifeboat() -> Tool {
     Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient()
+}
+
+/// A working directory that holds a real snapshot as `s.db`.
+struct Workdir(tempfile::TempDir);
+
+impl Workdir {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::copy(testbed::fixtures::fixture("3.5.30/final.db"), folder.path().join("s.db"))
+            .unwrap();
+        Self(folder)
+    }
+
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Runs lifeboat there, with the words of `line`.
+    fn lifeboat(&self, line: &str) -> Run {
+        Run::of(lifeboat().command(line.split(' ')).current_dir(&self.0))
+    }
+
+    /// Runs a script there, in which `$0` is lifeboat.
+    fn shell(&self, script: &str) -> Run {
+        let arguments = ["-ec", script, env!("CARGO_BIN_EXE_lifeboat")];
+        Run::of(Tool::new("bash").patient().command(arguments).current_dir(&self.0))
+    }
 }
 
 /// Runs the check with each release of etcd, all at once: most of the time, such a check waits.

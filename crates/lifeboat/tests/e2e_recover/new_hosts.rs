@@ -32,6 +32,8 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
     assert!(plan.stdout.contains("in /var/lib/etcd/n1; there are no old data"), "{plan}");
     let plan = plan.stderr_has(&["n1: there are no old data", "n2: the unit etcd is not enabled"]);
     assert!(!plan.stderr.contains("error"), "{plan}");
+    let dry_run = Run::of(&mut scene.recover("run", ["--dry-run"])).ok();
+    assert!(dry_run.stdout.contains("in /var/lib/etcd/n1; there are no old data"), "{dry_run}");
 
     // Cut off after the proof, and gone on with when clients have changed and compacted what was compared.
     let mut run = WatchedRun::start(&mut scene.recover("run", [""; 0]));

@@ -4,6 +4,7 @@ use super::RestoreArgs;
 use crate::{
     context::CommandContext,
     output::{self, Format, humanize_bytes},
+    quiet::is_quiet,
     report::Failure,
     restore_args::PlannedCluster,
 };
@@ -85,11 +86,17 @@ impl Plan<'_> {
         context: &CommandContext,
         problems: &[Failure],
     ) -> Result<(), Failure> {
-        match (self.args.plan, context.format) {
+        match (self.args.new_cluster.dry_run, context.format) {
             (true, Format::Json) => {
                 output::print_result(&output::to_json_line(&self.json(problems)))
             }
             (true, _) => output::print_result(&self.text(problems)),
+            // The plan is where a doubt about the backup is warned of.
+            (false, _)
+                if is_quiet() && self.fallen.is_none() && self.manifest.etcd.doubt.is_none() =>
+            {
+                Ok(())
+            }
             (false, _) => {
                 stderr_text!("{}", self.text(&[]));
                 Ok(())

@@ -1,0 +1,66 @@
+//! `completions` and `man-pages`: the command line, described for shells and for `man`.
+
+use crate::{
+    output,
+    report::{Exit, Failure},
+};
+use clap::{Command, builder::Resettable::Reset};
+use std::{fs, path::PathBuf};
+
+/// Print the script that completes commands and flags in a shell
+///
+/// The packages install it. Without them, put `source <(lifeboat completions bash)` into ~/.bashrc.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CompletionsArgs {
+    /// The shell that will read the script
+    #[arg(value_enum)]
+    shell: clap_complete::Shell,
+}
+
+impl CompletionsArgs {
+    pub(crate) fn run(self, mut commands: Command) -> Result<(), Failure> {
+        commands.build();
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut copy_visible(&commands), "lifeboat", &mut script);
+        output::print_result(&String::from_utf8_lossy(&script))
+    }
+}
+
+/// Copies a command that is built, without what its help hides: the generator would offer that, too. Rules between flags
+/// are dropped, as they may name a hidden one.
+fn copy_visible(command: &Command) -> Command {
+    let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    let below = command.get_subcommands().filter(|below| !below.is_hide_set());
+    Command::new(&*command.get_name().to_owned().leak())
+        .about(command.get_about().cloned().unwrap_or_default())
+        .version(env!("CARGO_PKG_VERSION"))
+        .disable_help_flag(true)
+        .disable_help_subcommand(true)
+        .disable_version_flag(true)
+        .args(flags.map(|flag| flag.clone().global(false).conflicts_with(Reset).requires(Reset)))
+        .subcommands(below.map(copy_visible))
+}
+
+/// Write a manual page for each command
+#[derive(Debug, clap::Args)]
+pub(crate) struct ManPagesArgs {
+    /// Folder for the pages, such as /usr/local/share/man/man1
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+}
+
+impl ManPagesArgs {
+    pub(crate) fn run(self, commands: Command) -> Result<(), Failure> {
+        fs::create_dir_all(&self.folder)
+            .and_then(|()| clap_mangen::generate_to(commands, &self.folder))
+            .map_err(|error| {
+                let message = format!("cannot write the pages to {}", self.folder.display());
+                Failure::caused(
+                    Exit::Failed,
+                    message,
+                    &error,
+                    "give a folder that you may write to",
+                )
+            })
+    }
+}

@@ -1,0 +1,36 @@
+//! File systems that can do less. A filter makes the kernel answer as they do, so that nothing has to be mounted.
+
+use testbed::{Cluster, Etcd, Security};
+
+use crate::{Workdir, listing};
+
+/// Runs its arguments without locks, hard links and renames with flags.
+const RESTRICT: &str = "
+import errno, os, sys
+from seccomp import ALLOW, ERRNO, NE, Arg, SyscallFilter
+calls = SyscallFilter(ALLOW)
+calls.add_rule(ERRNO(errno.ENOLCK), 'flock')
+calls.add_rule(ERRNO(errno.EPERM), 'linkat')
+calls.add_rule(ERRNO(errno.EINVAL), 'renameat2', Arg(4, NE, 0))
+calls.load()
+os.execv(sys.argv[1], sys.argv[1:])";
+
+#[test]
+fn saves_and_restores_work_without_locks_and_links_and_take_over_no_leftover() {
+    let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    let (dir, url) = (Workdir::new(), cluster.client_url(0));
+    let run = |line: &str| {
+        dir.shell(&format!("/usr/bin/python3 -c \"{RESTRICT}\" \"$0\" --endpoints {url} {line}"))
+    };
+    run("snapshot save x.db").ok();
+    run("snapshot save x.db").code_is(5);
+    dir.shell("gzip s.db").ok();
+    run("snapshot restore s.db.gz --data-dir data").ok();
+    assert_eq!(listing(&dir.path("")), ["data", "s.db.gz", "x.db"]);
+
+    dir.shell("umask 077; touch y.db.part; mkdir other.part").ok();
+    run("snapshot save y.db").code_is(5).stderr_has(&["y.db.part", "no locks"]);
+    run("snapshot restore x.db --data-dir other")
+        .code_is(5)
+        .stderr_has(&["other.part", "no locks"]);
+}
