@@ -87,7 +87,7 @@ def main():
         command = {"Env": ["PATH=/bin"], "Cmd": SLEEP}
     digest = hashlib.sha256(content).hexdigest()
     config = json.dumps({
-        "architecture": "amd64",
+        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine],
         "os": "linux",
         "config": command,
         "rootfs": {"type": "layers", "diff_ids": ["sha256:" + digest]},

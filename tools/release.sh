@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
 # Builds the released binary, which needs nothing of the machine it runs on, and says where it is:
-#   tools/release.sh [FOLDER]     [default: dist]
-# FOLDER gets lifeboat-VERSION-linux-ARCH and its digest beside it, as `sha256sum --check` reads it.
+#   tools/release.sh [--binary-only] [FOLDER]     [default: dist]
+# FOLDER gets lifeboat-VERSION-linux-ARCH and its digest beside it, as `sha256sum --check` reads it, and the packages and the
+# container image that tools/package.sh makes of it.
 #
 # The C library is linked in (docs/static-binary.md says what that means). With --target, its flags are for the
 # product alone and not for build scripts and macros, which cannot be static.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
+with_packages=true
+if [ "${1:-}" = --binary-only ]; then with_packages=false; shift; fi
 folder=${1:-dist}
 
 say() { echo "release: $*" >&2; }
@@ -48,4 +51,5 @@ name=lifeboat-$version-linux-$arch
 install -m 755 "$built" "$folder/$name"
 (cd "$folder" && sha256sum "$name" >"$name.sha256")
 say "$name, $(stat -c %s "$folder/$name") bytes"
+if $with_packages; then tools/package.sh "$folder/$name" "$folder"; fi
 echo "$folder/$name"

@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Packs a static binary of this machine's architecture as administrators install it:
+#   tools/package.sh BINARY FOLDER
+# FOLDER gets a .deb, an .rpm and the archive of a container image, each with its digest beside it. They need dpkg-deb,
+# rpmbuild and python3; one whose tool is missing is left out, and that is said.
+set -euo pipefail
+shopt -s inherit_errexit
+umask 022
+
+say() { echo "package: $*" >&2; }
+[ $# = 2 ] || { say "usage: tools/package.sh BINARY FOLDER"; exit 2; }
+mkdir -p "$2"
+binary=$(realpath "$1") folder=$(realpath "$2")
+cd "$(dirname "$0")/.."
+
+machine=$(uname -m)
+case $machine in
+  x86_64) arch=amd64 ;;
+  aarch64) arch=arm64 ;;
+  *) say "no packages are made for $machine"; exit 1 ;;
+esac
+version=$("$binary" version | cut -d' ' -f2)
+package_version=${version//-/\~} # so that 1.0.0-rc1 comes before 1.0.0
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+write_file() { mkdir -p "$(dirname "$1")" && cat >"$1"; }
+
+# lay_out_files TREE ZSH-FOLDER: the files of a package. Distributions differ in where zsh looks.
+lay_out_files() {
+  local tree=$1 share=$1/usr/share unit
+  install -D -m 755 "$binary" "$tree/usr/bin/lifeboat"
+  mkdir -p "$tree/etc/lifeboat"
+  for unit in deploy/systemd/*.service deploy/systemd/*.timer; do
+    sed 's|/usr/local/bin/lifeboat|/usr/bin/lifeboat|' "$unit" | write_file "$tree/usr/lib/systemd/system/${unit##*/}"
+  done
+  write_file "$tree/usr/lib/sysusers.d/lifeboat.conf" <deploy/systemd/lifeboat.sysusers
+  "$binary" completions bash | write_file "$share/bash-completion/completions/lifeboat"
+  "$binary" completions fish | write_file "$share/fish/vendor_completions.d/lifeboat.fish"
+  "$binary" completions zsh | write_file "$share/zsh/$2/_lifeboat"
+  "$binary" man-pages "$share/man/man1"
+  gzip -9n "$share"/man/man1/*
+  write_file "$share/doc/lifeboat/copyright" <LICENSE
+  # The runbook must be at hand when nothing else can be reached.
+  cp -r --no-preserve=mode README.md CHANGELOG.md docs "$share/doc/lifeboat"
+}
+
+build_deb() {
+  local tree=$work/deb kilobytes
+  lay_out_files "$tree" vendor-completions
+  kilobytes=$(du -sk --apparent-size "$tree" | cut -f1)
+  sed "s/@VERSION@/$package_version/; s/@ARCH@/$arch/; s/@KILOBYTES@/$kilobytes/" deploy/packages/control |
+    write_file "$tree/DEBIAN/control"
+  (cd "$tree" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
+  install -m 755 deploy/packages/after-install.sh "$tree/DEBIAN/postinst"
+  install -m 755 deploy/packages/before-removal.sh "$tree/DEBIAN/prerm"
+  install -m 755 deploy/packages/after-removal.sh "$tree/DEBIAN/postrm"
+  dpkg-deb --root-owner-group -Zgzip -z6 --build "$tree" "$1" >/dev/null
+}
+
+build_rpm() {
+  lay_out_files "$work/rpm" site-functions
+  cp -r deploy/packages "$work/scripts" # rpmbuild takes no blank in their path
+  rpmbuild -bb --quiet --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" \
+    --define "lifeboat_version $package_version" --define "lifeboat_tree $work/rpm" \
+    --define "lifeboat_scripts $work/scripts" deploy/packages/lifeboat.spec >&2
+  mv "$work"/rpmbuild/RPMS/*/*.rpm "$1"
+}
+
+build_image() { tools/image.py "$1" "lifeboat:$version" --lifeboat "$binary"; }
+
+# make_package TOOL FUNCTION NAME
+make_package() {
+  command -v "$1" >/dev/null || { say "$3 is left out: $1 is not installed"; return; }
+  "$2" "$folder/$3"
+  (cd "$folder" && sha256sum "$3" >"$3.sha256")
+  say "$3, $(stat -c %s "$folder/$3") bytes"
+}
+
+make_package dpkg-deb build_deb "lifeboat_$package_version-1_$arch.deb"
+make_package rpmbuild build_rpm "lifeboat-$package_version-1.$machine.rpm"
+make_package python3 build_image "lifeboat-$version-image-$arch.tar"
