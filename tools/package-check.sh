@@ -111,7 +111,8 @@ check_image() {
 
 kind=all
 expect 'the digests are right' sh -c 'cd "$1" && sha256sum --check ./*.sha256' sh "$folder"
-kind=deb root=$work/deb check_package
-kind=rpm root=$work/rpm check_package
-kind=image root=$work/image check_image
+for kind in deb rpm image; do
+  root=$work/$kind
+  if [ "$kind" = image ]; then check_image; else check_package; fi
+done
 exit "$failed"

@@ -6,7 +6,7 @@
 //! broke for no reason; [`Encrypted`] keeps it in a [`FaultSlot`] before that happens.
 
 mod config;
-mod p521;
+mod curves;
 
 use advice::{Advice, advise};
 use std::io;
@@ -38,6 +38,9 @@ pub enum TlsFault {
     /// The certificate is for another name or address.
     #[error("the server's certificate is not for this host, but for {}", names(.0))]
     WrongHost(Vec<String>),
+    /// The server's certificate is signed by SHA-1, for example.
+    #[error("the server's certificate is signed by an outdated or unknown algorithm")]
+    SignatureAlgorithm,
     /// The server wants a client certificate and got none.
     #[error("the server asks for a client certificate")]
     ClientCertificateWanted,
@@ -69,6 +72,7 @@ impl TlsFault {
             Self::WrongHost(_) => {
                 advise!("use a name or address that the server's certificate lists")
             }
+            Self::SignatureAlgorithm => advise!("have the certificate signed again, with SHA-256"),
             Self::ClientCertificateWanted => {
                 advise!("give a client certificate" => ClientCertificate)
             }
@@ -108,6 +112,9 @@ impl TlsFault {
                 Certificate::NotValidForName => Self::WrongHost(Vec::new()),
                 Certificate::NotValidForNameContext { presented, .. } => {
                     Self::WrongHost(presented.iter().map(|name| plain_name(name)).collect())
+                }
+                Certificate::UnsupportedSignatureAlgorithmContext { .. } => {
+                    Self::SignatureAlgorithm
                 }
                 // Names stand in an extension, and version 1 has none.
                 _ if is_version_1(error) => Self::WrongHost(Vec::new()),

@@ -5,7 +5,10 @@ use crate::{
     report::{Exit, Failure},
 };
 use clap::{Command, builder::Resettable::Reset};
-use std::{fs, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 /// Print the script that completes commands and flags in a shell
 ///
@@ -51,8 +54,10 @@ pub(crate) struct ManPagesArgs {
 
 impl ManPagesArgs {
     pub(crate) fn run(self, commands: Command) -> Result<(), Failure> {
+        let mut commands = commands.disable_help_subcommand(true);
+        commands.build();
         fs::create_dir_all(&self.folder)
-            .and_then(|()| clap_mangen::generate_to(commands, &self.folder))
+            .and_then(|()| write_pages(&commands, &self.folder))
             .map_err(|error| {
                 let message = format!("cannot write the pages to {}", self.folder.display());
                 Failure::caused(
@@ -63,4 +68,19 @@ impl ManPagesArgs {
                 )
             })
     }
+}
+
+/// Writes the page of a command that is built, and those of the commands below it.
+fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
+    let page = clap_mangen::Man::new(command.clone())
+        .source(concat!("lifeboat ", env!("CARGO_PKG_VERSION")))
+        .manual("Lifeboat");
+    let mut roff = Vec::new();
+    page.render(&mut roff)?;
+    // Examples keep their lines, so that they can be copied.
+    let roff =
+        String::from_utf8_lossy(&roff).replace("\n.PP\nExamples:\n", "\n.SH EXAMPLES\n.nf\n");
+    fs::write(folder.join(page.get_filename()), roff)?;
+    let mut visible = command.get_subcommands().filter(|below| !below.is_hide_set());
+    visible.try_for_each(|below| write_pages(below, folder))
 }

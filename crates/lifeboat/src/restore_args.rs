@@ -412,7 +412,7 @@ impl RestoreSummary {
         match (context.invoked_as, context.format) {
             // etcdctl and etcdutl print nothing but logs.
             (InvokedAs::EtcdTool, _) if !self.dry_run => {
-                info_line!("{}", self.render(&members).trim_end())
+                info_line!("{}", self.render(&members).trim_end());
             }
             (_, Format::Json) => {
                 output::print_result(&output::to_json_line(&RestoreSummaryJson {

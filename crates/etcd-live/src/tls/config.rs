@@ -17,7 +17,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use userfile::name_of;
 use userfile::pem::{PemError, read_certificates, read_private_key};
 
-use super::p521::{SIGNATURE_ALGORITHMS, load_p521_key};
+use super::curves::{SIGNATURE_ALGORITHMS, load_p521_key};
 use crate::options::{Identity, TlsOptions};
 
 /// gRPC runs on HTTP/2 only.

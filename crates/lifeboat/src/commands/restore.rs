@@ -48,9 +48,10 @@ impl SnapshotRestoreArgs {
         self.new_cluster.has_etcdutl_defaults = true;
         let planned = self.new_cluster.plan_cluster()?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+        let bump = self.new_cluster.given_bump().unwrap_or(0);
+        self.new_cluster.check_feasible(&planned, bump)?;
         let spool = self.new_cluster.parent_folder()?;
         let snapshot = self.unpack.open_snapshot_in(context, &self.file, &spool)?;
-        let bump = self.new_cluster.given_bump().unwrap_or(0);
         self.new_cluster.restore(context, planned, snapshot, rule, bump, &Interrupt::watch()?)
     }
 }

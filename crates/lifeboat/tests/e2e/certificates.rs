@@ -4,10 +4,10 @@ use testbed::{Cluster, Etcd};
 
 use crate::{Workdir, client, text};
 
-/// Makes `server.pem` and `client.pem` anew with keys on P-521, by an authority with such a key, and a second authority of the
+/// Makes `server.pem` and `client.pem` anew with keys on `$curve`, by an authority with such a key, and a second authority of the
 /// same name.
-const USE_P521: &str = r#"
-for name in ca foreign-ca server client; do openssl ecparam -name secp521r1 -genkey -out $name-key.pem; done
+const CERTIFY_ANEW: &str = r#"
+for name in ca foreign-ca server client; do openssl ecparam -name $curve -genkey -out $name-key.pem; done
 openssl pkey -in client-key.pem -out pkcs8.pem
 for name in ca foreign-ca; do openssl req -x509 -key $name-key.pem -subj /CN=ca -out $name.pem; done
 for name in server client; do
@@ -23,14 +23,19 @@ fn link_certificates(cluster: &Cluster) -> Workdir {
 }
 
 #[test]
-fn keys_on_p521_work_for_authority_server_and_client() {
-    for (tls, hash) in [("1.2", "sha256"), ("1.3", "sha512")] {
+fn keys_on_p521_and_signatures_with_sha512_work_for_authority_server_and_client() {
+    for (tls, curve, hash) in [
+        ("1.2", "P-521", "sha256"),
+        ("1.3", "P-521", "sha512"),
+        ("1.2", "P-384", "sha512"),
+        ("1.3", "P-256", "sha512"),
+    ] {
         let mut cluster = Cluster::builder(Etcd::V3_7)
             .members(1)
             .flag(format!("--tls-max-version=TLS{tls}"))
             .lay_out();
         let dir = link_certificates(&cluster);
-        dir.shell(&format!("cd tls; hash={hash}{USE_P521}")).ok();
+        dir.shell(&format!("cd tls; curve={curve} hash={hash}{CERTIFY_ANEW}")).ok();
         cluster.start_all();
         let list_members = |ca: &str, key: &str| {
             let url = cluster.client_url(0);
@@ -61,6 +66,8 @@ fn a_wrong_host_and_an_unknown_user_are_named() {
     // etcd reads its certificate anew for each connection.
     certify("server", "-extfile <(echo subjectAltName=DNS:m1.test,IP:10.0.0.1)");
     client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["but for m1.test, 10.0.0.1"]);
+    certify("server", "-sha1 -extfile server.ext");
+    client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["outdated or unknown algorithm"]);
     // Without extensions it is of X.509 version 1.
     certify("server", "");
     client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["but for no name at all"]);

@@ -1,12 +1,12 @@
-//! Keys on the curve P-521, which `etcd --auto-tls` makes and ring does not know.
+//! What Go knows of ECDSA and ring does not: keys on P-521, which `etcd --auto-tls` makes, and SHA-512 on the other curves.
 
 use std::sync::{Arc, LazyLock};
 
 use ecdsa::Signature;
 use ecdsa::hazmat::{sign_prehashed, verify_prehashed};
-use p521::elliptic_curve::{rand_core::OsRng, sec1::ToEncodedPoint};
+use p521::elliptic_curve::{PublicKey, rand_core::OsRng, sec1::ToEncodedPoint};
 use p521::pkcs8::DecodePrivateKey;
-use p521::{FieldBytes, NistP521, NonZeroScalar, PublicKey, SecretKey};
+use p521::{NistP521, NonZeroScalar, SecretKey};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{SignatureAlgorithm, SignatureScheme};
@@ -18,73 +18,106 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
-/// A handshake is signed with the first. Certificates come with any of them: `openssl` takes SHA-256 for every curve.
-const VERIFIERS: &[&dyn SignatureVerificationAlgorithm] =
-    &[&P521Verifier::Sha512, &P521Verifier::Sha384, &P521Verifier::Sha256];
+const P521_SHA256: &dyn SignatureVerificationAlgorithm = &EcdsaVerifier(Curve::P521, Hash::Sha256);
+const P521_SHA384: &dyn SignatureVerificationAlgorithm = &EcdsaVerifier(Curve::P521, Hash::Sha384);
+const P521_SHA512: &dyn SignatureVerificationAlgorithm = &EcdsaVerifier(Curve::P521, Hash::Sha512);
 
-/// The signatures that can be checked: ring's, and those of P-521.
+/// TLS 1.3 takes only the first of these for a handshake.
+const WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
+    P521_SHA512,
+    &EcdsaVerifier(Curve::P384, Hash::Sha512),
+    &EcdsaVerifier(Curve::P256, Hash::Sha512),
+];
+
+/// The signatures that can be checked: ring's, and those above.
 pub(super) static SIGNATURE_ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let of_ring = ring::default_provider().signature_verification_algorithms;
     // TLS 1.2 does not tie a hash to a curve, so a key on P-521 may sign by the schemes of the other curves there.
     let mapping = of_ring.mapping.iter().map(|&(scheme, known)| match scheme {
         SignatureScheme::ECDSA_NISTP384_SHA384 => {
-            (scheme, &*[known, &VERIFIERS[1..2]].concat().leak())
+            (scheme, &*[known, &[P521_SHA384]].concat().leak())
         }
         SignatureScheme::ECDSA_NISTP256_SHA256 => {
-            (scheme, &*[known, &VERIFIERS[2..]].concat().leak())
+            (scheme, &*[known, &[P521_SHA256]].concat().leak())
         }
         _ => (scheme, known),
     });
     WebPkiSupportedAlgorithms {
-        all: [of_ring.all, VERIFIERS].concat().leak(),
-        mapping: mapping.chain([(SCHEME, &VERIFIERS[..1])]).collect::<Vec<_>>().leak(),
+        all: [of_ring.all, &[P521_SHA256, P521_SHA384], WITH_SHA512].concat().leak(),
+        mapping: mapping.chain([(SCHEME, WITH_SHA512)]).collect::<Vec<_>>().leak(),
     }
 });
 
-/// ECDSA on P-521, by the hash that is signed.
 #[derive(Debug)]
-enum P521Verifier {
+struct EcdsaVerifier(Curve, Hash);
+
+#[derive(Debug)]
+enum Curve {
+    P256,
+    P384,
+    P521,
+}
+
+#[derive(Debug)]
+enum Hash {
     Sha256,
     Sha384,
     Sha512,
 }
 
-impl SignatureVerificationAlgorithm for P521Verifier {
+impl SignatureVerificationAlgorithm for EcdsaVerifier {
     fn verify_signature(
         &self,
         public_key: &[u8],
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        let hash = match self {
-            Self::Sha256 => hash_to_field::<Sha256>(message),
-            Self::Sha384 => hash_to_field::<Sha384>(message),
-            Self::Sha512 => hash_to_field::<Sha512>(message),
+        let hash = match self.1 {
+            Hash::Sha256 => Sha256::digest(message).to_vec(),
+            Hash::Sha384 => Sha384::digest(message).to_vec(),
+            Hash::Sha512 => Sha512::digest(message).to_vec(),
         };
-        let key = PublicKey::from_sec1_bytes(public_key).map_err(|_| InvalidSignature)?;
-        let signature = Signature::<NistP521>::from_der(signature).map_err(|_| InvalidSignature)?;
-        verify_prehashed(&key.to_projective(), &hash, &signature).map_err(|_| InvalidSignature)
+        // A generic function would need more lines of bounds than it has code.
+        macro_rules! verify_on {
+            ($curve:ty) => {{
+                let key = PublicKey::<$curve>::from_sec1_bytes(public_key);
+                let key = key.map_err(|_| InvalidSignature)?.to_projective();
+                Signature::<$curve>::from_der(signature)
+                    .and_then(|signature| verify_prehashed(&key, &fit_to_curve(&hash), &signature))
+                    .map_err(|_| InvalidSignature)
+            }};
+        }
+        match self.0 {
+            Curve::P256 => verify_on!(p256::NistP256),
+            Curve::P384 => verify_on!(p384::NistP384),
+            Curve::P521 => verify_on!(NistP521),
+        }
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        alg_id::ECDSA_P521
+        match self.0 {
+            Curve::P256 => alg_id::ECDSA_P256,
+            Curve::P384 => alg_id::ECDSA_P384,
+            Curve::P521 => alg_id::ECDSA_P521,
+        }
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        match self {
-            Self::Sha256 => alg_id::ECDSA_SHA256,
-            Self::Sha384 => alg_id::ECDSA_SHA384,
-            Self::Sha512 => alg_id::ECDSA_SHA512,
+        match self.1 {
+            Hash::Sha256 => alg_id::ECDSA_SHA256,
+            Hash::Sha384 => alg_id::ECDSA_SHA384,
+            Hash::Sha512 => alg_id::ECDSA_SHA512,
         }
     }
 }
 
-/// The hash of a message as a number of the curve's width, which is more than that of any hash.
-fn hash_to_field<H: Digest>(message: &[u8]) -> FieldBytes {
-    let (hash, mut padded) = (H::digest(message), FieldBytes::default());
-    let zeros = padded.len() - hash.len();
-    padded[zeros..].copy_from_slice(&hash);
-    padded
+/// Makes a number of the curve's width of a hash, as ECDSA asks: a longer one loses its end, a shorter one gets zeros in front.
+fn fit_to_curve<N: Default + AsMut<[u8]>>(hash: &[u8]) -> N {
+    let mut number = N::default();
+    let width = number.as_mut().len();
+    let taken = width.min(hash.len());
+    number.as_mut()[width - taken..].copy_from_slice(&hash[..taken]);
+    number
 }
 
 /// Reads a client's key, if it is one on P-521.
@@ -120,7 +153,7 @@ impl Signer for P521Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
         // The nonce must be uniform and fresh for each signature, or the signatures give the key away.
         let nonce = NonZeroScalar::random(&mut OsRng);
-        let hash = hash_to_field::<Sha512>(message);
+        let hash = fit_to_curve(&Sha512::digest(message));
         let signed = sign_prehashed::<NistP521, _>(&self.0.to_nonzero_scalar(), *nonce, &hash);
         let (signature, _) = signed.map_err(|error| rustls::Error::General(error.to_string()))?;
         Ok(signature.to_der().as_bytes().to_vec())
