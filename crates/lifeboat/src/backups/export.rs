@@ -95,7 +95,7 @@ impl ExportArgs {
     async fn find_backup(&self, place: &ChosenRepository) -> Result<Manifest, Failure> {
         let repository = Repository::open(place.store.clone()).await?;
         let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-        let listing = repository.backups(&cluster).await?;
+        let listing = repository.backups_near(&cluster, &self.at, Timestamp::now()).await?;
         warn_unreadable(&listing);
         let found = listing.find(&self.at, Timestamp::now())?;
         warn_fallen(found.fallen.as_ref());

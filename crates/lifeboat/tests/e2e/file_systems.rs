@@ -1,27 +1,17 @@
-//! File systems that can do less. A filter makes the kernel answer as they do, so that nothing has to be mounted.
+//! File systems that can do less. strace fails the calls that they lack, so that nothing has to be mounted.
 
 use testbed::{Cluster, Etcd, Security};
 
 use crate::{Workdir, listing};
 
 /// Runs its arguments without locks, hard links and renames with flags.
-const RESTRICT: &str = "
-import errno, os, sys
-from seccomp import ALLOW, ERRNO, NE, Arg, SyscallFilter
-calls = SyscallFilter(ALLOW)
-calls.add_rule(ERRNO(errno.ENOLCK), 'flock')
-calls.add_rule(ERRNO(errno.EPERM), 'linkat')
-calls.add_rule(ERRNO(errno.EINVAL), 'renameat2', Arg(4, NE, 0))
-calls.load()
-os.execv(sys.argv[1], sys.argv[1:])";
+const RESTRICT: &str = "strace -f -o /dev/null --inject=flock:error=ENOLCK --inject=linkat:error=EPERM --inject=renameat2:error=EINVAL";
 
 #[test]
 fn saves_and_restores_work_without_locks_and_links_and_take_over_no_leftover() {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     let (dir, url) = (Workdir::new(), cluster.client_url(0));
-    let run = |line: &str| {
-        dir.shell(&format!("/usr/bin/python3 -c \"{RESTRICT}\" \"$0\" --endpoints {url} {line}"))
-    };
+    let run = |line: &str| dir.shell(&format!("{RESTRICT} \"$0\" --endpoints {url} {line}"));
     run("snapshot save x.db").ok();
     run("snapshot save x.db").code_is(5);
     dir.shell("gzip s.db").ok();
@@ -33,4 +23,10 @@ fn saves_and_restores_work_without_locks_and_links_and_take_over_no_leftover() {
     run("snapshot restore x.db --data-dir other")
         .code_is(5)
         .stderr_has(&["other.part", "no locks"]);
+}
+
+#[test]
+fn a_folder_that_cannot_be_synced_is_forgiven() {
+    let restore = r#"strace -f -P "$PWD" --inject=fsync:error=EINVAL "$0" snapshot restore s.db"#;
+    Workdir::new().shell(restore).ok().stderr_has(&["(INJECTED)"]);
 }
