@@ -436,6 +436,6 @@ mod tests {
                 assert!(line.chars().count() <= 80, "{path}: {line}");
             }
         }
-        assert_eq!(with_examples, 12);
+        assert_eq!(with_examples, 14);
     }
 }

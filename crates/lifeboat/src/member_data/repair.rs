@@ -37,7 +37,7 @@ pub(crate) struct RepairArgs {
     wal_dir: Option<PathBuf>,
 
     /// Say what is damaged and what would be done, and change nothing
-    #[arg(long)]
+    #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
     /// Build the new files and keep the old ones in this folder, on another disk if this one is full [default: DIR]

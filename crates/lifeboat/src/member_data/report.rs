@@ -22,15 +22,15 @@ pub(crate) fn print_first_findings() -> impl FnMut(Finding) {
 pub(crate) fn report_state(report: &StateReport) {
     report.passed_over.iter().for_each(|why| stderr_line!("warning: passed over {why}"));
     report.log_damage.iter().for_each(|damage| stderr_line!("warning: {damage}"));
-    stderr_line!("the data are made of {}", report.base);
+    info_line!("the data are made of {}", report.base);
     match (&report.replayed, &report.salvage) {
         (_, Some(salvage)) => report_salvage(salvage),
         (Some(replayed), None) => report_log(report, replayed),
-        (None, None) => stderr_line!("the write-ahead log was left out, as --db-only says"),
+        (None, None) => info_line!("the write-ahead log was left out, as --db-only says"),
     }
     if let Some(point) = report.point {
         let later = point.newest.writes_since(report.revision);
-        stderr_line!(
+        info_line!(
             "took revision {}, written {}; later revisions left out: {later}",
             report.revision,
             point.written
@@ -50,7 +50,7 @@ fn report_log(
 ) {
     match report.check {
         DatabaseCheck::Complete => {}
-        DatabaseCheck::NewestRecords => stderr_line!(
+        DatabaseCheck::NewestRecords => info_line!(
             "note: only its newest records could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
         ),
         DatabaseCheck::None => stderr_line!(
@@ -58,10 +58,10 @@ fn report_log(
         ),
     }
     if *index > 0 {
-        stderr_line!(
+        info_line!(
             "{entries} entries of the write-ahead log were applied, {beyond_commit} of them beyond the commit that it tells"
         );
-        stderr_line!(
+        info_line!(
             "the last entry is {index}{}",
             term.map(|term| format!(" of term {term}")).unwrap_or_default()
         );
