@@ -37,8 +37,8 @@ use std::path::PathBuf;
 ///
 /// From a repository: the newest backup that is verified, or the one that --at
 /// names. Or from a file, a folder or a URL that another tool has written:
-/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore. Or from
-/// the data directory of a stopped member, at any revision that its log covers.
+/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore.
+/// Or from the data directory of a stopped member, at any revision in its log.
 ///
 /// It is decrypted, decompressed and proved on the way; nothing is put in place
 /// before, and nothing that exists is touched. What can be known before (a target
