@@ -13,7 +13,7 @@ use etcd_raftfiles::raftpb::{
 };
 use etcd_raftfiles::snap;
 use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
-use etcd_schema::{KeyValue, Lease, Member, MemberId, Revision, RevisionKey};
+use etcd_schema::{KeyValue, Lease, Member, MemberId, RecordRevision, RevisionKey};
 
 fn main() {
     let folder = std::env::args_os().nth(1).expect("usage: seeds FOLDER");
@@ -58,7 +58,8 @@ fn bolt_files(corpus: &Corpus) {
         for bucket in ["alarm", "key", "meta"] {
             builder.begin_bucket(bucket.as_bytes()).expect("names ascend");
             for n in 0..if bucket == "key" { pairs } else { n_of(bucket) } {
-                let key = RevisionKey { revision: Revision { main: n, sub: 0 }, tombstone: false };
+                let key =
+                    RevisionKey { revision: RecordRevision { main: n, sub: 0 }, tombstone: false };
                 builder.put(&key.encode(), &vec![b'v'; value_bytes]).expect("keys ascend");
             }
             builder.end_bucket().expect("it has begun");
@@ -139,7 +140,7 @@ fn schema_values(corpus: &Corpus) {
         name: "m1".to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
     };
-    let revision = Revision { main: 258, sub: 1 };
+    let revision = RecordRevision { main: 258, sub: 1 };
     let tombstone = RevisionKey { revision, tombstone: true };
     let lease = Lease { id: -5, ttl: 60, remaining_ttl: 3 };
     corpus.put("schema", "key-value", &value.encode());

@@ -11,7 +11,7 @@ use bolt::{Builder, Db, Options};
 use etcd_apply::{Change, RaftLog, apply, salvage};
 use etcd_raftfiles::raftpb::{Entry, EntryType, HardState, Metadata};
 use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
-use etcd_schema::{KeyValue, Lease, Meta, Revision, RevisionKey, lease_key};
+use etcd_schema::{KeyValue, Lease, Meta, RecordRevision, RevisionKey, lease_key};
 use libfuzzer_sys::fuzz_target;
 
 /// Entries that the database holds already.
@@ -33,11 +33,11 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     check_committed(&db, &wal, &changes);
-    let mut last = Revision { main: 4, sub: 0 };
+    let mut last = RecordRevision { main: 4, sub: 0 };
     for change in &changes {
         let revision = change.id.revision;
-        let next_sub = Revision { main: last.main, sub: last.sub + 1 };
-        let next_main = Revision { main: last.main + 1, sub: 0 };
+        let next_sub = RecordRevision { main: last.main, sub: last.sub + 1 };
+        let next_main = RecordRevision { main: last.main + 1, sub: 0 };
         assert!(revision == next_sub || revision == next_main, "{last} is followed by {revision}");
         last = revision;
     }
@@ -78,7 +78,7 @@ fn database() -> Vec<u8> {
     let mut builder = Builder::new(&mut file, Options::default()).expect("the options are good");
     builder.begin_bucket(b"key").expect("names ascend");
     for (main, key) in [(2, b"a"), (3, b"b"), (4, b"c")] {
-        let revision = RevisionKey { revision: Revision { main, sub: 0 }, tombstone: false };
+        let revision = RevisionKey { revision: RecordRevision { main, sub: 0 }, tombstone: false };
         let value = KeyValue {
             key,
             create_revision: main,

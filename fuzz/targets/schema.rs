@@ -3,8 +3,8 @@
 #![no_main]
 
 use etcd_schema::{
-    AlarmMember, KeyValue, Lease, Member, MemberId, Meta, ReadError, Record, Revision, RevisionKey,
-    Role, User, count_live_keys, hash_kv,
+    AlarmMember, KeyValue, Lease, Member, MemberId, Meta, ReadError, Record, RecordRevision,
+    RevisionKey, Role, User, count_live_keys, hash_kv,
 };
 use libfuzzer_sys::fuzz_target;
 
@@ -18,7 +18,7 @@ fn values(bytes: &[u8]) {
         assert_eq!(KeyValue::parse(&value.encode()), Ok(value));
         assert!(KeyValue::parse_key(bytes).is_ok());
     }
-    if let Ok(revision) = Revision::parse(bytes) {
+    if let Ok(revision) = RecordRevision::parse(bytes) {
         assert_eq!(revision.encode(), bytes);
     }
     if let Ok(key) = RevisionKey::parse(bytes) {
@@ -57,7 +57,7 @@ fn store(input: &[u8]) {
         .take(64)
         .enumerate()
         .map(|(n, byte)| {
-            let revision = Revision { main: 2 + n as i64 / 3, sub: n as i64 % 3 };
+            let revision = RecordRevision { main: 2 + n as i64 / 3, sub: n as i64 % 3 };
             let key = RevisionKey { revision, tombstone: byte & 1 == 1 };
             let value = KeyValue { key: &[byte >> 5], ..KeyValue::default() };
             (key.encode(), value.encode())

@@ -27,9 +27,10 @@ until_healthy
 write_data
 hash=$(etcdctl endpoint hashkv -w json | hash_in)
 
-tell "2. The power fails, on a disk that had not written what it said it had: pages of the database are blank."
+tell "2. The power fails, on a disk that had not written what it said it had: pages of the database hold other bytes."
 stop_everything
-run dd if=/dev/zero of=data/member/snap/db bs=4096 seek=2 count=256 conv=notrunc status=none
+head -c 1M /dev/zero | tr '\0' x >garbage
+run dd if=garbage of=data/member/snap/db bs=4096 seek=2 conv=notrunc status=none
 
 tell "3. etcd does not start."
 start_etcd

@@ -2,7 +2,7 @@
 //!
 //! A built-in object is `k8s\0` and a `runtime.Unknown` message, whose field 2 is the object. A custom resource is JSON.
 
-use etcd_raftfiles::fields::{Fields, Value};
+use etcd_raftfiles::fields::Fields;
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
 
@@ -13,10 +13,11 @@ pub(crate) fn read_renewal_time(kv: &KeyValue<'_>) -> Option<Timestamp> {
         return None;
     }
     let time = envelope.find_message(2)?.find_message(2)?.find_message(4)?;
-    let number = |field| {
-        if let Some(Value::Varint(number)) = time.find(field) { Some(number) } else { None }
-    };
-    Timestamp::new(number(1)?.cast_signed(), number(2).unwrap_or(0).try_into().ok()?).ok()
+    Timestamp::new(
+        time.find_number(1)?.cast_signed(),
+        time.find_number(2).unwrap_or(0).try_into().ok()?,
+    )
+    .ok()
 }
 
 /// Whether the object has a `metadata.deletionTimestamp`: it was deleted, and waits until what belongs to it is gone.

@@ -2,17 +2,18 @@
 
 use bolt::Db;
 use etcd_raftfiles::wal::{Entries, EntryRef};
-use etcd_schema::{AUTH_ENABLED, ConfState, Lease, Meta, ReadError, Revision, bucket};
+use etcd_schema::{ConfState, Lease, Meta, ReadError, RecordRevision, bucket};
 
 use crate::alarms::{Alarms, Gate};
 use crate::applied::Applied;
+use crate::auth::AuthStore;
 use crate::change::Change;
 use crate::error::ApplyError;
 use crate::interest::Interest;
 use crate::leases::Leases;
 use crate::membership::{CLUSTER_VERSION, Membership};
 use crate::origin;
-use crate::request::{LeaseCheckpointRequest, Op, Request};
+use crate::request::{Caller, LeaseCheckpointRequest, Op, Request};
 use crate::store::{Fault, Store};
 use crate::txn::{self, Outcome};
 
@@ -49,21 +50,14 @@ pub(crate) fn read_revision(db: &Db<'_>) -> Result<i64, ReadError> {
     Ok(newest.max(Meta::of(db)?.compact_revision().unwrap_or(1)))
 }
 
-/// Refuses a database with which permissions decide.
-pub(crate) fn check_auth(db: &Db<'_>) -> Result<(), ApplyError> {
-    let enabled = match db.bucket(bucket::AUTH)? {
-        Some(auth) => auth.get(AUTH_ENABLED)?.is_some_and(|value| value != [0]),
-        None => false,
-    };
-    if enabled { Err(ApplyError::AuthEnabled) } else { Ok(()) }
-}
-
 /// etcd's state machine.
 pub(crate) struct StateMachine<'a> {
     db: Db<'a>,
     meta: Meta,
     pub(crate) store: Store<'a>,
     alarms: Alarms,
+    auth: AuthStore,
+    auth_before: AuthStore,
     membership: Membership<'a>,
     keeps_checkpoints: bool,
     refused: usize,
@@ -88,8 +82,11 @@ impl<'a> StateMachine<'a> {
         let compact_revision = meta.compact_revision().unwrap_or(-1);
         let conf_state =
             meta.conf_state.clone().or((meta == Meta::default()).then(ConfState::default));
+        let auth = AuthStore::read(db)?;
         Ok(Self {
             db: *db,
+            auth_before: auth.clone(),
+            auth,
             store: Store::gather(keys, interest, leases, read_revision(db)?, compact_revision)?,
             alarms: Alarms::read(db.bucket(bucket::ALARM)?)?,
             keeps_checkpoints: keeps_checkpoints(db)?,
@@ -103,7 +100,7 @@ impl<'a> StateMachine<'a> {
     pub(crate) fn apply(&mut self, entry: &EntryRef<'a>) -> Result<&[Change<'a>], ApplyError> {
         let index = entry.index;
         self.store.changes.clear();
-        match self.apply_request(&Request::of(entry)?, index)? {
+        match self.apply_request(&Request::of(entry)?, entry)? {
             Outcome::Done => {}
             Outcome::Refused => self.refused += 1,
             Outcome::Doubtful => return Err(ApplyError::TxnReadsUnavailable { index }),
@@ -111,9 +108,21 @@ impl<'a> StateMachine<'a> {
         Ok(&self.store.changes)
     }
 
-    fn apply_request(&mut self, request: &Request<'a>, index: u64) -> Result<Outcome, ApplyError> {
+    fn apply_request(
+        &mut self,
+        request: &Request<'a>,
+        entry: &EntryRef<'_>,
+    ) -> Result<Outcome, ApplyError> {
+        let index = entry.index;
         if self.is_gated(request) {
             return Ok(Outcome::Refused);
+        }
+        if self.auth.is_enabled {
+            match self.auth.check_permissions(request, Caller::of(entry), &self.store) {
+                Outcome::Done => {}
+                Outcome::Refused => return Ok(Outcome::Refused),
+                Outcome::Doubtful => return Err(ApplyError::DoubtfulPermission { index }),
+            }
         }
         if let (Gate::Capped, Request::Write(op)) = (self.alarms.gate(), request)
             && txn::is_doubtful_without_space(&self.store, op)
@@ -126,7 +135,12 @@ impl<'a> StateMachine<'a> {
         };
         match request {
             Request::Write(op) => return txn::apply(&mut self.store, op).map_err(at),
-            Request::Auth(request) => return Err(ApplyError::AuthEntry { index, request }),
+            Request::Auth(change) => {
+                return match self.auth.apply(change, Caller::of(entry)) {
+                    Outcome::Doubtful => Err(ApplyError::AuthEntry { index }),
+                    outcome => Ok(outcome),
+                };
+            }
             Request::Compaction(compaction) => self.store.compact(compaction.revision),
             Request::LeaseGrant(grant) => self.store.leases.grant(grant.id, grant.ttl)?,
             Request::LeaseRevoke(revoke) => self.store.revoke(revoke.id).map_err(at)?,
@@ -188,6 +202,7 @@ impl<'a> StateMachine<'a> {
             entries,
             ..Applied::unchanged(self.db)
         };
+        self.auth.write_rows(&self.auth_before, &mut applied);
         for (id, lease) in self.store.leases.into_changed() {
             applied.set_lease(id, lease);
         }
@@ -223,7 +238,7 @@ fn add_meta_rows(applied: &mut Applied<'_>, before: &Meta, term: u64) {
     if let Some(main) =
         applied.compact_revision.filter(|main| Some(*main) != before.compact_revision())
     {
-        let scheduled = Revision { main, sub: 0 }.encode().to_vec();
+        let scheduled = RecordRevision { main, sub: 0 }.encode().to_vec();
         applied.set_row(bucket::META, Meta::SCHEDULED_COMPACT, Some(scheduled));
     }
 }

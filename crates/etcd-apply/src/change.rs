@@ -2,7 +2,7 @@
 
 use bolt::{Db, Pair};
 use etcd_schema::{
-    KeyValue, ReadError, Record, RecordDefect, Revision, RevisionKey, SchemaError, bucket,
+    KeyValue, ReadError, Record, RecordDefect, RecordRevision, RevisionKey, SchemaError, bucket,
 };
 
 /// A record of the bucket `key`, decoded. It borrows from the database or from the log.
@@ -28,7 +28,7 @@ impl<'a> Change<'a> {
         db: &Db<'a>,
         revision: i64,
     ) -> Result<impl Iterator<Item = Result<Self, ReadError>> + use<'a>, ReadError> {
-        let from = Revision { main: revision.saturating_add(1).max(0), sub: 0 }.encode();
+        let from = RecordRevision { main: revision.saturating_add(1).max(0), sub: 0 }.encode();
         let pairs = db.bucket(bucket::KEY)?.map(|keys| keys.range_from(&from));
         Ok(pairs.into_iter().flatten().map(|pair| Ok(Self::parse(pair?)?)))
     }

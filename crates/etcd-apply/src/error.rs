@@ -11,12 +11,16 @@ pub enum ApplyError {
     /// The database could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// With authentication on, whether an entry takes effect depends on users and permissions.
-    #[error("authentication is on: whether a logged request took effect depends on permissions")]
-    AuthEnabled,
-    /// The log changes users, roles or whether authentication is on.
-    #[error("raft entry {index} changes authentication ({request})")]
-    AuthEntry { index: u64, request: &'static str },
+    /// Releases of etcd differ in what they check.
+    #[error(
+        "with authentication on, releases of etcd differ in whether the user of raft entry {index} was permitted to do it"
+    )]
+    DoubtfulPermission { index: u64 },
+    /// What etcd has stored for a user or a role does not follow from the log.
+    #[error(
+        "raft entry {index} changes authentication by a password of etcd 3.4, whose hash is not in the log, or by an empty range"
+    )]
+    AuthEntry { index: u64 },
     /// An entry is of a kind, or has a field, that this version does not know.
     #[error("raft entry {index} holds a request that is not known here")]
     UnknownEntry { index: u64 },
@@ -92,7 +96,7 @@ impl ApplyError {
                     "take the database as it is" => DatabaseOnly,
                 )
             }
-            Self::AuthEnabled | Self::AuthEntry { .. } => {
+            Self::DoubtfulPermission { .. } | Self::AuthEntry { .. } => {
                 advise!(
                     "start this member and save a snapshot from it",
                     "take the database without the newest writes" => DatabaseOnly,

@@ -11,7 +11,7 @@ pub(crate) struct Interest<'a> {
     keys: HashSet<&'a [u8]>,
     /// `(from, to)`; no `to` means all greater keys. Sorted and merged by [`finish`](Self::finish).
     ranges: Vec<(&'a [u8], Option<&'a [u8]>)>,
-    /// Leases that are revoked: their keys are deleted, wherever they are.
+    /// Leases that are used or revoked: their keys decide on the permission, or are deleted, wherever they are.
     leases: HashSet<i64>,
 }
 
@@ -26,8 +26,11 @@ impl<'a> Interest<'a> {
             self.leases.insert(revoke.id);
         }
         request.visit_operations(&mut |op| match op {
-            Op::Put(put) => self.add_range(KeyRange::Single(put.key)),
-            Op::Delete(range) => self.add_range(*range),
+            Op::Put(put) => {
+                self.add_range(KeyRange::Single(put.key));
+                self.leases.extend((put.lease != 0).then_some(put.lease));
+            }
+            Op::Delete { range, .. } => self.add_range(*range),
             Op::Txn(txn) => txn.compares.iter().for_each(|compare| self.add_range(compare.range)),
             Op::Range { .. } => {}
         });

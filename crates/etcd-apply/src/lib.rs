@@ -20,9 +20,9 @@
 //! [`RaftLog::join`] puts logs in that order.
 //!
 //! It is exact or it refuses. Every entry must be understood to the last byte; the rules of puts,
-//! deletions, transactions, leases, alarms and compaction are those of etcd's own state machine,
-//! down to the order of sub revisions. What depends on more than the database and the log (users and
-//! permissions), or differs between versions of etcd, is a typed [`ApplyError`].
+//! deletions, transactions, leases, alarms, compaction and permissions are those of etcd's own state machine,
+//! down to the order of sub revisions. What depends on more than the database and the log (the salt
+//! of a password in 3.4), or differs between versions of etcd, is a typed [`ApplyError`].
 //!
 //! A database that was torn by a power cut may look sound. [`compare_with_replay`] holds all of it against an older state
 //! and the log since, [`check_newest_records`] its end against the log alone. One that is damaged still has [`Witnesses`] of
@@ -35,6 +35,7 @@
 mod alarms;
 mod applied;
 mod apply;
+mod auth;
 mod change;
 mod compare;
 mod database;

@@ -6,7 +6,7 @@
 //!                   `- writes nothing -'          what follows it is tried
 //! ```
 //!
-//! Nothing is taken for lost that etcd itself might not have written. Where that is not certain (authentication, alarms,
+//! Nothing is taken for lost that etcd itself might not have written. Where that is not certain (changes of users, alarms,
 //! entries that are not known here), nothing is claimed.
 
 use std::collections::{HashMap, HashSet};
@@ -15,7 +15,7 @@ use bolt::Db;
 use etcd_raftfiles::wal::Entries;
 use etcd_schema::{Meta, ReadError};
 
-use crate::apply::{StateMachine, check_auth, read_revision};
+use crate::apply::{StateMachine, read_revision};
 use crate::change::Change;
 use crate::compare::Mismatch;
 use crate::error::ApplyError;
@@ -94,12 +94,13 @@ fn find_lost_write<'a>(
     past: &Entries<'a>,
     later: &Entries<'a>,
 ) -> Result<Option<Mismatch>, ApplyError> {
-    check_auth(db)?;
     let Some(last_write) = find_last_known_write(db, meta, past, later)? else { return Ok(None) };
     let rest = past.after(last_write);
-    // While an alarm is raised, writes are refused, and the database only tells of those at its end.
-    let changes_alarm = |request: &Request<'_>| matches!(request, Request::Alarm(a) if a.changes());
-    let rest = rest.after(find_last(&rest, changes_alarm)?.unwrap_or(0));
+    // Alarms and permissions make etcd refuse writes, and the database only tells of those at its end.
+    let changes_rules = |request: &Request<'_>| {
+        matches!(request, Request::Alarm(a) if a.changes()) || matches!(request, Request::Auth(_))
+    };
+    let rest = rest.after(find_last(&rest, changes_rules)?.unwrap_or(0));
     let mut state = StateMachine::before(db, &rest)?;
     // A lease that is in the database now may have come after a put that was refused for want of it.
     for entry in rest.iter() {

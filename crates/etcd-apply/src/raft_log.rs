@@ -7,7 +7,6 @@ use etcd_raftfiles::raftpb::EntryType;
 use etcd_raftfiles::wal::{Entries, EntryRef, Wal};
 use etcd_schema::{MemberId, Meta};
 
-use crate::apply::check_auth;
 use crate::error::ApplyError;
 use crate::origin;
 
@@ -96,11 +95,10 @@ impl<'a> RaftLog<'a> {
     /// The entries that are not in `db` yet.
     ///
     /// # Errors
-    /// When this is not the log of that database, does not reach it, or permissions decide what its entries do.
+    /// When this is not the log of that database, or does not reach it.
     pub fn continue_database(&self, db: &Db<'_>) -> Result<Entries<'a>, ApplyError> {
         let meta = Meta::of(db)?;
         let consistent_index = meta.consistent_index.unwrap_or(0);
-        check_auth(db)?;
         origin::check(db, &meta, self)?;
         if consistent_index < self.start {
             return Err(ApplyError::MissingEntries {

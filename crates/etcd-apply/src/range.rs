@@ -33,6 +33,19 @@ impl<'r> KeyRange<'r> {
         }
     }
 
+    /// Whether all keys of the other range are in this one.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        match (self, other) {
+            (_, Self::Single(key)) | (Self::From(_), Self::From(key) | Self::Between(key, _)) => {
+                self.contains(key)
+            }
+            (Self::Between(_, end), Self::Between(key, other_end)) => {
+                self.contains(key) && other_end <= end
+            }
+            _ => false,
+        }
+    }
+
     /// `None` if no key can be in it (and a map's `range` would panic).
     pub(crate) fn bounds(self) -> Option<Bounds<'r>> {
         match self {

@@ -5,6 +5,7 @@
 //! parses, and by the method and the path that only the latter has. A field that this version does not
 //! know is never skipped.
 
+mod auth;
 pub(crate) mod message;
 mod operation;
 
@@ -14,6 +15,7 @@ use etcd_raftfiles::raftpb::{ConfChange, EntryType};
 use etcd_raftfiles::wal::EntryRef;
 
 use crate::error::ApplyError;
+pub(crate) use auth::{AuthChange, Caller, Password};
 pub(crate) use message::{
     AlarmRequest, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, CompactionRequest,
     DowngradeInfoSetRequest, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -40,8 +42,7 @@ pub(crate) enum Request<'a> {
     /// Of the v2 API. It does not touch what the v3 API serves.
     V2(Box<V2Request>),
     ConfChange(ConfChange),
-    /// A change of authentication, by its name. Its content may hold passwords, and is not looked at.
-    Auth(&'static str),
+    Auth(AuthChange<'a>),
     /// A read, a question or a new leader's first entry, which change nothing.
     NoEffect,
 }
@@ -93,23 +94,12 @@ impl<'a> Request<'a> {
             9 => Self::LeaseRevoke(Known::decode_known(bytes)?),
             10 => Self::Alarm(Known::decode_known(bytes)?),
             11 => Self::LeaseCheckpoint(Known::decode_known(bytes)?),
-            1000 => Self::Auth("auth enable"),
-            1011 => Self::Auth("auth disable"),
-            1100 => Self::Auth("user add"),
-            1101 => Self::Auth("user delete"),
-            1103 => Self::Auth("user password change"),
-            1104 => Self::Auth("user role grant"),
-            1105 => Self::Auth("user role revoke"),
-            1200 => Self::Auth("role add"),
-            1201 => Self::Auth("role delete"),
-            1203 => Self::Auth("role permission grant"),
-            1204 => Self::Auth("role permission revoke"),
             1300 => Self::ClusterVersionSet(Known::decode_known(bytes)?),
             1301 => Self::ClusterMemberAttrSet(Known::decode_known(bytes)?),
             1302 => Self::DowngradeInfoSet(Known::decode_known(bytes)?),
             // Logins, questions about users and roles, and the test of a downgrade.
             1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 9900 => Self::NoEffect,
-            _ => return None,
+            _ => Self::Auth(AuthChange::decode(number, bytes)?),
         })
     }
 
@@ -123,8 +113,5 @@ impl<'a> Request<'a> {
 
 /// The id that the member gave to the request of this entry, if it has one.
 pub fn request_id(entry: &EntryRef<'_>) -> Option<u64> {
-    match Fields(entry.data?).find_message(HEADER)?.find(1)? {
-        Value::Varint(id) => Some(id),
-        Value::Bytes(_) => None,
-    }
+    Fields(entry.data?).find_message(HEADER)?.find_number(1)
 }

@@ -14,7 +14,7 @@ mod reading;
 
 use std::ops::RangeInclusive;
 
-use etcd_schema::{KeyValue, Meta, ReadError, Revision, RevisionKey, bucket};
+use etcd_schema::{KeyValue, Meta, ReadError, RecordRevision, RevisionKey, bucket};
 
 use crate::applied::Applied;
 use crate::change::Change;
@@ -113,7 +113,7 @@ pub fn salvage<'a>(
     applied.salvaged.push(put_at(applied.revision, KeyValue::default()));
     applied.salvaged.sort_unstable_by_key(|change| change.id);
     applied.compact_revision = Some(applied.revision);
-    let compacted = Revision { main: applied.revision, sub: 0 }.encode().to_vec();
+    let compacted = RecordRevision { main: applied.revision, sub: 0 }.encode().to_vec();
     applied.set_row(bucket::META, Meta::SCHEDULED_COMPACT, Some(compacted));
     applied.move_to_entry(0, 1)?;
     let leases =
@@ -123,5 +123,5 @@ pub fn salvage<'a>(
 }
 
 fn put_at(main: i64, kv: KeyValue<'_>) -> Change<'_> {
-    Change { id: RevisionKey { revision: Revision { main, sub: 0 }, tombstone: false }, kv }
+    Change { id: RevisionKey { revision: RecordRevision { main, sub: 0 }, tombstone: false }, kv }
 }

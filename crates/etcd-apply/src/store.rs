@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet, btree_map::Entry};
 
 use bolt::{BoltError, Bucket};
-use etcd_schema::{KeyValue, ReadError, Revision, RevisionKey, SchemaError, records};
+use etcd_schema::{KeyValue, ReadError, RecordRevision, RevisionKey, SchemaError, records};
 
 use crate::change::Change;
 use crate::error::Impossible;
@@ -146,6 +146,14 @@ impl<'a> Store<'a> {
         self.replaced.contains(key)
     }
 
+    /// The keys of a lease of interest, ascending.
+    pub(crate) fn keys_of_lease(&self, lease: i64) -> impl Iterator<Item = &'a [u8]> {
+        self.attached
+            .range((lease, &[][..])..)
+            .take_while(move |(id, _)| *id == lease)
+            .map(|(_, key)| *key)
+    }
+
     /// Begins a transaction.
     pub(crate) fn write(&mut self) -> Result<WriteTxn<'_, 'a>, Fault> {
         let main = self.revision.checked_add(1).ok_or(Fault::Impossible(Impossible::Revision))?;
@@ -157,9 +165,7 @@ impl<'a> Store<'a> {
         if !self.leases.exists(lease)? {
             return Ok(());
         }
-        let from = (lease, &[][..]);
-        let of_lease = self.attached.range(from..).take_while(|(id, _)| *id == lease);
-        let keys: Vec<&'a [u8]> = of_lease.map(|(_, key)| *key).collect();
+        let keys: Vec<_> = self.keys_of_lease(lease).collect();
         let mut txn = self.write()?;
         for key in keys {
             txn.delete(key);
@@ -267,7 +273,7 @@ impl<'a> WriteTxn<'_, 'a> {
 
     fn next_id(&mut self, tombstone: bool) -> RevisionKey {
         self.subs += 1;
-        RevisionKey { revision: Revision { main: self.main, sub: self.subs - 1 }, tombstone }
+        RevisionKey { revision: RecordRevision { main: self.main, sub: self.subs - 1 }, tombstone }
     }
 
     /// Ends the transaction: the revision goes up if anything changed.

@@ -36,7 +36,7 @@ fn take_steps<'t, 'a>(store: &Store<'_>, step: Step<'t, 'a>, steps: &mut Vec<Ste
 }
 
 fn has_write(steps: &[Step<'_, '_>]) -> bool {
-    steps.iter().any(|(op, _)| matches!(op, Op::Put(_) | Op::Delete(_)))
+    steps.iter().any(|(op, _)| matches!(op, Op::Put(_) | Op::Delete { .. }))
 }
 
 /// Applies a put, a deletion or a transaction.
@@ -47,7 +47,7 @@ pub(crate) fn apply<'a>(store: &mut Store<'a>, op: &Op<'a>) -> Result<Outcome, F
     for (op, depth) in &steps {
         match op {
             Op::Put(put) if !put_is_valid(store, put)? => return Ok(Outcome::Refused),
-            Op::Range { revision } if !is_readable(store, *revision) => {
+            Op::Range { revision, .. } if !is_readable(store, *revision) => {
                 // A member that is not asked by the client drops the outermost reads before it checks them.
                 if *depth > 1 || !has_write(&steps) {
                     return Ok(Outcome::Refused);
@@ -62,7 +62,7 @@ pub(crate) fn apply<'a>(store: &mut Store<'a>, op: &Op<'a>) -> Result<Outcome, F
         for (op, _) in steps {
             match op {
                 Op::Put(put) => carry_out_put(&mut write, put)?,
-                Op::Delete(range) => write.delete_range(*range),
+                Op::Delete { range, .. } => write.delete_range(*range),
                 Op::Range { .. } | Op::Txn(_) => {}
             }
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bolt::Remains;
-use etcd_schema::Revision;
+use etcd_schema::RecordRevision;
 
 use crate::change::Change;
 
@@ -16,7 +16,7 @@ const WITNESSES_MAX: usize = 4096;
 /// Records from the pages of a database, and how a replay has fared against them.
 #[derive(Clone, Debug, Default)]
 pub struct Witnesses<'a> {
-    keys: BTreeMap<Revision, (&'a [u8], i64)>,
+    keys: BTreeMap<RecordRevision, (&'a [u8], i64)>,
     agreeing: usize,
     differing: usize,
 }

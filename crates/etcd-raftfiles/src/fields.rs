@@ -30,6 +30,14 @@ impl<'a> Fields<'a> {
             .find_map(|(number, value)| (number == wanted).then_some(value))
     }
 
+    /// The number in the first field of that number.
+    pub fn find_number(self, wanted: u64) -> Option<u64> {
+        match self.find(wanted)? {
+            Value::Varint(number) => Some(number),
+            Value::Bytes(_) => None,
+        }
+    }
+
     /// The message in the first field of that number.
     pub fn find_message(self, wanted: u64) -> Option<Self> {
         match self.find(wanted)? {

@@ -46,7 +46,7 @@ pub use live::count_live_keys;
 pub use member::Member;
 pub use meta::{ConfState, Meta};
 pub use record::{Record, RecordDefect, records};
-pub use revision::{Revision, RevisionKey};
+pub use revision::{RecordRevision, RevisionKey};
 
 /// Names of etcd's buckets.
 pub mod bucket {

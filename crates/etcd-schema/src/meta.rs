@@ -1,6 +1,6 @@
 //! Bucket `meta`: how far raft and the compactor have come.
 
-use crate::{MemberId, ReadError, Revision, SchemaError, bucket};
+use crate::{MemberId, ReadError, RecordRevision, SchemaError, bucket};
 use serde::{Deserialize, Serialize};
 
 /// What bucket `meta` says. Keys that etcd may add later are ignored.
@@ -13,9 +13,9 @@ pub struct Meta {
     /// Voters and learners; etcd 3.5 and later. Written by etcd, never read back.
     pub conf_state: Option<ConfState>,
     /// Revision of the last compaction that was begun.
-    pub scheduled_compact: Option<Revision>,
+    pub scheduled_compact: Option<RecordRevision>,
     /// Revision of the last compaction that was completed.
-    pub finished_compact: Option<Revision>,
+    pub finished_compact: Option<RecordRevision>,
     /// Schema version, such as `3.6.0`; etcd 3.6 and later.
     pub storage_version: Option<String>,
 }
@@ -81,8 +81,8 @@ impl Meta {
             }
             Self::TERM => self.term = Some(number("meta/term", value)?),
             Self::CONF_STATE => self.conf_state = Some(conf_state(value)?),
-            Self::SCHEDULED_COMPACT => self.scheduled_compact = Some(Revision::parse(value)?),
-            Self::FINISHED_COMPACT => self.finished_compact = Some(Revision::parse(value)?),
+            Self::SCHEDULED_COMPACT => self.scheduled_compact = Some(RecordRevision::parse(value)?),
+            Self::FINISHED_COMPACT => self.finished_compact = Some(RecordRevision::parse(value)?),
             Self::STORAGE_VERSION => {
                 self.storage_version = Some(String::from_utf8_lossy(value).into_owned());
             }
@@ -121,8 +121,8 @@ mod tests {
     fn an_interrupted_compaction_counts_as_done() {
         let mut meta = Meta::default();
         assert_eq!(meta.compact_revision(), None);
-        meta.read(b"finishedCompactRev", &Revision { main: 5, sub: 0 }.encode()).unwrap();
-        meta.read(b"scheduledCompactRev", &Revision { main: 9, sub: 0 }.encode()).unwrap();
+        meta.read(b"finishedCompactRev", &RecordRevision { main: 5, sub: 0 }.encode()).unwrap();
+        meta.read(b"scheduledCompactRev", &RecordRevision { main: 9, sub: 0 }.encode()).unwrap();
         assert_eq!(meta.compact_revision(), Some(9));
     }
 

@@ -1,4 +1,4 @@
-use crate::{KeyValue, ReadError, Revision, RevisionKey, SchemaError};
+use crate::{KeyValue, ReadError, RecordRevision, RevisionKey, SchemaError};
 
 /// One record of bucket `key`, borrowed from the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub enum RecordDefect {
     #[error("it comes next after {previous}: what was between them is missing")]
     Gap {
         /// The record before it, or the revision that the store began at.
-        previous: Revision,
+        previous: RecordRevision,
     },
 }
 

@@ -16,7 +16,7 @@ const TOMBSTONE: u8 = b't';
 /// When a change happened: `main` counts transactions, `sub` the changes inside one.
 /// Field order is etcd's order, so the derived `Ord` is etcd's too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Revision {
+pub struct RecordRevision {
     /// The transaction, counted from 2 on a fresh store.
     pub main: i64,
     /// The change inside the transaction, counted from 0.
@@ -27,12 +27,12 @@ pub struct Revision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RevisionKey {
     /// When the record was written.
-    pub revision: Revision,
+    pub revision: RecordRevision,
     /// The record deletes its user key.
     pub tombstone: bool,
 }
 
-impl Revision {
+impl RecordRevision {
     /// The 17 bytes etcd stores for this revision, in keys of a put and in `meta`.
     pub fn encode(self) -> [u8; 17] {
         let mut out = [0; 17];
@@ -66,9 +66,9 @@ impl RevisionKey {
                 if *mark != TOMBSTONE {
                     return Err(SchemaError::RevisionForm { key: hex(bytes) });
                 }
-                Ok(Self { revision: Revision::parse(revision)?, tombstone: true })
+                Ok(Self { revision: RecordRevision::parse(revision)?, tombstone: true })
             }
-            _ => Ok(Self { revision: Revision::parse(bytes)?, tombstone: false }),
+            _ => Ok(Self { revision: RecordRevision::parse(bytes)?, tombstone: false }),
         }
     }
 
@@ -82,7 +82,7 @@ impl RevisionKey {
     }
 }
 
-impl std::fmt::Display for Revision {
+impl std::fmt::Display for RecordRevision {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}.{}", self.main, self.sub)
     }
@@ -95,14 +95,14 @@ mod tests {
 
     #[test]
     fn a_tombstone_is_the_revision_and_a_t() {
-        let key = RevisionKey { revision: Revision { main: 5, sub: 1 }, tombstone: true };
+        let key = RevisionKey { revision: RecordRevision { main: 5, sub: 1 }, tombstone: true };
         assert_eq!(hex(&key.encode()), "00000000000000055f000000000000000174");
         assert_eq!(RevisionKey::parse(&key.encode()), Ok(key));
     }
 
     #[test]
     fn other_lengths_separators_and_negative_numbers_are_refused() {
-        let good = Revision { main: 2, sub: 0 }.encode();
+        let good = RecordRevision { main: 2, sub: 0 }.encode();
         for len in [0, 1, 16, 19] {
             let bytes = vec![0; len];
             assert!(matches!(RevisionKey::parse(&bytes), Err(SchemaError::RevisionLength { .. })));
@@ -122,8 +122,8 @@ mod tests {
         fn parse_undoes_encode_and_byte_order_is_revision_order(
             a in (0..=i64::MAX, 0..=i64::MAX), b in (0..=i64::MAX, 0..=i64::MAX)
         ) {
-            let (a, b) = (Revision { main: a.0, sub: a.1 }, Revision { main: b.0, sub: b.1 });
-            prop_assert_eq!(Revision::parse(&a.encode()), Ok(a));
+            let (a, b) = (RecordRevision { main: a.0, sub: a.1 }, RecordRevision { main: b.0, sub: b.1 });
+            prop_assert_eq!(RecordRevision::parse(&a.encode()), Ok(a));
             prop_assert_eq!(a.cmp(&b), a.encode().cmp(&b.encode()));
         }
     }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use etcd_schema::{
-    HashKv, HashKvError, ReadError, Record, Revision, StatusHash,
+    HashKv, HashKvError, ReadError, Record, RecordRevision, StatusHash,
     compaction::{TombstoneAtRevision, dropped_by_compaction},
     count_live_keys, hash_kv,
 };
@@ -91,8 +91,9 @@ fn compaction_leaves_the_records_that_the_versions_of_etcd_leave() {
         let keys = records(&left).map(|record| record.unwrap().key);
         keys.map(|key| (key.revision, key.tombstone)).collect::<Vec<_>>()
     };
-    let at = |main, sub| (Revision { main, sub }, false);
-    let newer = [at(4, 0), (Revision { main: 5, sub: 0 }, true), at(6, 0), at(6, 1), at(7, 0)];
+    let at = |main, sub| (RecordRevision { main, sub }, false);
+    let newer =
+        [at(4, 0), (RecordRevision { main: 5, sub: 0 }, true), at(6, 0), at(6, 1), at(7, 0)];
     let older = [at(4, 0), at(6, 0), at(6, 1), at(7, 0)];
     assert_eq!(revisions(TombstoneAtRevision::Kept), newer);
     assert_eq!(revisions(TombstoneAtRevision::Dropped), older);
@@ -102,7 +103,7 @@ fn compaction_leaves_the_records_that_the_versions_of_etcd_leave() {
 #[test]
 fn a_key_deleted_and_put_in_the_compacted_revision_is_left_as_each_etcd_leaves_it() {
     let mut pairs = vec![pairs()[1].clone(), pairs()[3].clone()];
-    let put_again = Revision { main: 5, sub: 1 }.encode().to_vec();
+    let put_again = RecordRevision { main: 5, sub: 1 }.encode().to_vec();
     pairs.push((put_again, vec![0x0a, 1, b'b', 0x10, 5, 0x18, 5, 0x20, 1]));
     let left = |rule| {
         let dropped = dropped_by_compaction(|| records(&pairs), 5, rule).unwrap();

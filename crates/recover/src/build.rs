@@ -335,7 +335,7 @@ pub(crate) fn hash_built_data(
         lease: 0,
     };
     let (raw_key, raw_value) =
-        (etcd_schema::Revision { main: at.0, sub: 0 }.encode(), record.encode());
+        (etcd_schema::RecordRevision { main: at.0, sub: 0 }.encode(), record.encode());
     let record = Record::parse(&raw_key, &raw_value).expect("it was just encoded");
     let (hash, probed) = std::thread::scope(|scope| {
         let probed = scope.spawn(|| hash_restored(&db, Some(record), Some(at)));

@@ -19,7 +19,7 @@
 use crate::target::TargetVersion;
 use bolt::{Bucket, BuildError, Builder, Built, Db, Options, Patch};
 use etcd_raftfiles::restore::{RestoredCluster, TERM};
-use etcd_schema::{ConfState, MemberId, Meta, Revision, StatusHash, bucket};
+use etcd_schema::{ConfState, MemberId, Meta, RecordRevision, StatusHash, bucket};
 use std::{
     collections::BTreeMap,
     io::{Seek, Write},
@@ -246,7 +246,7 @@ impl Rewrite<'_> {
     /// to know its revision. The value may be empty.
     fn marker(&self, name: &[u8]) -> Option<[u8; 17]> {
         let main = self.bump_to.filter(|_| name == bucket::KEY)?;
-        Some(Revision { main, sub: 0 }.encode())
+        Some(RecordRevision { main, sub: 0 }.encode())
     }
 
     fn members<W: Write + Seek>(&self, sink: &mut Sink<W>) -> Result<(), BuildError> {
@@ -280,7 +280,7 @@ impl Rewrite<'_> {
             set(Meta::CONF_STATE, self.conf_state().encode());
         }
         if let Some(main) = self.bump_to {
-            set(Meta::SCHEDULED_COMPACT, Revision { main, sub: 0 }.encode().to_vec());
+            set(Meta::SCHEDULED_COMPACT, RecordRevision { main, sub: 0 }.encode().to_vec());
         }
         Ok(rows.iter().try_for_each(|(key, value)| sink.put(key, value))?)
     }

@@ -5,7 +5,7 @@
 use bolt::{Check, Db, Mapped, Meta, Pgid};
 use etcd_raftfiles::raftpb::Metadata;
 use etcd_raftfiles::wal::{Segment, Wal};
-use etcd_schema::Revision;
+use etcd_schema::RecordRevision;
 use restore::{
     ClusterError, Destination, Progress, RestoreError, RestorePlan, TargetVersion, parse_cluster,
 };
@@ -227,7 +227,7 @@ fn a_bump_adds_one_marker_and_schedules_the_compaction() {
             assert_eq!(bumped.survey().revision().0, 1600);
             assert_eq!(bumped.survey().meta.compact_revision(), Some(1600));
             let mut expected = rows(&walked("3.5.30").db(), "key");
-            expected.insert(Revision { main: 1600, sub: 0 }.encode().to_vec(), Vec::new());
+            expected.insert(RecordRevision { main: 1600, sub: 0 }.encode().to_vec(), Vec::new());
             assert_eq!(rows(&bumped.db(), "key"), expected);
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::digest::Sha256Digest;
 use bolt::Violation;
-use etcd_schema::{RecordDefect, Revision, SchemaError};
+use etcd_schema::{RecordDefect, RecordRevision, SchemaError};
 
 /// One thing that is wrong with a snapshot. Unless it [is harmless](Self::is_harmless), it means: do
 /// not restore from this file.
@@ -40,7 +40,7 @@ pub enum Finding {
     },
     /// A record of bucket `key` that etcd would not write.
     #[error("record {revision}: {defect}")]
-    Record { revision: Revision, defect: RecordDefect },
+    Record { revision: RecordRevision, defect: RecordDefect },
     /// A key or value that does not parse.
     #[error("bucket {bucket:?}: {error}")]
     Value { bucket: String, error: SchemaError },

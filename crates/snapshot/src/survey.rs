@@ -6,8 +6,8 @@
 use crate::{finding::Finding, hashing::HashThread};
 use bolt::{BucketStart, Check, Db, Violation, Visitor};
 use etcd_schema::{
-    AUTH_ENABLED, AlarmMember, KeyValue, Lease, Member, Meta, RecordDefect, Revision, RevisionKey,
-    SchemaError, bucket, lease_key,
+    AUTH_ENABLED, AlarmMember, KeyValue, Lease, Member, Meta, RecordDefect, RecordRevision,
+    RevisionKey, SchemaError, bucket, lease_key,
 };
 use std::ops::ControlFlow;
 
@@ -28,7 +28,7 @@ pub struct Survey {
     /// Pairs in each bucket, in the order of the file.
     pub buckets: Vec<BucketCount>,
     /// The last record of bucket `key`.
-    pub newest: Option<Revision>,
+    pub newest: Option<RecordRevision>,
     /// Bucket `meta`.
     pub meta: Meta,
     /// Bucket `members`, by id as text. A learner that was promoted is a voter here, though etcd 3.5.1 to 3.5.19
@@ -90,7 +90,7 @@ pub fn survey(db: &Db<'_>, depth: Depth, on_finding: &mut dyn FnMut(Finding)) ->
             hash: HashThread::begin(scope),
             within: Within::Other,
             last_key: None,
-            previous: Revision { main: compacted, sub: 0 },
+            previous: RecordRevision { main: compacted, sub: 0 },
         };
         let pages = Check::new(db).walk(&mut surveyor).pages;
         Survey { pages, ..surveyor.finish() }
@@ -133,7 +133,7 @@ struct Surveyor<'scope, 'a, 'f> {
     last_key: Option<&'a [u8]>,
     /// The record before this one, at `Depth::Records`. What comes first stands where compaction
     /// ended, or on an empty store, which is at revision 1.
-    previous: Revision,
+    previous: RecordRevision,
 }
 
 impl<'scope, 'a: 'scope> Visitor<'a> for Surveyor<'scope, 'a, '_> {
@@ -231,7 +231,7 @@ impl<'scope, 'a: 'scope> Surveyor<'scope, 'a, '_> {
 
     /// Whether `next` may come after `previous`. Compaction leaves holes; above it there are none, as
     /// every revision has at least one record, numbered from 0.
-    fn follows(&self, previous: Revision, next: Revision) -> bool {
+    fn follows(&self, previous: RecordRevision, next: RecordRevision) -> bool {
         if next.main <= self.compacted {
             return true;
         }
@@ -245,7 +245,7 @@ impl<'scope, 'a: 'scope> Surveyor<'scope, 'a, '_> {
     /// A restore that bumps the revision adds one record without a value, as the only one of its
     /// revision, and marks all up to it as compacted.
     fn may_be_marker(&self, key: RevisionKey) -> bool {
-        let Revision { main, sub } = key.revision;
+        let RecordRevision { main, sub } = key.revision;
         !key.tombstone && sub == 0 && main <= self.compacted
     }
 
@@ -298,11 +298,11 @@ mod tests {
             _ => value.push(main_byte),
         }
         value.extend([0x20, 1]);
-        (Revision { main, sub }.encode().to_vec(), value)
+        (RecordRevision { main, sub }.encode().to_vec(), value)
     }
 
     fn marker(main: i64, sub: i64) -> (Vec<u8>, Vec<u8>) {
-        (Revision { main, sub }.encode().to_vec(), Vec::new())
+        (RecordRevision { main, sub }.encode().to_vec(), Vec::new())
     }
 
     /// What is found in a database of these records, compacted to that revision.
@@ -314,7 +314,7 @@ mod tests {
         builder.end_bucket().unwrap();
         builder.begin_bucket(bucket::META).unwrap();
         if let Some(main) = compacted {
-            let revision = Revision { main, sub: 0 }.encode();
+            let revision = RecordRevision { main, sub: 0 }.encode();
             builder.put(b"finishedCompactRev", &revision).unwrap();
         }
         builder.end_bucket().unwrap();
@@ -329,7 +329,7 @@ mod tests {
     }
 
     fn gap(main: i64, sub: i64) -> RecordDefect {
-        RecordDefect::Gap { previous: Revision { main, sub } }
+        RecordDefect::Gap { previous: RecordRevision { main, sub } }
     }
 
     #[test]

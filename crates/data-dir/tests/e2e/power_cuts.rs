@@ -165,7 +165,9 @@ fn neither_backup_nor_log_of_an_earlier_life_with_the_same_ids_is_continued() {
     workload.run(100);
     let bases = vec![back_up(&cluster)];
     cluster.kill_all();
-    let other_members = vec![cluster.set_data_aside().join("m1")];
+    let other_members =
+        vec![lay_out(&cluster, "old", &DiskImage::take(&cluster.members()[0])).data_dir];
+    cluster.set_data_aside();
     cluster.start_all();
     testbed::Workload::new(&cluster, 2).run(150);
     let image = DiskImage::take(&cluster.members()[0]).purge_log(50).wipe_database();

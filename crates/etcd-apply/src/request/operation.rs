@@ -13,12 +13,16 @@ const DEPTH_MAX: usize = 128;
 /// A request about keys, alone or in a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Op<'a> {
-    /// A read. Only its revision matters here: a transaction fails if that is not to be had.
+    /// A read. A transaction fails if it is not permitted, or its revision is not to be had.
     Range {
+        range: KeyRange<'a>,
         revision: i64,
     },
     Put(Put<'a>),
-    Delete(KeyRange<'a>),
+    Delete {
+        range: KeyRange<'a>,
+        prev_kv: bool,
+    },
     Txn(Txn<'a>),
 }
 
@@ -27,6 +31,8 @@ pub(crate) struct Put<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
     pub(crate) lease: i64,
+    /// Whether the answer has the former value, which needs the permission to read.
+    pub(crate) prev_kv: bool,
     pub(crate) ignore_value: bool,
     pub(crate) ignore_lease: bool,
 }
@@ -72,22 +78,24 @@ impl<'a> Op<'a> {
     pub(crate) fn may_have_made(&self, Change { id, kv }: &Change<'_>) -> bool {
         match self {
             Self::Put(put) => !id.tombstone && put.applied_to(*kv) == *kv,
-            Self::Delete(range) => id.tombstone && range.contains(kv.key),
+            Self::Delete { range, .. } => id.tombstone && range.contains(kv.key),
             Self::Range { .. } | Self::Txn(_) => false,
         }
     }
 
-    pub(super) fn decode_range(bytes: &[u8]) -> Option<Self> {
-        let mut revision = 0;
+    pub(super) fn decode_range(bytes: &'a [u8]) -> Option<Self> {
+        let ([mut key, mut range_end], mut revision) = ([&[][..]; 2], 0);
         Fields(bytes).read_all(|number, value| {
             match (number, value) {
                 (4, Varint(wanted)) => revision = wanted.cast_signed(),
-                (1 | 2, Bytes(_)) | (3..=13, Varint(_)) => {}
+                (1, Bytes(bytes)) => key = bytes,
+                (2, Bytes(bytes)) => range_end = bytes,
+                (3..=13, Varint(_)) => {}
                 _ => return None,
             }
             Some(())
         })?;
-        Some(Self::Range { revision })
+        Some(Self::Range { range: KeyRange::new(key, range_end), revision })
     }
 
     pub(super) fn decode_put(bytes: &'a [u8]) -> Option<Self> {
@@ -97,7 +105,7 @@ impl<'a> Op<'a> {
                 (1, Bytes(key)) => put.key = key,
                 (2, Bytes(value)) => put.value = value,
                 (3, Varint(lease)) => put.lease = lease.cast_signed(),
-                (4, Varint(_prev_kv)) => {}
+                (4, Varint(switch)) => put.prev_kv = switch != 0,
                 (5, Varint(switch)) => put.ignore_value = switch != 0,
                 (6, Varint(switch)) => put.ignore_lease = switch != 0,
                 _ => return None,
@@ -108,17 +116,17 @@ impl<'a> Op<'a> {
     }
 
     pub(super) fn decode_delete(bytes: &'a [u8]) -> Option<Self> {
-        let [mut key, mut range_end] = [&[][..]; 2];
+        let ([mut key, mut range_end], mut prev_kv) = ([&[][..]; 2], false);
         Fields(bytes).read_all(|number, value| {
             match (number, value) {
                 (1, Bytes(bytes)) => key = bytes,
                 (2, Bytes(bytes)) => range_end = bytes,
-                (3, Varint(_prev_kv)) => {}
+                (3, Varint(switch)) => prev_kv = switch != 0,
                 _ => return None,
             }
             Some(())
         })?;
-        Some(Self::Delete(KeyRange::new(key, range_end)))
+        Some(Self::Delete { range: KeyRange::new(key, range_end), prev_kv })
     }
 
     pub(super) fn decode_txn(bytes: &'a [u8], depth: usize) -> Option<Self> {

@@ -13,7 +13,7 @@ use etcd_schema::{KeyValue, bucket};
 use super::pages::{FoundRecord, PageFindings};
 use super::{Doubt, KeyVerdict};
 use crate::alarms::{Alarms, Gate};
-use crate::apply::check_auth;
+use crate::auth::AuthStore;
 use crate::change::Change;
 use crate::range::KeyRange;
 use crate::request::{Compare, Op, Request, Target};
@@ -296,8 +296,8 @@ impl<'a> LogReading<'a> {
                     valid.is_certain &=
                         !needs_key && (lease == Some(&true) || lease.is_some() && taken.is_certain);
                 }
-                Op::Range { revision } => valid.is_certain &= *revision == 0,
-                Op::Delete(_) | Op::Txn(_) => {}
+                Op::Range { revision, .. } => valid.is_certain &= *revision == 0,
+                Op::Delete { .. } | Op::Txn(_) => {}
             }
         }
         for (op, taken) in steps {
@@ -308,7 +308,7 @@ impl<'a> LogReading<'a> {
                         self.attached.entry(put.lease).or_default().push(put.key);
                     }
                 }
-                Op::Delete(range) => {
+                Op::Delete { range, .. } => {
                     let Some(bounds) = range.bounds() else { continue };
                     self.keys
                         .range_mut::<[u8], _>(bounds)
@@ -356,6 +356,7 @@ impl<'a> LogReading<'a> {
 fn is_unrestricted(pages: &PageFindings<'_>) -> bool {
     pages.root.is_some_and(|root| {
         let alarms = root.bucket(bucket::ALARM).ok().and_then(|rows| Alarms::read(rows).ok());
-        check_auth(&root).is_ok() && alarms.is_some_and(|alarms| alarms.gate() == Gate::Open)
+        AuthStore::read(&root).is_ok_and(|auth| !auth.is_enabled)
+            && alarms.is_some_and(|alarms| alarms.gate() == Gate::Open)
     })
 }

@@ -14,7 +14,7 @@ fn small_requests_read_back_as_what_they_are() {
         (entry(Request::LeaseRevoke(revoke.clone())), Decoded::LeaseRevoke(revoke)),
         (entry(Request::NoEffect), Decoded::NoEffect),
         (authenticate(), Decoded::NoEffect),
-        (auth_enable(), Decoded::Auth("auth enable")),
+        (auth_enable(), Decoded::Auth(crate::request::AuthChange::Enable)),
     ] {
         assert_eq!(Decoded::decode(&data), Some(expected));
     }
@@ -40,21 +40,11 @@ fn the_lists_have_the_fields_of_the_messages() {
 
 #[test]
 fn fields_that_only_shape_the_answer_are_known_and_change_nothing() {
-    let request = |prev_kv, read| {
-        let put = Op::Put(PutRequest { prev_kv, ..put("k", "v") });
-        let delete = Op::DeleteRange(DeleteRangeRequest { prev_kv, ..delete("a", "b") });
-        entry(Request::Txn(txn(vec![], vec![put, delete], vec![Op::Range(read)])))
-    };
-    let read = RangeRequest {
-        range_end: b"z".into(),
-        limit: 1,
-        keys_only: true,
-        max_create_revision: 9,
-        ..range_at(5)
-    };
+    let request = |read| entry(Request::Txn(txn(vec![], vec![], vec![Op::Range(read)])));
+    let read = RangeRequest { limit: 1, keys_only: true, max_create_revision: 9, ..range_at(5) };
     assert_eq!(
-        Decoded::decode(&request(true, read)).unwrap(),
-        Decoded::decode(&request(false, range_at(5))).unwrap()
+        Decoded::decode(&request(read)).unwrap(),
+        Decoded::decode(&request(range_at(5))).unwrap()
     );
 }
 

@@ -14,19 +14,26 @@ fn refusal(world: &World) -> ApplyError {
 }
 
 #[test]
-fn a_database_with_authentication_on_is_refused() {
-    let world = letters().log(Request::Put(put("x", "1")));
-    let on = world.clone().base_row(b"auth", b"authEnabled", &[1]);
-    assert!(matches!(refusal(&on), ApplyError::AuthEnabled));
-    let off = world.base_row(b"auth", b"authEnabled", &[0]);
-    assert_eq!(off.records().len(), 1);
+fn a_request_that_only_some_releases_deny_is_refused() {
+    let with_users = |on| letters().base_row(b"auth", b"authEnabled", &[on]);
+    let plain = || always(vec![put_op("x", "1")]);
+    assert_eq!(
+        [0, 1].map(|on| with_users(on).log(plain()).records().len()),
+        [1, 0],
+        "nobody may write once it is on"
+    );
+    let nested = always(vec![Op::Txn(txn(vec![], vec![put_op("x", "1")], vec![]))]);
+    assert!(matches!(
+        refusal(&with_users(1).log(nested)),
+        ApplyError::DoubtfulPermission { index: 6 }
+    ));
 }
 
 #[test]
-fn an_entry_that_changes_authentication_is_refused_before_anything_is_done() {
-    let world = letters().log(Request::Put(put("x", "1"))).log_data(0, Some(auth_enable()));
-    let error = refusal(&world);
-    assert!(matches!(error, ApplyError::AuthEntry { index: 7, request: "auth enable" }), "{error}");
+fn a_password_whose_hash_is_not_in_the_log_is_refused() {
+    let add_user = b"\xe2\x44\x07\x0a\x01u\x12\x02pw";
+    let error = refusal(&letters().log_data(0, Some(add_user.to_vec())));
+    assert!(matches!(error, ApplyError::AuthEntry { index: 6 }), "{error}");
     let harmless = letters().log_data(0, Some(authenticate()));
     assert_eq!(harmless.applied().entries, 1);
 }

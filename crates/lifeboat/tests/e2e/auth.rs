@@ -2,13 +2,13 @@
 
 use testbed::{Cluster, Etcd, Run, Security, until};
 
-use crate::{for_each_release, lifeboat, listing, restore_all, text};
+use crate::{lifeboat, listing, restore_all, text};
 
 const USER: &str = "--user=root:secret";
 
 #[test]
 fn users_and_roles_come_back_and_alarms_do_not() {
-    for_each_release(|release| {
+    Etcd::for_each_release(|release| {
         let mut old = Cluster::builder(release)
             .members(1)
             .security(Security::Plain)

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use testbed::{Cluster, CutStream, Etcd, Run, Security};
 
-use crate::{client, for_each_release, lifeboat, listing, text};
+use crate::{client, lifeboat, listing, text};
 
 /// A failed save: this code, these words, and an empty folder.
 #[track_caller]
@@ -105,7 +105,7 @@ fn one_dead_endpoint_of_three_does_not_matter_and_a_dead_majority_is_told() {
 
 #[test]
 fn a_learner_is_not_saved_from_when_a_voter_is_there() {
-    for_each_release(|release| {
+    Etcd::for_each_release(|release| {
         let mut cluster = Cluster::builder(release).members(1).security(Security::Plain).start();
         cluster.put("a", "1");
         let learner = cluster.add_learner();

@@ -55,16 +55,6 @@ impl Workdir {
     }
 }
 
-/// Runs the check with each release of etcd, all at once: most of the time, such a check waits.
-fn for_each_release(check: impl Fn(Etcd) + Sync) {
-    std::thread::scope(|scope| {
-        for release in Etcd::RELEASES {
-            let check = &check;
-            scope.spawn(move || check(release));
-        }
-    });
-}
-
 /// Runs lifeboat as a client of the cluster.
 #[track_caller]
 fn client(cluster: &Cluster, arguments: &[&str]) -> Run {

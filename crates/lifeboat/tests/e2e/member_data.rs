@@ -35,7 +35,7 @@ fn object(kind: &str, fields: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_deleted_namespace_comes_back_with_all_that_was_in_it() {
-    let (mut cluster, mut etcd, _) = start();
+    let (mut cluster, mut etcd, data_dir) = start();
     let renew = |etcd: &mut Workload, second: u64| {
         etcd.put(
             "/registry/leases/kube-system/kube-scheduler",
@@ -56,7 +56,9 @@ fn a_deleted_namespace_comes_back_with_all_that_was_in_it() {
     renew(&mut etcd, 600);
     etcd.compact(etcd.revision);
     cluster.kill_all();
-    let old = cluster.set_data_aside().join("m1");
+    let old = cluster.folder().join("old");
+    fs::rename(data_dir, &old).unwrap();
+    cluster.set_data_aside();
 
     let log = lifeboat().run(["log", text(&old), "/registry/secrets/", "--value"]).ok().stdout;
     let lines: Vec<_> =

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security, Tool, fixtures::fixture, until};
 
-use crate::{for_each_release, lifeboat, text};
+use crate::{lifeboat, text};
 
 /// Each server with the tools that are stood in for. The oldest and the newest are asked by all of them: scripts outlive
 /// upgrades.
@@ -117,7 +117,7 @@ fn every_release_ends_with_the_exit_codes_of_its_own_tool() {
     let file = folder.path().join("saved.db");
     let save = format!("snapshot save {}", text(&file));
     let check = |lines: &[&str]| {
-        for_each_release(|release| {
+        Etcd::for_each_release(|release| {
             for line in lines {
                 let (ours, theirs) =
                     (ours(&etcdctl, release, &endpoint, line), theirs(release, &endpoint, line));

@@ -6,9 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde::Deserialize;
 use testbed::{Cluster, Etcd, HashKv, KeyValue, Security, bolt_check, until};
 
-use crate::{
-    for_each_release, hash_snapshot, lifeboat, live, restore_all, run_file_tool, save, text,
-};
+use crate::{hash_snapshot, lifeboat, live, restore_all, run_file_tool, save, text};
 
 /// What must be the same before and after.
 #[derive(Debug, PartialEq, Deserialize)]
@@ -135,7 +133,7 @@ fn a_cluster_of_3_7_is_saved_and_comes_back_and_lives_on() {
 /// Clients that remember the old cluster's revisions must find every one of them compacted.
 #[test]
 fn revisions_are_bumped_above_all_that_clients_have_seen() {
-    for_each_release(|release| {
+    Etcd::for_each_release(|release| {
         let mut cluster = Cluster::builder(release).members(1).security(Security::Plain).start();
         let revision = cluster.write_sample();
         let keys = cluster.keys_at(revision);
@@ -199,7 +197,7 @@ fn another_cluster_with_a_learner_is_made_from_the_backup() {
     save(&old, &file);
 
     // The old one goes on running: nothing of it is in the new one.
-    for_each_release(|release| {
+    Etcd::for_each_release(|release| {
         let mut new = Cluster::builder(release).members(2).security(Security::Plain).lay_out();
         restore_all(&new, &file, &["--learner=m2"]).ok();
         new.start_all();

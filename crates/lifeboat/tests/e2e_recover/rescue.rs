@@ -380,9 +380,9 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
     assert_eq!(said, format!("{BACKED_UP}\n"));
 }
 
-/// Goal: with users and passwords on, the log cannot be replayed without etcd; the database can be taken.
+/// Goal: with users and passwords on, the log is applied as well; the database alone can be taken, too.
 #[test]
-fn with_authentication_the_database_is_taken_when_the_log_cannot_be() {
+fn with_authentication_the_log_is_read_and_the_database_alone_can_be_taken() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6).auth("rescued"));
     scene.more_etcd = "  user: root\n  password-file: /etc/etcd/password\n".to_owned();
     for host in scene.hosts.iter() {
@@ -391,8 +391,8 @@ fn with_authentication_the_database_is_taken_when_the_log_cannot_be() {
     scene.write_more();
     scene.lose_with_data(0);
     scene.lose_with_data(2);
-    let refused = Run::of(&mut scene.run_from("m2")).code_is(1);
-    refused.stderr_has(&["m2's data cannot be taken", "authentication", "--db-only"]);
+    let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2"])).ok();
+    assert!(line(&plan.stdout, "* m2's data").contains(&format!(" {} ", scene.revision)), "{plan}");
     // What was applied is in the database when etcd has stopped.
     Run::of(&mut scene.recover("run", ["--from-member", "m2", "--db-only"])).ok();
     scene.assert_serves_backup();
