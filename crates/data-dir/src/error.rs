@@ -101,7 +101,9 @@ impl Explain for OfflineError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::NotADataDir { .. } => advise!("give the directory that etcd keeps its data in"),
+            Self::NotADataDir { .. } => {
+                advise!("give the directory that etcd keeps its data in: the one above `member`")
+            }
             Self::InsideDataDir { .. } => advise!("write the snapshot to another place"),
             Self::InUse { .. } => {
                 advise!(
@@ -139,6 +141,10 @@ impl Explain for OfflineError {
                 "name a backup that the log continues" => BaseBackup,
                 "add another member's data" => OtherMember,
                 "take what the damaged pages still hold" => Salvage,
+            ),
+            Self::Point(error) if error.is_in_future() => advise!(
+                "ask for a revision in that range",
+                "if a repair has taken the member back, undo it: `lifeboat repair DIR --undo`"
             ),
             Self::Point(_) => advise!(
                 "see what happened with `lifeboat log DIR`",

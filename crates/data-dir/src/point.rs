@@ -46,6 +46,12 @@ pub struct PointError {
     newest: Revision,
 }
 
+impl PointError {
+    pub(crate) fn is_in_future(&self) -> bool {
+        matches!(self.point, HistoryPoint::Revision(revision) if revision > self.newest)
+    }
+}
+
 impl HistoryPoint {
     pub(crate) fn resolve(&self, history: &Applied<'_>, clock: &Clock) -> Result<Revision, Unfit> {
         let (oldest, newest) = (

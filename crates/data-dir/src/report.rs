@@ -153,7 +153,7 @@ impl fmt::Display for BaseOrigin {
             Self::Received(path) => {
                 write!(f, "the database that the leader had sent, {}", path.display())
             }
-            Self::Empty => f.write_str("the log alone, from the cluster's first entry"),
+            Self::Empty => f.write_str("the log alone"),
             Self::Backup(name) => write!(f, "the backup {name}"),
             Self::OtherMember(path) => write!(f, "another member's database, {}", path.display()),
             Self::Salvage => f.write_str("what the pages of the damaged database still hold"),
@@ -171,7 +171,7 @@ impl fmt::Display for LogLoss {
             entries => write!(f, "at least the last {entries} entries of the log are missing")?,
         }
         if let Some(seconds) = self.seconds {
-            write!(f, ", about {seconds} s of writes")?;
+            write!(f, ", about {seconds} s of writes if the time of its file is right")?;
         }
         f.write_str("; clients may have been told that they are done")
     }

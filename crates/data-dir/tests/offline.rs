@@ -276,3 +276,31 @@ fn a_member_without_a_log_can_be_saved_without_it() {
     check();
     save(dir.path(), &file, UseLog::No).unwrap();
 }
+
+/// Goal: a database that no log can vouch for is not taken where it has lost nearly all keys.
+#[test]
+fn with_a_torn_log_a_torn_database_gives_way_to_what_the_log_still_has() {
+    let dir = unpacked_as("torn", "log-torn-too");
+    let saved = save(dir.path(), &dir.path().join("saved.db"), UseLog::Whole).unwrap();
+    assert_eq!((saved.report.base, saved.report.revision.0), (BaseOrigin::Empty, 784));
+    assert_eq!(saved.snapshot.live_keys().unwrap(), 734);
+    assert!(saved.report.loss.unwrap().entries >= 1435 - 784);
+}
+
+#[test]
+fn no_salvaged_key_is_sure_where_the_log_has_lost_its_end() {
+    let dir = unpacked("3.6.14");
+    let mut image = testbed::DiskImage::read(dir.path());
+    image.0.get_mut(testbed::DiskImage::DATABASE).unwrap()[..8192].fill(0);
+    let log = image.0.get_mut(testbed::DiskImage::LOG).unwrap();
+    log.truncate(log.iter().rposition(|byte| *byte != 0).unwrap() / 4);
+    image.write(dir.path());
+    let member = StoppedMember { salvage: true, ..StoppedMember::new(dir.path(), None) };
+    let saved =
+        save_offline(&member, &dir.path().join("saved.db"), Existing::Keep, &mut drop, &|| false)
+            .unwrap();
+    let keys = saved.report.salvage.unwrap().keys;
+    assert!(
+        !keys.is_empty() && keys.iter().all(|(_, verdict)| *verdict != data_dir::KeyVerdict::Sure)
+    );
+}

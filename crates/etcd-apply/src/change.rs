@@ -39,7 +39,11 @@ impl<'a> Change<'a> {
         Self::all_after(db, -1)
     }
 
-    pub(crate) fn newest_in(db: &Db<'a>) -> Result<Option<Self>, ReadError> {
+    /// The last record of a database.
+    ///
+    /// # Errors
+    /// When the database is damaged.
+    pub fn newest_in(db: &Db<'a>) -> Result<Option<Self>, ReadError> {
         let Some(keys) = db.bucket(bucket::KEY)? else { return Ok(None) };
         Ok(keys.last()?.map(Self::parse).transpose()?)
     }

@@ -2,7 +2,7 @@
 //!
 //! An entry's data is an `InternalRaftRequest` with one of its fields set, or, for the server's own
 //! bookkeeping in 3.4, a bare `Request` of the v2 API. The two are told apart as etcd does it, by what
-//! parses, and by the method and the path that only the latter has. A field that this version does not
+//! parses, and by the method that only the latter has. A field that this version does not
 //! know is never skipped.
 
 mod auth;

@@ -39,6 +39,8 @@ impl Workload {
 
     /// Sends so many requests. etcd refuses some of them, which are in its log all the same.
     pub fn run(&mut self, requests: usize) {
+        // As a liveness probe does, which leaves an entry in the log of 3.4.
+        self.exchange("GET /health", "");
         for _ in 0..requests {
             let (path, request) = self.draw_request();
             self.send(path, &request);
@@ -170,11 +172,15 @@ impl Workload {
     }
 
     fn ask(&self, path: &str, request: &Value) -> Value {
-        let (body, mut answer) = (request.to_string(), String::new());
+        self.exchange(&format!("POST /v3/{path}"), &request.to_string())
+    }
+
+    fn exchange(&self, method_and_path: &str, body: &str) -> Value {
+        let mut answer = String::new();
         let mut stream = TcpStream::connect(&self.address).expect("etcd listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("the time is not zero");
         let request = format!(
-            "POST /v3/{path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method_and_path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
             self.address,
             body.len()
         );

@@ -37,7 +37,7 @@ pub enum RepairError {
     #[error("the repair in {} was cut off while it exchanged the files", path.display())]
     Unfinished { path: PathBuf },
     /// There was no repair, or all were undone.
-    #[error("{} has no repair that could be undone", path.display())]
+    #[error("{} was never repaired, or each repair is undone already", path.display())]
     NothingToUndo { path: PathBuf },
     /// A file could not be read, written or moved.
     #[error("cannot {action} {}", path.display())]
@@ -62,10 +62,10 @@ impl Explain for RepairError {
             }
             Self::State(OfflineError::NoLog { .. }) => advise!(
                 "say where it is" => WalDir,
-                "make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only`",
+                "make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`",
             ),
             Self::State(error) if error.advice().offers(advice::Means::DatabaseOnly) => {
-                advise!("make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only`")
+                advise!("make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`")
             }
             Self::State(error) => error.advice(),
             Self::Room(error) => error.advice(),
@@ -81,7 +81,7 @@ impl Explain for RepairError {
             Self::NoRoom(_) => advise!("free room there", "build the new files and keep the old ones on another disk" => AsideDir),
             Self::Io { .. } => advise!("check the path and its disk, and run this again; no old file is lost"),
             Self::Unfinished { .. } => advise!("run `lifeboat repair DIR`, which completes it"),
-            Self::NothingToUndo { .. } => advise!("give the data directory that has the folder lifeboat-repair-1"),
+            Self::NothingToUndo { .. } => advise!("see its folders lifeboat-repair-N, which have all files that were replaced"),
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::{
 };
 use bolt::{BoltError, Db};
 use etcd_apply::{
-    ApplyError, Comparison, Mismatch, RaftLog, apply, check_newest_records, compare_with_replay,
-    consistent_index, empty_database,
+    ApplyError, Change, Comparison, Mismatch, RaftLog, apply, check_newest_records,
+    compare_with_replay, consistent_index, empty_database,
 };
 use etcd_raftfiles::wal::Entries;
 use units::Revision;
@@ -29,6 +29,10 @@ pub(crate) enum Unfit {
     Damaged { findings: u64 },
     #[error("it looks sound but is damaged: {0}")]
     Differs(Mismatch),
+    #[error(
+        "it looks sound but is damaged: its tree lacks revision {revision}, which other pages of the file have"
+    )]
+    Outdated { revision: i64 },
     #[error("etcd has purged the entries before {first}")]
     Purged { first: u64 },
     #[error("the cluster was restored from a backup, so it did not begin empty")]
@@ -116,7 +120,17 @@ impl<'a> Search<'a> {
         if !is_proved && self.compare_with_older_state(base)? {
             return Ok(DatabaseCheck::Complete);
         }
-        let Some(stretch) = stretch else { return Ok(DatabaseCheck::None) };
+        let Some(stretch) = stretch else {
+            // The disk has lost the end of the log, so it may have lost pages of the tree, and only the file itself can show that.
+            let in_tree =
+                Change::newest_in(&base).map_err(ApplyError::from)?.map(|newest| newest.revision());
+            let lost = self
+                .witnesses
+                .newest_revision()
+                .filter(|newest| self.log.is_some() && Some(*newest) > in_tree);
+            return lost
+                .map_or(Ok(DatabaseCheck::None), |revision| Err(Unfit::Outdated { revision }));
+        };
         match check_newest_records(&base, &stretch.entries).map_err(ApplyError::from)? {
             Some(_) if is_proved => Err(Unfit::OtherLife),
             Some(mismatch) => Err(Unfit::Differs(mismatch)),
@@ -172,12 +186,15 @@ impl<'a> Search<'a> {
         let clock = Clock::read(&state.applied, self.sources.files.segment_times())?;
         let (revision, newest) =
             (point.resolve(&state.applied, &clock)?, Revision(state.applied.revision));
+        if revision == newest {
+            return Ok(());
+        }
         let log = state.stretch.as_ref().map(|stretch| stretch.entries.clone()).unwrap_or_default();
         let (earlier, guessed_leases) = state.applied.rewind(revision.0, &log)?;
         if earlier.consistent_index == 0 {
             state.stretch = None;
         }
-        if revision < newest && state.report.check != DatabaseCheck::None {
+        if state.report.check != DatabaseCheck::None {
             state.report.loss = None;
         }
         state.applied = earlier;

@@ -38,7 +38,8 @@ fn identity(cluster: &Cluster) -> String {
 
 #[test]
 fn a_member_that_is_alone_starts_after_each_kind_of_repair_and_is_what_it_was() {
-    Etcd::for_each_release(|release| {
+    // One after the other: a child that another thread forks would hold the lock of a repair for a moment.
+    for release in Etcd::RELEASES {
         let (mut cluster, mut workload) = start(release, 1, 7);
         workload.run(90);
         let (backup, older) = (back_up(&cluster), DiskImage::take(&cluster.members()[0]));
@@ -114,13 +115,17 @@ fn a_member_that_is_alone_starts_after_each_kind_of_repair_and_is_what_it_was() 
             undo_repair(&member, None, false).unwrap();
             let undone = DiskImage::read(&member.data_dir);
             assert!(undone.0[DiskImage::DATABASE] == as_it_was.0[DiskImage::DATABASE], "{case}");
-            assert!(plan.log_bytes.is_none() || undone.0 == as_it_was.0, "{case}");
+            assert!(
+                plan.log_bytes.is_none() || undone.0 == as_it_was.0,
+                "{case}: {:?}",
+                undone.0.keys()
+            );
             assert!(
                 matches!(undo_repair(&member, None, false), Err(RepairError::NothingToUndo { .. })),
                 "{case}"
             );
         }
-    });
+    }
 }
 
 #[test]

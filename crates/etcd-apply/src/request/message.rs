@@ -161,10 +161,10 @@ pub(crate) struct V2Request {
 }
 
 impl V2Request {
-    /// Whether it says what to do, and where: etcd always writes both, and other messages that parse as
-    /// this one do not have them.
+    /// Whether it has a method of etcd's, as other messages that parse as this one have not. It need not have a path: each
+    /// question to `/health` of 3.4 logs a `QGET` without one.
     pub(crate) fn is_complete(&self) -> bool {
-        !self.method.is_empty() && self.path.starts_with('/')
+        ["PUT", "POST", "DELETE", "QGET", "SYNC"].contains(&self.method.as_str())
     }
 }
 

@@ -106,9 +106,15 @@ impl<'a> PageFindings<'a> {
             .pairs()
             .filter_map(|found| Some((found, Change::recognise(found.pair)?)))
             .collect();
+        let is_consistent =
+            pairs.len() == leaf.pairs().count() && pairs.is_sorted_by(|a, b| a.1.id < b.1.id);
         // An overflow page has no header. It is of this leaf if a record begins in it just where the leaf says.
-        let is_vouched_for =
-            |page| page == 0 || pairs.iter().any(|(found, _)| found.first_page == page);
+        let is_vouched_for = |page| {
+            page == 0
+                || is_in_tree
+                    && is_consistent
+                    && pairs.iter().any(|(found, _)| found.first_page == page)
+        };
         for &(found, change) in &pairs {
             let record = FoundRecord {
                 change,

@@ -189,8 +189,11 @@ impl<'a> LogReading<'a> {
         };
         let is_unrestricted = reading.find_makers(entries) && is_unrestricted(pages);
         let logged = reading.find_logged_revisions();
-        reading
-            .begin_with_records(pages, logged.as_ref().map_or(i64::MAX, |logged| *logged.start()));
+        reading.begin_with_records(
+            pages,
+            entries,
+            logged.as_ref().map_or(i64::MAX, |logged| *logged.start()),
+        );
         for entry in entries.iter() {
             match Request::of(&entry) {
                 Ok(Request::Write(op)) => reading.take_request(&op, is_unrestricted),
@@ -199,8 +202,10 @@ impl<'a> LogReading<'a> {
                 _ => {}
             }
         }
-        if !is_complete {
-            reading.end_with_records(logged.map_or(0, |logged| *logged.end()));
+        let last_logged = logged.map_or(0, |logged| *logged.end());
+        let is_behind_root = pages.meta.consistent_index > entries.last_index();
+        if !is_complete || is_behind_root || reading.has_unlogged_put(last_logged) {
+            reading.end_with_records(last_logged);
         }
         reading
     }
@@ -236,20 +241,28 @@ impl<'a> LogReading<'a> {
     }
 
     /// Gives each key the state that it had before the log, as far as its record tells.
-    fn begin_with_records(&mut self, pages: &PageFindings<'a>, first_logged: i64) {
+    fn begin_with_records(
+        &mut self,
+        pages: &PageFindings<'a>,
+        entries: &Entries<'_>,
+        first_logged: i64,
+    ) {
         let before_log = pages.gaps.iter().filter(|gap| *gap.start() < first_logged);
         self.lost_revisions =
             before_log.map(|gap| *gap.start()..=first_logged.min(*gap.end())).collect();
         let last_lost = self.lost_revisions.last().map_or(0, |lost| *lost.end());
         let compacted = pages.meta.compact_revision().unwrap_or(0);
         let finished = pages.meta.finished_compact.map_or(0, |revision| revision.main);
+        let is_compaction_settled = is_compaction_settled(entries, first_logged);
         for trace in self.keys.values_mut() {
             let Some(FoundRecord { change, is_in_tree, is_whole }) = trace.found else { continue };
             let revision = change.revision();
             let may_be_compacted = !is_in_tree && revision <= compacted && !change.id.tombstone;
             // What has outlived a compaction was the newest record of its key up to there.
             let newest_until = if is_in_tree { revision.max(finished) } else { revision };
-            let outdated = (newest_until < last_lost).then_some(Doubt::MayBeOutdated);
+            let outdated = (newest_until < last_lost
+                || revision <= compacted && !is_compaction_settled)
+                .then_some(Doubt::MayBeOutdated);
             (trace.state, trace.doubt) = if may_be_compacted {
                 (KeyState::of(change), Some(Doubt::MayBeDeleted))
             } else if change.id.tombstone {
@@ -264,6 +277,18 @@ impl<'a> LogReading<'a> {
         }
     }
 
+    /// Whether a page has a put that came after all that the log is seen to have made.
+    fn has_unlogged_put(&self, last_logged: i64) -> bool {
+        let mut unlogged =
+            self.keys.values().filter(|trace| trace.makers == 0).filter_map(|trace| trace.found);
+        last_logged > 0
+            && unlogged.any(|found| {
+                found.is_whole
+                    && !found.change.id.tombstone
+                    && found.change.revision() > last_logged
+            })
+    }
+
     /// Where the end of the log is lost, records may be newer than all of it, and nothing is known to be the newest.
     fn end_with_records(&mut self, last_logged: i64) {
         if self.lost_revisions.last().is_none_or(|lost| *lost.end() < i64::MAX) {
@@ -273,7 +298,7 @@ impl<'a> LogReading<'a> {
             if let Some(found) =
                 trace.found.filter(|found| last_logged > 0 && found.change.revision() > last_logged)
             {
-                trace.state = KeyState::of(found.change);
+                (trace.state, trace.doubt) = (KeyState::of(found.change), None);
             }
             if trace.state.key_value().is_some() {
                 trace.doubt.get_or_insert(Doubt::MayBeOutdated);
@@ -359,4 +384,17 @@ fn is_unrestricted(pages: &PageFindings<'_>) -> bool {
         AuthStore::read(&root).is_ok_and(|auth| !auth.is_enabled)
             && alarms.is_some_and(|alarms| alarms.gate() == Gate::Open)
     })
+}
+
+/// Whether all that was replaced before the log begins was compacted long ago, or not lately. A compaction rewrites old leaves,
+/// and one that did not reach the disk may stand in the tree with the records that it should have lost.
+fn is_compaction_settled(entries: &Entries<'_>, first_logged: i64) -> bool {
+    let (mut is_early, mut is_late, first_quarter) = (false, false, entries.len() / 4);
+    for (place, entry) in entries.iter().enumerate() {
+        if let Ok(Request::Compaction(compaction)) = Request::of(&entry) {
+            is_early |= place < first_quarter && compaction.revision >= first_logged;
+            is_late |= place >= first_quarter;
+        }
+    }
+    is_early || !is_late
 }

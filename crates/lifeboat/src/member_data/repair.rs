@@ -121,7 +121,7 @@ impl RepairArgs {
             }
         };
         format!(
-            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo puts them back.\nStart etcd now.{clients}\n"
+            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo puts them back.\nStart etcd now, and take a backup.{clients}\n"
         )
     }
 

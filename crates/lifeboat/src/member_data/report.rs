@@ -51,10 +51,10 @@ fn report_log(
     match report.check {
         DatabaseCheck::Complete => {}
         DatabaseCheck::NewestRecords => info_line!(
-            "note: only its newest records could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
+            "note: only the newest records of that database could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
         ),
         DatabaseCheck::None => stderr_line!(
-            "warning: the log does not reach its newest records, so they could not be checked"
+            "warning: the log ends before the database does, so the database could not be checked: a power cut may have taken keys from it"
         ),
     }
     if *index > 0 {
@@ -67,7 +67,10 @@ fn report_log(
         );
     }
     match (report.loss, torn) {
-        (Some(loss), _) => stderr_line!("warning: {loss}"),
+        (Some(loss), _) => stderr_line!(
+            "warning: {loss}\nhelp: a newer backup (--base, --repo) or another member's log (--other-member) may have them; --salvage takes \
+             what the pages of the database have of them"
+        ),
         (None, Some(torn)) if report.log_damage.is_none() => stderr_line!(
             "warning: the log breaks off in a write at offset {} of {}: what stood there was not acknowledged, unless the disk has lost \
              what it had confirmed",
@@ -80,7 +83,10 @@ fn report_log(
 
 fn report_salvage(salvage: &SalvageReport) {
     let keys = SalvageJson::new(salvage).keys;
-    for key in &keys {
+    for key in ["doubtful", "lost"]
+        .iter()
+        .flat_map(|verdict| keys.iter().filter(|key| key.verdict == *verdict))
+    {
         key.why.iter().for_each(|why| stderr_line!("{}: {}: {why}", key.verdict, key.key));
     }
     for lost in &salvage.lost_revisions {

@@ -13,7 +13,7 @@ fn users_and_roles_come_back_and_alarms_do_not() {
             .members(1)
             .security(Security::Plain)
             .flag("--quota-backend-bytes=2000000")
-            .flag("--backend-batch-interval=60s")
+            .flag("--backend-batch-interval=1h")
             .start();
         old.put("a", "1");
         old.etcdctl(["user", "add", "root:secret"]);
@@ -25,7 +25,7 @@ fn users_and_roles_come_back_and_alarms_do_not() {
         save_as(&old, &[USER], text(&file)).ok();
         old.etcdctl([USER, "user", "add", "another:secret"]);
         old.kill(0);
-        assert_log_with_users_is_refused(&old);
+        assert_stopped_member_is_saved(&old);
 
         let mut new = Cluster::builder(release).members(1).security(Security::Plain).lay_out();
         restore_all(&new, &file, &[]).ok().stderr_has(&["NOSPACE", "--quota-backend-bytes"]);
@@ -75,15 +75,18 @@ fn raise_nospace(cluster: &Cluster) {
     until("the alarm", || alarms().contains("NOSPACE").then_some(()), alarms);
 }
 
-/// The log of a stopped member cannot be applied, and the database alone can be had.
-fn assert_log_with_users_is_refused(cluster: &Cluster) {
+/// The log of a stopped member is applied. That of 3.4 has a new password without its hash, and the database alone can be had.
+fn assert_stopped_member_is_saved(cluster: &Cluster) {
     let file = cluster.folder().join("stopped.db");
     let data_dir = text(cluster.members()[0].data_dir()).to_owned();
     let save = ["snapshot", "save", text(&file), "--data-dir", &data_dir];
     let run = lifeboat().run(save);
-    assert!(matches!(run.code, Some(1 | 5)), "{run}");
-    run.stderr_has(&["error:", "--db-only"]);
-    assert!(!file.exists());
-    lifeboat().run(save.iter().chain(&["--db-only"])).ok();
+    if cluster.version() == Etcd::V3_4 {
+        run.code_is(1).stderr_has(&["password", "--db-only"]);
+        assert!(!file.exists());
+        lifeboat().run(save.iter().chain(&["--db-only"])).ok();
+    } else {
+        run.ok();
+    }
     lifeboat().run(["snapshot", "verify", text(&file)]).ok();
 }

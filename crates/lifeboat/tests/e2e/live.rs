@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security, until};
 
-use crate::client;
+use crate::{client, lifeboat};
 
 /// Without a release that is named, output is that of etcdctl 3.5.
 #[test]
@@ -25,10 +25,20 @@ fn member_list_and_endpoint_status_are_those_of_etcdctl() {
 /// Our answer and etcdctl's. If they differ, they are from a moment in which etcdctl's was the same before and after ours: a
 /// member's size moves a little while it writes down what it has been told.
 fn compare_at_rest(cluster: &Cluster, arguments: &[&str]) -> (String, String) {
+    // Both ask the same member: an answer names who gave it, and etcdctl chooses by chance.
+    let flags = cluster.connection_flags_to(&cluster.client_url(0));
+    let ask_etcdctl = || {
+        Some(cluster.try_etcdctl_at(0, arguments))
+            .filter(|run| run.code == Some(0))
+            .map(|run| run.stdout)
+    };
     let at_rest = || {
-        let theirs = cluster.etcdctl(arguments).stdout;
-        let ours = client(cluster, arguments).ok().stdout;
-        let is_certain = ours == theirs || cluster.etcdctl(arguments).stdout == theirs;
+        let theirs = ask_etcdctl()?;
+        let ours = lifeboat()
+            .run(flags.iter().map(String::as_str).chain(arguments.iter().copied()))
+            .ok()
+            .stdout;
+        let is_certain = ours == theirs || ask_etcdctl()? == theirs;
         is_certain.then_some((ours, theirs))
     };
     until("a cluster at rest", at_rest, || cluster.etcdctl(arguments).stdout)
