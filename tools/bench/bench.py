@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 
 import hosts
@@ -260,7 +260,7 @@ def repair_cases(data: Data, work: str) -> list[Case]:
     log, log_bytes = f"{work}/log", parse_size(data.size) // 2
 
     @contextlib.contextmanager
-    def written() -> Iterator[None]:
+    def written() -> Generator[None, None, None]:
         run([TESTBED, "log", log, "--name=bench", f"--peer-url=http://127.0.0.1:{PEER_PORT}", f"--bytes={log_bytes}"])
         yield
         shutil.rmtree(log)
