@@ -1,5 +1,6 @@
 //! A connection to one member, and what can be asked of it.
 
+mod history;
 mod membership;
 
 use std::fmt;

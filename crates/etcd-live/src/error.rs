@@ -86,6 +86,9 @@ pub enum Request {
     Put,
     DeleteRange,
     Snapshot,
+    Watch,
+    LeaseTimeToLive,
+    AuthStatus,
 }
 
 impl fmt::Display for Request {
@@ -103,6 +106,9 @@ impl fmt::Display for Request {
             Self::Put => "Put",
             Self::DeleteRange => "DeleteRange",
             Self::Snapshot => "Snapshot",
+            Self::Watch => "Watch",
+            Self::LeaseTimeToLive => "LeaseTimeToLive",
+            Self::AuthStatus => "AuthStatus",
         })
     }
 }

@@ -47,6 +47,7 @@ mod options;
 mod reply;
 mod snapshot_stream;
 mod tls;
+mod watch;
 
 pub use choice::{Candidate, Choice, Flaw, LAG_ENTRIES_MAX, PassedOver, Reason, Why, choose};
 pub use cluster::members_of;
@@ -59,3 +60,4 @@ pub use options::{ConnectOptions, Credentials, Identity, TlsOptions};
 pub use reply::{Alarm, AlarmKind, Downgrade, HashKv, Header, Member, Members, Status};
 pub use snapshot_stream::{DIGEST_LEN, SnapshotPart, SnapshotStream, StreamFault};
 pub use tls::{TlsFault, TlsSetupError};
+pub use watch::{WatchBatch, WatchStream, WatchedChange, find_release_with_sound_watch};

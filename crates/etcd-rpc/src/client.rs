@@ -4,13 +4,17 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
+use tonic::codegen::tokio_stream::{self, StreamExt};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 use userfile::Secret;
 
-use crate::{AuthenticateRequest, Call, SnapshotRequest, SnapshotResponse};
+use crate::{
+    AuthenticateRequest, Call, SnapshotRequest, SnapshotResponse, WatchCreateRequest, WatchRequest,
+    WatchResponse,
+};
 
 /// A client of one server. Cheap to clone; clones share the login.
 #[derive(Clone, Debug)]
@@ -70,6 +74,21 @@ impl Client {
             }
             (stream, _) => stream,
         }
+    }
+
+    /// Watches all keys from a revision on. The server's refusal may come as the stream's first message.
+    pub async fn watch_all(&self, start_revision: i64) -> Result<Streaming<WatchResponse>, Status> {
+        let create =
+            WatchCreateRequest { key: vec![0], range_end: vec![0], start_revision, fragment: true };
+        let requests = tokio_stream::once(WatchRequest { create_request: Some(create) })
+            .chain(tokio_stream::pending());
+        let mut request = with_token(requests, self.login().as_deref());
+        // Without this, a member that is cut off from the others would just be silent.
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        // What etcd has queued before it confirms the watch is not fragmented.
+        let mut grpc = self.ready_grpc().await?.max_decoding_message_size(usize::MAX);
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        Ok(grpc.streaming(request, path, ProstCodec::default()).await?.into_inner())
     }
 
     fn login(&self) -> Option<Arc<Login>> {

@@ -21,6 +21,12 @@ macro_rules! calls {
 
 calls! {
     AuthenticateRequest => AuthenticateResponse, "/etcdserverpb.Auth/Authenticate";
+    AuthStatusRequest => AuthStatusResponse, "/etcdserverpb.Auth/AuthStatus";
+    AuthUserListRequest => AuthItems, "/etcdserverpb.Auth/UserList";
+    AuthUserGetRequest => AuthItems, "/etcdserverpb.Auth/UserGet";
+    AuthRoleListRequest => AuthItems, "/etcdserverpb.Auth/RoleList";
+    AuthRoleGetRequest => AuthItems, "/etcdserverpb.Auth/RoleGet";
+    LeaseTimeToLiveRequest => LeaseTimeToLiveResponse, "/etcdserverpb.Lease/LeaseTimeToLive";
     RangeRequest => RangeResponse, "/etcdserverpb.KV/Range";
     PutRequest => PutResponse, "/etcdserverpb.KV/Put";
     DeleteRangeRequest => DeleteRangeResponse, "/etcdserverpb.KV/DeleteRange";
@@ -135,6 +141,61 @@ pub struct TxnResponse {
     pub header: Option<ResponseHeader>,
     #[prost(bool, tag = "2")]
     pub succeeded: bool,
+}
+
+// ---------- watches and leases ----------
+
+#[derive(Clone, PartialEq, Message)]
+pub struct WatchRequest {
+    #[prost(message, optional, tag = "1")]
+    pub create_request: Option<WatchCreateRequest>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct WatchCreateRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub range_end: Vec<u8>,
+    #[prost(int64, tag = "3")]
+    pub start_revision: i64,
+    #[prost(bool, tag = "8")]
+    pub fragment: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct WatchResponse {
+    #[prost(bool, tag = "4")]
+    pub canceled: bool,
+    #[prost(int64, tag = "5")]
+    pub compact_revision: i64,
+    #[prost(string, tag = "6")]
+    pub cancel_reason: String,
+    #[prost(bool, tag = "7")]
+    pub fragment: bool,
+    #[prost(message, repeated, tag = "11")]
+    pub events: Vec<Event>,
+}
+
+/// The type has only `PUT` and `DELETE`. The `KeyValue` stays encoded, because its bytes are what etcd stores and hashes.
+#[derive(Clone, PartialEq, Message)]
+pub struct Event {
+    #[prost(bool, tag = "1")]
+    pub is_delete: bool,
+    #[prost(bytes = "vec", tag = "2")]
+    pub kv: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseTimeToLiveRequest {
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseTimeToLiveResponse {
+    #[prost(int64, tag = "4")]
+    pub granted_ttl: i64,
 }
 
 // ---------- members ----------
@@ -300,6 +361,42 @@ pub struct DowngradeInfo {
 }
 
 // ---------- authentication ----------
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthStatusRequest {}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthStatusResponse {
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+    #[prost(uint64, tag = "3")]
+    pub auth_revision: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthUserListRequest {}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthUserGetRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    pub name: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthRoleListRequest {}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthRoleGetRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    pub role: Vec<u8>,
+}
+
+/// The answer to any of these four: names of users or roles, or encoded permissions.
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthItems {
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub items: Vec<Vec<u8>>,
+}
 
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]

@@ -1,0 +1,153 @@
+//! A watch of all keys, as whole revisions in the form in which etcd stores them.
+//!
+//! The events of an unfiltered watch, in their order, are the records of bucket `key` byte for byte.
+
+use crate::error::{LiveError, Peer, Request};
+use etcd_rpc::{Status, Streaming, WatchResponse};
+use etcd_schema::KeyValue;
+use units::Revision;
+
+/// A put or a deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchedChange {
+    /// The value of its record: an encoded `KeyValue`, which for a deletion has only the key.
+    pub record: Vec<u8>,
+    /// Whether the key was deleted.
+    pub is_delete: bool,
+    /// The lease that the key is attached to, or 0.
+    pub lease: i64,
+}
+
+/// What a watch has delivered.
+#[derive(Debug, PartialEq, Eq)]
+pub enum WatchBatch {
+    /// Whole revisions as they came, each with its changes. The caller checks that none is missing.
+    Revisions(Vec<(Revision, Vec<WatchedChange>)>),
+    /// The watch has ended, because the member has compacted up to this revision.
+    Compacted(Revision),
+}
+
+/// An open watch. It is silent for as long as nothing is written.
+#[derive(Debug)]
+pub struct WatchStream {
+    peer: Peer,
+    messages: Streaming<WatchResponse>,
+    assembler: RevisionAssembler,
+}
+
+impl WatchStream {
+    /// Reads the server's first message, which says whether it has taken the watch.
+    pub(crate) async fn open(
+        peer: Peer,
+        messages: Streaming<WatchResponse>,
+    ) -> Result<Self, LiveError> {
+        let mut stream = Self { peer, messages, assembler: RevisionAssembler::default() };
+        stream.next().await.map(|_| stream)
+    }
+
+    /// Waits for the next message. Nothing is lost if the future is dropped.
+    pub async fn next(&mut self) -> Result<WatchBatch, LiveError> {
+        let batch = self.messages.message().await.and_then(|message| {
+            self.assembler
+                .add(message.ok_or_else(|| Status::unavailable("the server has ended the watch"))?)
+        });
+        batch.map_err(|status| self.peer.failed(Request::Watch, status))
+    }
+}
+
+/// Holds back the last revision of a fragment, since the next fragment may have more of it.
+#[derive(Debug, Default)]
+struct RevisionAssembler {
+    incomplete: Option<(Revision, Vec<WatchedChange>)>,
+}
+
+impl RevisionAssembler {
+    fn add(&mut self, message: WatchResponse) -> Result<WatchBatch, Status> {
+        if message.compact_revision > 0 {
+            return Ok(WatchBatch::Compacted(Revision(message.compact_revision)));
+        }
+        if message.canceled {
+            // The reason is a status as Go prints it: `rpc error: code = Unauthenticated desc = etcdserver: invalid auth token`.
+            let reason = &message.cancel_reason;
+            return Err(Status::cancelled(
+                reason.split_once("desc = ").map_or(&**reason, |(_, text)| text),
+            ));
+        }
+        let is_cut = message.fragment || message.events.is_empty();
+        let mut revisions = Vec::from_iter(self.incomplete.take());
+        for event in message.events {
+            let kv =
+                KeyValue::parse(&event.kv).map_err(|error| Status::data_loss(error.to_string()))?;
+            let (revision, lease, is_delete) =
+                (Revision(kv.mod_revision), kv.lease, event.is_delete);
+            let record = if is_delete {
+                KeyValue { key: kv.key, ..KeyValue::default() }.encode()
+            } else {
+                event.kv
+            };
+            let change = WatchedChange { record, is_delete, lease };
+            match revisions.last_mut() {
+                Some((last, changes)) if *last == revision => changes.push(change),
+                _ => revisions.push((revision, vec![change])),
+            }
+        }
+        self.incomplete = revisions.pop_if(|_| is_cut);
+        Ok(WatchBatch::Revisions(revisions))
+    }
+}
+
+/// The first release of this one's series whose watch is not known to lose events, if this one is older.
+pub fn find_release_with_sound_watch(version: &str) -> Option<&'static str> {
+    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+    match numbers[..] {
+        [3, ..4, _] | [3, 4, ..38] => Some("3.4.38"),
+        [3, 5, ..24] => Some("3.5.24"),
+        [3, 6, ..9] => Some("3.6.9"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Refusal;
+
+    #[test]
+    fn a_revision_that_fragments_cut_is_delivered_whole() {
+        let mut assembler = RevisionAssembler::default();
+        let mut deliver = |revisions: &[i64], fragment| {
+            let events = revisions.iter().map(|&mod_revision| etcd_rpc::Event {
+                is_delete: false,
+                kv: KeyValue { key: b"k", mod_revision, ..KeyValue::default() }.encode(),
+            });
+            let message =
+                WatchResponse { events: events.collect(), fragment, ..Default::default() };
+            let WatchBatch::Revisions(whole) = assembler.add(message).unwrap() else { panic!() };
+            whole.iter().map(|(revision, changes)| (revision.0, changes.len())).collect::<Vec<_>>()
+        };
+        assert_eq!(deliver(&[5, 6], true), [(5, 1)]);
+        assert_eq!(deliver(&[6], true), []);
+        assert_eq!(deliver(&[], false), []);
+        assert_eq!(deliver(&[6, 7], false), [(6, 3), (7, 1)]);
+    }
+
+    #[test]
+    fn the_reason_of_a_cancellation_is_understood() {
+        let cancel_reason =
+            "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token".to_owned();
+        let message = WatchResponse { canceled: true, cancel_reason, ..Default::default() };
+        let status = RevisionAssembler::default().add(message).unwrap_err();
+        let error = Peer::new("127.0.0.1:1".parse().unwrap()).failed(Request::Watch, status);
+        assert_eq!(error.refusal(), Some(&Refusal::TokenExpired));
+    }
+
+    #[test]
+    fn releases_that_lose_events_are_known() {
+        let advised = ["3.4.37", "3.4.38", "3.5.23", "3.5.24", "3.6.0-rc.1", "3.6.9", "3.7.0"]
+            .map(find_release_with_sound_watch);
+        assert_eq!(
+            advised,
+            [Some("3.4.38"), None, Some("3.5.24"), None, Some("3.6.9"), None, None]
+        );
+    }
+}
