@@ -33,7 +33,7 @@ pub use hashkv::HashKvPolicy;
 pub use names::NameDoubt;
 pub use pulse::{RunPulse, run_in_turn};
 pub use run::{
-    BackupReport, Job, Options, Source, Target, TargetReport, TargetResult, plain, run,
-    run_and_tell,
+    BackupReport, Job, Options, Source, Target, TargetReport, TargetResult, plain,
+    refuse_to_expose, run, run_and_tell,
 };
 pub use spool::{AttemptFate, Spool, SpoolError, SpoolReader, SpoolTail, TailError};

@@ -24,6 +24,7 @@ mod source;
 mod way;
 
 pub use source::Source;
+pub use way::refuse_to_expose;
 
 use crate::{
     error::{BackupError, TargetError},

@@ -20,6 +20,7 @@
 //! finds short matches that cost more than they save.
 
 mod bandwidth;
+mod block;
 mod bridge;
 mod frames;
 mod ordered;
@@ -27,6 +28,7 @@ mod reseal;
 mod seal;
 
 pub use bandwidth::{Bandwidth, BandwidthError};
+pub use block::{decode_block, encode_block};
 pub use frames::{FRAME_BYTES, FrameError};
 pub use ordered::workers;
 pub use reseal::{ResealRequest, prove_stored, reseal};

@@ -22,6 +22,7 @@ mod member;
 mod point;
 pub mod repair;
 mod report;
+mod revisions;
 mod save;
 mod search;
 
@@ -33,8 +34,9 @@ pub use error::OfflineError;
 pub use etcd_apply::{GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
 pub use glance::{Glance, glance};
 pub use member::{BackupSupply, StoppedMember, UseLog};
-pub use point::{HistoryPoint, NotAPoint, PointError};
+pub use point::{HistoryPoint, KeySearch, NotAPoint, PointError};
 pub use report::{
     BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };
+pub use revisions::{LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions};
 pub use save::{SavedOffline, save_offline, save_offline_to_file, save_offline_to_writer};

@@ -6,6 +6,7 @@ use crate::{
     search::Unfit,
 };
 use etcd_apply::{Applied, ApplyError};
+use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use std::{fmt, str::FromStr};
 use units::{Moment, Revision};
@@ -53,20 +54,31 @@ impl PointError {
 }
 
 impl HistoryPoint {
+    /// Begins the search for this point, if it is named by a key.
+    pub fn search_key(&self) -> Option<KeySearch> {
+        let (key, up_to) = match self {
+            Self::BeforeDelete(key) => (key, None),
+            Self::BeforeChange { key, revision } => (key, Some(*revision)),
+            Self::Revision(_) | Self::Time(_) => return None,
+        };
+        Some(KeySearch { key: key.clone(), up_to, was_marked: false, change: None })
+    }
+
     pub(crate) fn resolve(&self, history: &Applied<'_>, clock: &Clock) -> Result<Revision, Unfit> {
         let (oldest, newest) = (
             Revision(history.oldest_revision().map_err(ApplyError::from)?),
             Revision(history.revision),
         );
-        let found = match self {
-            Self::Revision(revision) => Some(*revision),
-            Self::Time(time) => clock.find_revision(*time),
-            Self::BeforeDelete(key) => {
-                find_deletion(history, key)?.map(|found| Revision(found - 1))
+        let found = match (self, self.search_key()) {
+            (_, Some(mut search)) => {
+                history.visit_changes(&mut |change, _| {
+                    search.observe(Revision(change.revision()), &change.kv, change.id.tombstone);
+                })?;
+                search.found()
             }
-            Self::BeforeChange { key, revision } => {
-                find_change(history, key, *revision)?.map(|found| Revision(found - 1))
-            }
+            (Self::Revision(revision), _) => Some(*revision),
+            (Self::Time(time), _) => clock.find_revision(*time),
+            _ => None,
         };
         let absent = || {
             PointError {
@@ -92,33 +104,38 @@ impl HistoryPoint {
     }
 }
 
-/// The revision at which the last deletion of the key began.
-fn find_deletion(history: &Applied<'_>, key: &str) -> Result<Option<i64>, ApplyError> {
-    let (mut began, mut was_marked) = (None, false);
-    history.visit_changes(&mut |change, _| {
-        if change.kv.key == key.as_bytes() {
-            let is_marked = is_being_deleted(change.kv.value);
-            if !was_marked && (is_marked || change.id.tombstone) {
-                began = Some(change.revision());
-            }
-            was_marked = is_marked;
-        }
-    })?;
-    Ok(began)
+/// Looks through changes, in their order, for the last one of a key or for the beginning of its last deletion.
+#[derive(Clone, Debug)]
+pub struct KeySearch {
+    key: String,
+    /// Any change up to this revision counts. Without it, only a deletion does.
+    up_to: Option<Revision>,
+    was_marked: bool,
+    change: Option<Revision>,
 }
 
-fn find_change(
-    history: &Applied<'_>,
-    key: &str,
-    up_to: Revision,
-) -> Result<Option<i64>, ApplyError> {
-    let mut last = None;
-    history.visit_changes(&mut |change, _| {
-        if change.kv.key == key.as_bytes() && change.revision() <= up_to.0 {
-            last = Some(change.revision());
+impl KeySearch {
+    /// Takes in the next change.
+    pub fn observe(&mut self, revision: Revision, kv: &KeyValue<'_>, is_delete: bool) {
+        if kv.key != self.key.as_bytes() || revision > self.up_to() {
+            return;
         }
-    })?;
-    Ok(last)
+        let is_marked = self.up_to.is_none() && is_being_deleted(kv.value);
+        if self.up_to.is_some() || !self.was_marked && (is_marked || is_delete) {
+            self.change = Some(revision);
+        }
+        self.was_marked = is_marked;
+    }
+
+    /// The last revision that matters.
+    pub fn up_to(&self) -> Revision {
+        self.up_to.unwrap_or(Revision::MAX)
+    }
+
+    /// The revision before the change that was found.
+    pub fn found(&self) -> Option<Revision> {
+        self.change.map(|change| Revision(change.0 - 1))
+    }
 }
 
 impl FromStr for HistoryPoint {

@@ -1,4 +1,4 @@
-//! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey`, `export` and `restore`: the repository.
+//! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey`, `export`, `history` and `restore`: the repository.
 
 mod args;
 mod backup;
@@ -6,6 +6,7 @@ mod copy;
 mod encoding;
 mod events;
 mod export;
+mod history;
 mod keep;
 mod list;
 mod policy;
@@ -20,6 +21,7 @@ pub(crate) use backup::BackupArgs;
 pub(crate) use copy::CopyArgs;
 pub(crate) use events::Show;
 pub(crate) use export::ExportArgs;
+pub(crate) use history::HistoryCommand;
 pub(crate) use keep::KeepArgs;
 pub(crate) use list::{ListArgs, warn_fallen, warn_unreadable};
 pub(crate) use prune::PruneArgs;

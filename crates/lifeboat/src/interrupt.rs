@@ -1,5 +1,6 @@
 //! Ctrl-C, SIGTERM and SIGHUP (a session that was dropped): a command that writes stops at the next safe point and removes what it began.
 
+use crate::report::Failure;
 use std::{
     io,
     sync::{
@@ -59,5 +60,17 @@ impl Interrupt {
     /// Waits until a signal comes.
     pub(crate) async fn wait(&self) {
         self.notify.notified().await;
+    }
+
+    /// Does work that leaves nothing behind when it is dropped, unless a signal comes first.
+    pub(crate) async fn cut_short<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            () = self.wait() => Err(Failure::interrupted()),
+            done = work => done,
+        }
     }
 }

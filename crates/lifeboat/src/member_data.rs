@@ -10,6 +10,6 @@ mod report;
 pub(crate) use args::{BaseArgs, BaseRepositoryArgs, StateArgs};
 pub(crate) use backups::{FileBackup, RepositoryBackups};
 pub(crate) use log::LogArgs;
-pub(crate) use point::RestorePoint;
+pub(crate) use point::as_member_point;
 pub(crate) use repair::RepairArgs;
 pub(crate) use report::{StateJson, print_first_findings, report_state};

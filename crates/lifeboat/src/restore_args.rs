@@ -11,9 +11,9 @@ use crate::{
     progress::ByteProgress,
     report::{Exit, Failure},
 };
+use history::ChosenPoint;
 use members::DEFAULT_NAME;
 use notes::{print_notes, print_owner_note};
-use repository::manifest::Etcd;
 use restore::{
     BUMP_AUTO, Destination, Progress, RestorePlan, RestoredCluster, Room, Staged, TargetVersion,
     format_members, raised, release_of,
@@ -201,7 +201,11 @@ impl PlannedCluster {
 
 impl NewClusterArgs {
     /// Plans the cluster for a backup: with the members and the version that it names, unless the flags say otherwise.
-    pub(crate) fn plan_cluster_of_backup(&self, etcd: &Etcd) -> Result<PlannedCluster, Failure> {
+    pub(crate) fn plan_cluster_of_point(
+        &self,
+        point: &ChosenPoint,
+    ) -> Result<PlannedCluster, Failure> {
+        let (etcd, revision) = (&point.backup.manifest.etcd, point.revision());
         let mut planned = self.plan_cluster_after(&etcd.members)?;
         if self.target_version.is_none()
             && let Some(release) = &etcd.version
@@ -209,7 +213,11 @@ impl NewClusterArgs {
             planned.version = TargetVersion::nearest(release);
             planned.notes.extend(planned.version.and_then(|version| version.note(release)));
         }
-        Ok(PlannedCluster { revision: Some(etcd.revision), hash: Some(etcd.hash), ..planned })
+        Ok(PlannedCluster {
+            revision: Some(revision),
+            hash: (revision == etcd.revision).then_some(etcd.hash),
+            ..planned
+        })
     }
 
     /// The folder that the data directories will be in. It has room for them, so temporary files go there, too.

@@ -9,6 +9,7 @@
 
 use crate::{
     BackupId, ClusterName,
+    history::GUARD_PIN,
     layout::backup_folder,
     manifest::manifest_generation,
     repository::{FORMAT, Repository, RepositoryError, create_json, read_json},
@@ -159,6 +160,7 @@ impl Repository {
                 Ok(pin) => pins.pins.push((name, pin)),
                 // Removed since it was listed.
                 Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
+                Err(RepositoryError::Format { format: 2, .. }) if name.0.as_str() == GUARD_PIN => {}
                 Err(error) if error.is_unreachable() => return Err(error),
                 Err(error) => pins.unreadable.push(error),
             }

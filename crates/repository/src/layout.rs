@@ -19,3 +19,8 @@ pub(crate) fn backup_folder(cluster: &ClusterName, id: BackupId) -> String {
 pub fn object_path(cluster: &ClusterName, id: BackupId, name: &str) -> String {
     format!("{}{name}", backup_folder(cluster, id))
 }
+
+/// The folder of all history of a cluster.
+pub(crate) fn history_folder(cluster: &ClusterName) -> String {
+    format!("{cluster}/history/")
+}

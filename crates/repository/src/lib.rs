@@ -7,6 +7,7 @@
 //!                                               /include.tar.zst[.age]   files beside it
 //!                                               /manifest.json     written last: it is the commit
 //!                                               /damaged.json      a later check found it damaged
+//!   <root>/<cluster>/history/                              the changes between backups; see `history`
 //!   <root>/<cluster>/keep/<name>.json                      pins
 //!   <root>/<cluster>/anew/<revision>-<time>.json          the cluster began anew with that backup
 //!   <root>/<cluster>/checks/<time>-<share>.json            what `verify` has read back, and when
@@ -22,6 +23,7 @@
 pub mod anew;
 pub mod checks;
 pub mod copy;
+pub mod history;
 pub mod keep;
 pub mod layout;
 pub mod lease;

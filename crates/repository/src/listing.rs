@@ -177,6 +177,22 @@ impl fmt::Display for State {
 }
 
 impl Listing {
+    /// A sentence for each manifest and each pin that cannot be read.
+    pub fn describe_unreadable(&self) -> Vec<String> {
+        let backups = self
+            .unreadable
+            .iter()
+            .map(|folder| format!("{} of {}: {}", folder.id, self.cluster, folder.error));
+        backups
+            .chain(
+                self.pins
+                    .unreadable
+                    .iter()
+                    .map(|error| format!("a pin of {}: {error}", self.cluster)),
+            )
+            .collect()
+    }
+
     /// The backup of that name.
     pub fn get(&self, id: BackupId) -> Option<&ListedBackup> {
         self.backups.iter().find(|backup| backup.id() == id)

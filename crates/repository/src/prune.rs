@@ -11,6 +11,7 @@
 //!   ([`abandon_run`](crate::lease::abandon_run)), so a writer that slept all that time cannot commit what is being deleted. What
 //!   closes the door stays for 30 days.
 //! * Objects of generations before the one that counts go, as long as that one is whole.
+//! * History keeps the backups that it needs, whatever else the policy says.
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
@@ -20,15 +21,16 @@ pub use error::PruneError;
 
 use crate::{
     BackupId, ClusterName,
+    history::{OldHistory, plan_retention},
     lease::read_current_claim,
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
-    repository::{Repository, RepositoryError},
+    repository::{FORMAT, Repository, RepositoryError, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
 use futures::stream::{self, StreamExt};
 use jiff::{SignedDuration, Timestamp};
 use std::{collections::BTreeSet, fmt};
-use stores::StoreError;
+use stores::{StoreError, StoredObject};
 use sweep::{CLOSED_DOOR_KEPT, Sweep, SweepTask, superseded_objects};
 
 /// What is too young to be pruned, and how much is deleted at once.
@@ -60,6 +62,9 @@ pub struct PrunePlan {
     pub fallen: Option<FallenRevision>,
     /// What `max-total-size` asks for but the floor, pins and the newest forbid, in bytes.
     pub over_size: Option<u64>,
+    /// The objects of history that go.
+    pub old_history: Vec<StoredObject>,
+    history_notes: Vec<String>,
     policy: Policy,
     options: PruneOptions,
     now: Timestamp,
@@ -173,6 +178,12 @@ impl PrunePlan {
         if let Some(fallen) = &fallen {
             keep_highest(fallen, &mut decisions);
         }
+        let mut history = repository.history(&listing.cluster).await?;
+        if let Some(source) = history.unreadable.pop() {
+            return Err(source.into());
+        }
+        let OldHistory { objects: old_history, notes: history_notes } =
+            plan_retention(&history, &listing, policy, now, &mut decisions);
         // Both are sorted the same way.
         let planned = listing.backups.iter().zip(decisions).map(|(backup, decision)| {
             assert_eq!(backup.id(), decision.id, "a decision for each backup, in order");
@@ -192,12 +203,25 @@ impl PrunePlan {
         let over_size = policy.max_total_size.and_then(|max| kept.checked_sub(max.bytes()));
         let over_size = over_size.filter(|over| *over > 0);
         let policy = policy.clone();
-        Ok(Self { backups, orphans, unreadable, fallen, over_size, policy, options, now, listing })
+        Ok(Self {
+            backups,
+            orphans,
+            unreadable,
+            fallen,
+            over_size,
+            old_history,
+            history_notes,
+            policy,
+            options,
+            now,
+            listing,
+        })
     }
 
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.removals().next().is_none()
+            && self.old_history.is_empty()
             && self.backups.iter().all(|planned| planned.superseded_bytes == 0)
     }
 
@@ -215,7 +239,9 @@ impl PrunePlan {
             if planned.decision.keep { planned.superseded_bytes } else { planned.bytes }
         });
         let orphans = self.orphans.iter().filter(|orphan| orphan.fate == OrphanFate::Remove);
-        backups.chain(orphans.map(|orphan| orphan.bytes)).fold(0, u64::saturating_add)
+        backups
+            .chain(orphans.map(|orphan| orphan.bytes))
+            .fold(total_bytes(&self.old_history), u64::saturating_add)
     }
 
     /// Decides anew, then deletes what both say. One folder that fails does not keep the others.
@@ -224,21 +250,29 @@ impl PrunePlan {
         repository: &Repository,
         progress: impl Fn(PruneProgress),
     ) -> Result<PruneReport, PruneError> {
-        let Self { backups, orphans, policy, options, now, listing, .. } = self;
+        if self.is_empty() {
+            return Ok(PruneReport::default());
+        }
+        let Self { backups, orphans, old_history, policy, options, now, listing, .. } = self;
         let planned: BTreeSet<BackupId> = {
             let backups = backups.iter().filter(|p| !p.decision.keep).map(|p| p.decision.id);
             let orphans = orphans.iter().filter(|o| o.fate == OrphanFate::Remove).map(|o| o.id);
             backups.chain(orphans).collect()
         };
-        if planned.is_empty() && backups.iter().all(|p| p.superseded_bytes == 0) {
-            return Ok(PruneReport::default());
-        }
         let again = repository.backups_again(listing).await?;
-        let again = Self::of(repository, again, &policy, now, options).await?;
+        let mut again = Self::of(repository, again, &policy, now, options).await?;
+        let old_history: BTreeSet<_> = old_history.into_iter().map(|object| object.path).collect();
+        again.old_history.retain(|object| old_history.contains(&object.path));
         if let Some((id, reason)) = again.find_missing_floor(&backups) {
             return Err(PruneError::Changed { id, reason });
         }
-        Ok(again.delete(repository, &planned, progress).await)
+        let mut report = again.delete(repository, &planned, progress).await;
+        for path in &again.history_notes {
+            let noted =
+                create_json(repository.store(), path, &serde_json::json!({"format": FORMAT})).await;
+            report.failed.extend(noted.err().filter(|error| !error.is_exists()).map(Into::into));
+        }
+        Ok(report)
     }
 
     /// A backup that others were to be deleted for, and which is not there any more.
@@ -291,7 +325,7 @@ impl PrunePlan {
     }
 
     fn jobs(&self, planned: &BTreeSet<BackupId>) -> Vec<SweepTask<'_>> {
-        let mut jobs = Vec::new();
+        let mut jobs: Vec<_> = self.old_history.iter().rev().map(SweepTask::History).collect();
         for orphan in &self.listing.orphans {
             let fate = self.orphans.iter().find(|o| o.id == orphan.id).map(|o| o.fate);
             if fate == Some(OrphanFate::Remove) && planned.contains(&orphan.id) {

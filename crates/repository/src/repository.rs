@@ -90,7 +90,7 @@ pub enum RepositoryError {
     Misplaced { path: String, found: String },
     /// Not the name of a pin.
     #[error(
-        "{0:?} cannot name a pin: use 1 to 63 letters, digits, '.', '_' or '-', beginning with a letter or digit"
+        "{0:?} cannot name a pin or a mark: use 1 to 63 letters, digits, '.', '_' or '-', beginning with a letter or digit"
     )]
     PinName(String),
     /// A pin of that name holds another backup.
@@ -99,6 +99,12 @@ pub enum RepositoryError {
     /// There is no such pin.
     #[error("{cluster} has no pin {name}")]
     NoSuchPin { cluster: ClusterName, name: String },
+    /// A mark of that name is at another point.
+    #[error("the mark {name} is at revision {revision} already")]
+    MarkTaken { name: String, revision: units::Revision },
+    /// There is no such mark.
+    #[error("{cluster} has no mark {name}")]
+    NoSuchMark { cluster: ClusterName, name: String },
     /// There is no such backup.
     #[error("{cluster} has no backup {id}")]
     NoSuchBackup { cluster: ClusterName, id: BackupId },
@@ -140,7 +146,7 @@ impl Explain for RepositoryError {
         match self {
             Self::Store(error) => error.kind(),
             Self::Lease(error) => error.kind(),
-            Self::PinTaken { .. } => FailureKind::Refused,
+            Self::PinTaken { .. } | Self::MarkTaken { .. } => FailureKind::Refused,
             Self::PinName(_) => FailureKind::Settings,
             _ => FailureKind::Store,
         }
@@ -173,6 +179,10 @@ impl Explain for RepositoryError {
             }
             Self::PinName(_) => advise!("choose another name"),
             Self::PinTaken { .. } => advise!("choose another name, or remove that pin first"),
+            Self::MarkTaken { .. } => advise!("choose another name, or remove that mark first"),
+            Self::NoSuchMark { .. } => {
+                advise!("see `lifeboat history status` for the marks that there are")
+            }
             Self::NoSuchPin { .. } => advise!("see `lifeboat keep` for the pins that there are"),
             Self::NoSuchBackup { .. } => advise!("see which backups there are" => ListBackups),
             Self::Manifest(ManifestError::Format { .. }) => {
@@ -342,7 +352,7 @@ pub(crate) async fn create_json(
 }
 
 /// 128 random bits; the time, should the system have none yet. Nothing is secret about them.
-fn random_id(now: Timestamp) -> String {
+pub(crate) fn random_id(now: Timestamp) -> String {
     let mut bytes = [0; 16];
     if rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()).is_err() {
         bytes = now.as_nanosecond().to_le_bytes();

@@ -54,6 +54,9 @@ pub struct Policy {
     /// All backups that are at most this much older than the newest: `15d`, `36h`, `6mo`, `1y`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_within: Option<Within>,
+    /// How far back any revision can be restored, where history is captured. Without it, back to the oldest backup that is kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_history: Option<Within>,
     /// The most space that all backups of the cluster may take in the store: `50GiB`. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_total_size: Option<Size>,
@@ -76,6 +79,7 @@ impl Default for Policy {
             keep_monthly: 0,
             keep_yearly: 0,
             keep_within: None,
+            keep_history: None,
             max_total_size: None,
             min_backups: 1,
             time_zone: TimeZone::UTC,
@@ -188,6 +192,13 @@ pub enum RetentionReason {
     },
     /// Kept: not older than the newest by more than this.
     Within(Within),
+    /// History that is kept begins with it.
+    HistoryBase,
+    /// The way to a mark begins with it, or that of a running restore.
+    Marked {
+        /// The name of the mark.
+        name: String,
+    },
     /// Removed: it counts, but no rule wants it.
     NoRuleKeeps,
     /// Removed: it was never verified, and a newer one is.
@@ -236,6 +247,8 @@ impl fmt::Display for RetentionReason {
             Self::Last { rank, of } => write!(f, "last {rank} of {of}"),
             Self::Newest { period, rank, of } => write!(f, "{period} {rank} of {of}"),
             Self::Within(within) => write!(f, "within {within}"),
+            Self::HistoryBase => write!(f, "history goes on from it"),
+            Self::Marked { name } => write!(f, "the base of mark {name}"),
             Self::NoRuleKeeps => write!(f, "no rule keeps it"),
             Self::Unverified => write!(f, "never verified, and a newer one is"),
             Self::Damaged => write!(f, "damaged, and a newer one is not"),

@@ -52,6 +52,15 @@ pub enum Source {
     },
     /// The data directory of a member that does not run.
     DataDir(StoppedMember),
+    /// A state that was made of an earlier backup and the history since.
+    Replayed {
+        /// The state.
+        snapshot: Arc<Snapshot<Verified>>,
+        /// What the earlier backup knew of the cluster.
+        base: Box<manifest::Etcd>,
+        /// When the cluster had this state.
+        dated: Timestamp,
+    },
 }
 
 impl fmt::Debug for Source {
@@ -59,6 +68,9 @@ impl fmt::Debug for Source {
         match self {
             Self::Live { endpoints, .. } => f.debug_tuple("Live").field(endpoints).finish(),
             Self::File { path, .. } => f.debug_tuple("File").field(path).finish(),
+            Self::Replayed { snapshot, .. } => {
+                f.debug_tuple("Replayed").field(&snapshot.path()).finish()
+            }
             Self::DataDir(member) => f.debug_tuple("DataDir").field(member).finish(),
         }
     }
@@ -101,6 +113,13 @@ pub(super) async fn prepare_source(
             let (path, digest, identities) = (path.clone(), *digest, identities.clone());
             let prove = move |work: &BlockingWork| prove_file(&path, digest, &identities, work);
             run_blocking(options, watcher, prove).await
+        }
+        Source::Replayed { snapshot, base, dated } => {
+            let (snapshot, base, dated) = (Arc::clone(snapshot), (**base).clone(), *dated);
+            run_blocking(options, watcher, move |work| {
+                prepare_replayed(&snapshot, base, dated, work)
+            })
+            .await
         }
         Source::DataDir(member) => {
             let member = member.clone();
@@ -285,6 +304,30 @@ fn last_write(member: &StoppedMember, now: Timestamp) -> Option<Timestamp> {
         std::fs::read_dir(member.log_dir()).into_iter().flatten().flatten().map(|file| file.path());
     let segments = files.filter(|file| file.extension().is_some_and(|ending| ending == "wal"));
     segments.chain([member.database()]).filter_map(|file| modified_at(&file, now)).max()
+}
+
+/// In the manifest it is a file, because earlier releases would call a new kind of source damaged.
+fn prepare_replayed(
+    snapshot: &Snapshot<Verified>,
+    base: manifest::Etcd,
+    dated: Timestamp,
+    work: &BlockingWork,
+) -> Result<PreparedSource, BackupError> {
+    let (path, digests) = (snapshot.path(), snapshot.digests());
+    let mut facts = work.gather(
+        snapshot,
+        manifest::Source::File { path: path.display().to_string() },
+        digests.file,
+    )?;
+    (facts.etcd.version, facts.etcd.cluster_id, facts.etcd.members) =
+        (base.version, base.cluster_id, base.members);
+    let spool = Spool::of_database(
+        path,
+        snapshot.try_clone_file()?,
+        snapshot.database_bytes(),
+        digests.database.0,
+    );
+    Ok(PreparedSource::Proved { spool, facts, dated: Some(dated) })
 }
 
 impl PreparedSource {

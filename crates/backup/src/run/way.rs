@@ -248,10 +248,7 @@ impl<'j> TargetRun<'_, 'j> {
 }
 
 /// Refuses to store a backup open where the newest is encrypted, unless that is meant.
-pub(super) async fn refuse_to_expose(
-    cluster: &ClusterName,
-    target: &Target,
-) -> Result<(), TargetError> {
+pub async fn refuse_to_expose(cluster: &ClusterName, target: &Target) -> Result<(), TargetError> {
     let is_open = target.encoding.recipients.is_empty() && !target.may_expose;
     if is_open && newest::is_newest_encrypted(&target.store, cluster).await? {
         return Err(TargetError::Exposed { cluster: cluster.clone() });

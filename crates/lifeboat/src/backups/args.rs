@@ -121,6 +121,15 @@ impl RepositoryArgs {
 }
 
 impl ChosenRepository {
+    /// The identities that it takes to find a point. Most take none, and then no passphrase is asked for.
+    pub(crate) fn identities_to_find(
+        &self,
+        args: &IdentityArgs,
+        point: &history::RestorePoint,
+    ) -> Result<Identities, Failure> {
+        if point.names_key() { self.configured_identities(args) } else { Ok(Identities::none()) }
+    }
+
     /// What decrypts that backup: what the flags name, else what the config file does. Nothing is read, and no
     /// passphrase asked for, if it is not encrypted.
     pub(crate) fn identities(
@@ -281,6 +290,14 @@ impl BackupFilter {
 /// The cluster that the environment names.
 pub(crate) fn read_cluster_setting() -> Result<Option<ClusterName>, Failure> {
     Ok(setting(None, "LIFEBOAT_CLUSTER").map(|name| name.parse()).transpose()?)
+}
+
+/// The name under which a cluster is written, by its flag or the environment.
+pub(crate) fn require_cluster_name(flag: Option<&ClusterName>) -> Result<ClusterName, Failure> {
+    let name = flag.map_or_else(read_cluster_setting, |name| Ok(Some(name.clone())))?;
+    name.ok_or_else(|| {
+        usage("the cluster has no name", "give --cluster NAME: its name in the repository")
+    })
 }
 
 fn no_such_cluster(

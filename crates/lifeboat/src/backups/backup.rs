@@ -5,7 +5,7 @@ mod made;
 use super::{
     args::{
         ChosenRepository, IdentityArgs, RepositoryArgs, load_settings, open_configured, place,
-        read_cluster_setting, setting,
+        require_cluster_name, setting,
     },
     encoding::{EncodingArgs, usage, warn_unencrypted},
 };
@@ -160,16 +160,7 @@ impl BackupArgs {
     /// A file of settings, if there is one, still says what its names of repositories mean.
     fn job(&self, context: &CommandContext, config: Option<&Settings>) -> Result<Job, Failure> {
         let cluster = match self.clusters.as_slice() {
-            [cluster] => cluster.clone(),
-            [] => match read_cluster_setting()? {
-                Some(cluster) => cluster,
-                None => {
-                    return Err(usage(
-                        "the cluster has no name",
-                        "give --cluster NAME: its name in the repository",
-                    ));
-                }
-            },
+            [] | [_] => require_cluster_name(self.clusters.first())?,
             _ => {
                 return Err(usage(
                     "several clusters need a config file",
@@ -180,15 +171,10 @@ impl BackupArgs {
         let mut places = self.places(config.is_some())?;
         let mut seen = BTreeSet::new();
         places.retain(|place| seen.insert(place.name.clone()));
-        let given = self.encoding.read()?;
-        let target = |place: ChosenRepository| {
-            let ChosenRepository { name, store, settings } = place;
-            let settings = settings.filter(|_| !self.encoding.is_given() && !self.unencrypted);
-            let may_expose = self.unencrypted || settings.as_ref().is_some_and(|s| s.may_expose);
-            let encoding = settings.map_or_else(|| given.clone(), |settings| settings.encoding);
-            warn_unencrypted(&encoding, &name);
-            Target { name, store, encoding, may_expose }
-        };
+        let targets = places
+            .into_iter()
+            .map(|place| self.encoding.make_target(place, self.unencrypted))
+            .collect::<Result<_, _>>()?;
         let configured = config.and_then(|config| config.cluster(&cluster));
         let options = Options {
             spool_dir: settings::spool_folder(config),
@@ -197,7 +183,7 @@ impl BackupArgs {
         };
         let options = self.options(options);
         let source = self.source(context, &cluster, &options.spool_dir)?;
-        Ok(Job { cluster, source, targets: places.into_iter().map(target).collect(), options })
+        Ok(Job { cluster, source, targets, options })
     }
 
     /// The backups that the config file describes.
@@ -212,12 +198,8 @@ impl BackupArgs {
                 "leave out --endpoints, --recipient, --level and --bandwidth-limit, or --config (LIFEBOAT_CONFIG)",
             ));
         }
-        let unknown = self.clusters.iter().find(|name| config.cluster(name).is_none());
-        if let Some(name) = unknown {
-            return Err(usage(
-                format!("the config file has no cluster {name}"),
-                "correct --cluster, or the file",
-            ));
+        for name in &self.clusters {
+            find_configured_cluster(config, name)?;
         }
         let meant =
             |c: &&ClusterSettings| self.clusters.is_empty() || self.clusters.contains(&c.name);
@@ -245,11 +227,7 @@ impl BackupArgs {
                 format!("cluster {} has no such repository in the config file", cluster.name);
             return Err(usage(message, "name one of its repositories with --repo, or none"));
         }
-        let source = settings::connect_to_cluster(cluster).map_err(|error| {
-            let message =
-                format!("cluster {} of the config file cannot be reached as it says", cluster.name);
-            Failure::caused(Exit::Usage, message, &error, "correct its settings")
-        })?;
+        let source = connect_as_configured(cluster)?;
         let options = self.options(Options {
             make_room: policies(Some(config), Some(cluster)),
             ..settings::backup_options(cluster, settings::spool_folder(Some(config)))
@@ -349,4 +327,21 @@ fn policies(
     names
         .filter_map(|name| Some((name.clone(), config.retention(cluster, name)?.clone())))
         .collect()
+}
+
+pub(super) fn find_configured_cluster<'c>(
+    config: &'c Settings,
+    name: &ClusterName,
+) -> Result<&'c ClusterSettings, Failure> {
+    config.cluster(name).ok_or_else(|| {
+        usage(format!("the config file has no cluster {name}"), "correct --cluster, or the file")
+    })
+}
+
+pub(super) fn connect_as_configured(cluster: &ClusterSettings) -> Result<Source, Failure> {
+    settings::connect_to_cluster(cluster).map_err(|error| {
+        let message =
+            format!("cluster {} of the config file cannot be reached as it says", cluster.name);
+        Failure::caused(Exit::Usage, message, &error, "correct its settings")
+    })
 }

@@ -1,5 +1,6 @@
 //! The flags that say how objects are stored.
 
+use super::args::ChosenRepository;
 use crate::report::{Exit, Failure};
 use codec::{Bandwidth, Encoding, LEVEL_DEFAULT, Recipients};
 use std::path::PathBuf;
@@ -31,6 +32,21 @@ pub(crate) struct EncodingArgs {
 }
 
 impl EncodingArgs {
+    /// A repository to write to. Its settings say how, unless a flag does.
+    pub(crate) fn make_target(
+        &self,
+        place: ChosenRepository,
+        unencrypted: bool,
+    ) -> Result<backup::Target, Failure> {
+        let ChosenRepository { name, store, settings } = place;
+        let settings = settings.filter(|_| !self.is_given() && !unencrypted);
+        let may_expose =
+            unencrypted || settings.as_ref().is_some_and(|settings| settings.may_expose);
+        let encoding = settings.map_or_else(|| self.read(), |settings| Ok(settings.encoding))?;
+        warn_unencrypted(&encoding, &name);
+        Ok(backup::Target { name, store, encoding, may_expose })
+    }
+
     pub(crate) fn read(&self) -> Result<Encoding, Failure> {
         Ok(Encoding {
             level: self.level.unwrap_or(LEVEL_DEFAULT),

@@ -190,12 +190,7 @@ pub(crate) fn warn_fallen(fallen: Option<&FallenRevision>) {
 
 /// What may be a backup but cannot be read: nobody should look for it in vain.
 pub(crate) fn warn_unreadable(listing: &Listing) {
-    for unreadable in &listing.unreadable {
-        stderr_line!("warning: {} of {}: {}", unreadable.id, listing.cluster, unreadable.error);
-    }
-    for error in &listing.pins.unreadable {
-        stderr_line!("warning: a pin of {}: {error}", listing.cluster);
-    }
+    listing.describe_unreadable().iter().for_each(|warning| stderr_line!("warning: {warning}"));
 }
 
 fn render(

@@ -37,6 +37,10 @@ pub(crate) struct PolicyArgs {
     #[arg(long, help_heading = HEADING, value_name = "SPAN")]
     keep_within: Option<Within>,
 
+    /// Keep every revision of this span, where history is captured [default: since the oldest backup that is kept]
+    #[arg(long, help_heading = HEADING, value_name = "SPAN")]
+    keep_history: Option<Within>,
+
     /// Remove the oldest until the rest fits: 50GiB
     #[arg(long, help_heading = HEADING, value_name = "SIZE")]
     max_total_size: Option<Size>,
@@ -66,6 +70,7 @@ impl PolicyArgs {
             keep_monthly: self.keep_monthly.unwrap_or(0),
             keep_yearly: self.keep_yearly.unwrap_or(0),
             keep_within: self.keep_within,
+            keep_history: self.keep_history,
             max_total_size: self.max_total_size,
             min_backups: self.min_backups.unwrap_or(default.min_backups),
             time_zone: self.time_zone.unwrap_or(default.time_zone),
@@ -74,8 +79,12 @@ impl PolicyArgs {
             Some(base) if named == Policy::default() => base,
             _ => named,
         };
-        if let Some(note) = policy.keep_within.and_then(Within::ambiguity) {
-            stderr_line!("warning: keep-within: {note}");
+        for (name, span) in
+            [("keep-within", policy.keep_within), ("keep-history", policy.keep_history)]
+        {
+            if let Some(note) = span.and_then(Within::ambiguity) {
+                stderr_line!("warning: {name}: {note}");
+            }
         }
         policy
     }

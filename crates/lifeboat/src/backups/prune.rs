@@ -76,6 +76,8 @@ struct ClusterJson<'a> {
     bytes_freed: u64,
     /// Deleted, but not free: the store keeps old versions, or deleted objects for a while.
     bytes_hidden: u64,
+    /// How many objects of history no point that is kept needs.
+    old_history_objects: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     fallen: Option<&'a FallenRevision>,
 }
@@ -151,7 +153,7 @@ impl PruneArgs {
         let plan = PrunePlan::new(repository, cluster, policy, Timestamp::now(), options).await?;
         let mut decisions = decisions(&plan);
         let (to_free, over_size) = (plan.bytes_to_free(), plan.over_size);
-        let fallen = plan.fallen.clone();
+        let (fallen, old_history_objects) = (plan.fallen.clone(), plan.old_history.len());
         let report = match self.dry_run {
             true => None,
             false => Some(plan.execute(repository, |_| {}).await?),
@@ -170,10 +172,16 @@ impl PruneArgs {
                 removed,
                 bytes_freed,
                 bytes_hidden,
+                old_history_objects,
                 fallen: fallen.as_ref(),
             }))?;
         } else {
             output::print_result(&explain(context.format, cluster, &decisions))?;
+            if old_history_objects > 0 {
+                output::print_result(&format!(
+                    "{cluster}: no point that is kept needs {old_history_objects} of the objects of history\n"
+                ))?;
+            }
             let would = if self.dry_run { "would free" } else { "freed" };
             output::print_result(&format!("{cluster}: {would} {}\n", humanize_bytes(bytes_freed)))?;
         }

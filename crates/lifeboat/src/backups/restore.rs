@@ -7,13 +7,11 @@ use super::{
     args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, place},
     encoding::usage,
     events::Show,
-    list::warn_unreadable,
     show::plural,
 };
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
-    member_data::RestorePoint,
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
 };
@@ -23,20 +21,22 @@ use backup::{
 };
 use codec::{CodecError, Identities};
 use from_member::FromMemberArgs;
+use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
 use jiff::Timestamp;
 use plan::Plan;
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
-    listing::{FoundBackup, ListedBackup, State},
+    listing::{ListedBackup, State},
 };
 use restore::{BUMP_AUTO, Room};
-use snapshot::{DigestRule, Fetched, Snapshot};
+use snapshot::DigestRule;
 use std::path::PathBuf;
 
 /// Make data directories for a new cluster from a backup
 ///
-/// From a repository: the newest backup that is verified, or the one that --at
-/// names. Or from a file, a folder or a URL that another tool has written:
+/// From a repository: the newest backup that is verified and all history after it,
+/// or the point that --at names.
+/// Or from a file, a folder or a URL that another tool has written:
 /// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore.
 /// Or from the data directory of a stopped member, at any revision in its log.
 ///
@@ -62,10 +62,11 @@ pub(crate) struct RestoreArgs {
     #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "at", "cluster"])]
     source: Option<String>,
 
-    /// Which backup: `newest`, `revision:N` (the newest that is not above it), `time:2026-11-22T16:00Z`, or a name
+    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
     ///
-    /// With --from-data-dir, which state: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
-    #[arg(long, value_name = "POINT", default_value = "newest")]
+    /// Where no history has that revision or time, the nearest backup before it is taken. A backup that is named is restored
+    /// without the history after it. Points that name a key need history, or --from-data-dir.
+    #[arg(long, value_name = "POINT", default_value = "latest")]
     at: RestorePoint,
 
     /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
@@ -128,42 +129,42 @@ impl RestoreArgs {
     }
 
     fn restore_backup(&self, context: &CommandContext) -> Result<(), Failure> {
-        let at = self.at.as_backup()?;
         let place = self.repository.place()?;
+        let identities = place.identities_to_find(&self.identities, &self.at)?;
         let interrupt = Interrupt::watch()?;
-        let (repository, found, next, with_files) = context.block_on(async {
+        let (mut access, chosen, with_files) = context.block_on(interrupt.cut_short(async {
             let repository = Repository::open(place.store.clone()).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let listing = repository.backups_near(&cluster, at, Timestamp::now()).await?;
-            warn_unreadable(&listing);
-            let FoundBackup { backup, is_exact, skipped, fallen, next } =
-                listing.find(at, Timestamp::now())?;
-            let with_files = match self.include_to.is_some() && backup.manifest.include.is_none() {
-                true => newest_with_files(&repository.backups(&cluster).await?.backups),
-                false => None,
-            };
-            Ok((repository, (backup.clone(), is_exact, skipped, fallen), next, with_files))
-        })?;
-        let (ListedBackup { manifest, dated, .. }, is_exact, skipped, fallen) = found;
-        for (id, unfit) in &skipped {
+            let access =
+                HistoryAccess { repository, cluster, identities, spool_dir: self.spool()? };
+            let chosen = access
+                .choose_point(&self.at, Timestamp::now(), &|warning| {
+                    stderr_line!("warning: {warning}");
+                })
+                .await?;
+            let with_files =
+                match self.include_to.is_some() && chosen.backup.manifest.include.is_none() {
+                    true => newest_with_files(
+                        &access.repository.backups(&access.cluster).await?.backups,
+                    ),
+                    false => None,
+                };
+            Ok((access, chosen, with_files))
+        }))?;
+        for (id, unfit) in &chosen.skipped {
             stderr_line!("warning: passed over {id}: {unfit}");
         }
-        let planned = self.new_cluster.plan_cluster_of_backup(&manifest.etcd)?;
-        let mut problems = Vec::new();
-        let identities = self.identities_of(&place, &manifest).unwrap_or_else(|missing| {
-            problems.push(missing);
-            Identities::none()
-        });
-        let rooms = self.rooms(&planned, &manifest, &mut problems)?;
-        let (url, skipped) = (repository.store().url(), &skipped[..]);
+
+        let manifest = &chosen.backup.manifest;
+        let planned = self.new_cluster.plan_cluster_of_point(&chosen)?;
+        let mut problems =
+            Vec::from_iter(self.add_identities(&place, &chosen, &mut access.identities).err());
+        let rooms = self.rooms(&planned, &chosen, &mut problems)?;
         let plan = Plan {
             args: self,
-            url,
-            manifest: &manifest,
-            dated,
-            fallen: fallen.as_ref(),
-            is_exact,
-            skipped,
+            url: access.repository.store().url(),
+            manifest,
+            chosen: &chosen,
             planned: &planned,
             rooms,
         };
@@ -179,34 +180,49 @@ impl RestoreArgs {
         if self.new_cluster.dry_run {
             return Ok(());
         }
-        let store = repository.store().clone();
-        let from = FetchFrom::Backup { store, manifest: Box::new(manifest.clone()) };
-        let snapshot = self
-            .fetch(context, &from, &identities, manifest.db.bytes, &interrupt)
-            .map_err(|failure| name_next_backup(failure, next))?;
+        let watcher = Show::reading(manifest.db.bytes).watcher();
+        let point = context.block_on(interrupt.cut_short(async {
+            access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await.map_err(|error| {
+                match error {
+                    HistoryError::Fetch(error) => name_next_backup(error.into(), chosen.next),
+                    error => error.into(),
+                }
+            })
+        }))?;
+        drop(watcher);
+        point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+        if let Some(revision) = point.checked_at {
+            info_line!(
+                "replayed history: at revision {revision} it has the HashKV that etcd had answered"
+            );
+        }
         // Before anything is put in place: whatever is wrong with them is known then.
-        self.unpack_include(context, &repository, &manifest, &identities)?;
+        self.unpack_include(context, &access.repository, manifest, &access.identities)?;
         self.new_cluster.restore(
             context,
             planned,
-            snapshot,
+            point.snapshot,
             DigestRule::Required,
-            self.bump(),
+            chosen.widen_bump(self.bump()),
             &interrupt,
         )
     }
 
-    /// What opens the backup, which its manifest tells before anything is fetched.
-    fn identities_of(
+    /// Reads the identities if they are needed and not read yet. The manifest tells whether they fit before anything is fetched.
+    fn add_identities(
         &self,
         place: &ChosenRepository,
-        manifest: &Manifest,
-    ) -> Result<Identities, Failure> {
-        let identities = place.identities(&self.identities, manifest)?;
-        let Some(encryption) = &manifest.encryption else { return Ok(identities) };
+        chosen: &ChosenPoint,
+        identities: &mut Identities,
+    ) -> Result<(), Failure> {
+        if chosen.may_need_key() && identities.is_empty() {
+            *identities = place.configured_identities(&self.identities)?;
+        }
+        let manifest = &chosen.backup.manifest;
+        let Some(encryption) = &manifest.encryption else { return Ok(()) };
         let ours = identities.recipients().keys();
         match encryption.recipients.iter().any(|recipient| ours.contains(recipient)) {
-            true => Ok(identities),
+            true => Ok(()),
             false => Err(CodecError::NotForUs {
                 object: plan::object(manifest),
                 recipients: encryption.recipients.clone(),
@@ -219,15 +235,13 @@ impl RestoreArgs {
     fn rooms(
         &self,
         planned: &PlannedCluster,
-        manifest: &Manifest,
+        chosen: &ChosenPoint,
         problems: &mut Vec<Failure>,
     ) -> Result<Vec<Room>, Failure> {
+        let (manifest, bytes) = (&chosen.backup.manifest, chosen.estimate_bytes());
         problems.extend(self.new_cluster.check_feasible(planned, self.bump()).err());
         let tar = manifest.include.as_ref().map_or(0, |include| include.tar.bytes);
-        let mut needs = vec![
-            self.new_cluster.space_needed(planned, manifest.db.bytes),
-            (self.spool()?, manifest.db.bytes),
-        ];
+        let mut needs = vec![self.new_cluster.space_needed(planned, bytes), (self.spool()?, bytes)];
         if let Some(folder) = self.include_to.as_ref().filter(|_| tar > 0) {
             problems.extend(
                 check_absent_or_empty(folder).map_err(FetchError::from).err().map(Failure::from),
@@ -251,27 +265,11 @@ impl RestoreArgs {
             }
         };
         let identities = self.identities.read()?;
-        let snapshot = self.fetch(context, &from, &identities, 0, &interrupt)?;
+        let snapshot = context.block_on(interrupt.cut_short(async {
+            Ok(fetch(&from, &identities, &self.spool()?, &Show::reading(0).watcher()).await?)
+        }))?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
         self.new_cluster.restore(context, planned, snapshot, rule, self.bump(), &interrupt)
-    }
-
-    fn fetch(
-        &self,
-        context: &CommandContext,
-        from: &FetchFrom,
-        identities: &Identities,
-        bytes: u64,
-        interrupt: &Interrupt,
-    ) -> Result<Snapshot<Fetched>, Failure> {
-        let (watcher, spool) = (Show::reading(bytes).watcher(), self.spool()?);
-        context.block_on(async {
-            tokio::select! {
-                biased;
-                () = interrupt.wait() => Err(Failure::interrupted()),
-                fetched = fetch(from, identities, &spool, &watcher) => Ok(fetched?),
-            }
-        })
     }
 
     fn unpack_include(

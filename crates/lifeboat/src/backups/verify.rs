@@ -3,6 +3,7 @@
 use super::{
     args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs, spool_dir},
     events::Show,
+    history::proof::verify_history,
     list::unreadable_failure,
 };
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
 use advice::Explain;
 use backup::check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups};
 use codec::Identities;
+use history::{HistoryAccess, ProofOptions};
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
@@ -32,6 +34,9 @@ use std::{num::NonZeroU32, path::PathBuf, str::FromStr};
 ///
 /// Exit code 3 if anything is damaged; 1 or 4 if it could not be found out, and 1
 /// if there was nothing to read.
+///
+/// Where history is captured, it is replayed and compared with the hashes that etcd
+/// had answered: what is new, or with --all everything.
 ///
 /// Examples:
 ///   lifeboat verify --cluster prod --identity identity.txt
@@ -122,6 +127,14 @@ struct Sought {
 }
 
 impl VerifyArgs {
+    /// History is left out where single backups are asked for, or nothing is to be decoded.
+    fn covers_history(&self) -> bool {
+        !self.quick
+            && self.targets.is_empty()
+            && self.filter.since.is_none()
+            && self.filter.until.is_none()
+    }
+
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let place = self.repository.place()?;
         let interrupt = Interrupt::watch()?;
@@ -240,6 +253,17 @@ impl VerifyArgs {
             stderr_line!("warning: what was found could not be noted in the repository: {error}");
         }
         let looked_at = checked.sound.len() + checked.damaged.len() + checked.unknown.len();
+        if self.covers_history() {
+            let spool_dir = checking.spool_dir.to_owned();
+            let access = HistoryAccess {
+                repository: repository.clone(),
+                cluster: cluster.clone(),
+                identities,
+                spool_dir,
+            };
+            let options = ProofOptions { again: self.all, record: !self.no_record };
+            failure = worse(failure, verify_history(context, &access, options).await.err());
+        }
         told.map(|()| (looked_at, failure))
     }
 

@@ -10,7 +10,7 @@ use crate::{
     },
     context::CommandContext,
     interrupt::Interrupt,
-    member_data::{FileBackup, RepositoryBackups, RestorePoint},
+    member_data::{FileBackup, RepositoryBackups, as_member_point},
     report::{Exit, Failure, help},
 };
 use ::backup::{
@@ -20,6 +20,7 @@ use ::backup::{
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
 use etcd_schema::MemberId;
+use history::RestorePoint;
 use jiff::Timestamp;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
@@ -178,10 +179,7 @@ impl BackupArgs {
 
     /// Which state of a member's data is asked for, if it is not the last one.
     fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
-        self.at
-            .as_ref()
-            .filter(|_| self.rescue.is_requested())
-            .map_or(Ok(None), RestorePoint::as_history)
+        self.at.as_ref().filter(|_| self.rescue.is_requested()).map_or(Ok(None), as_member_point)
     }
 
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
@@ -419,8 +417,8 @@ impl BackupArgs {
             None => self.repository.place()?,
         };
         let at = self.at.as_ref().filter(|_| !self.rescue.is_requested());
-        let target = match (at.map(RestorePoint::as_backup).transpose()?, &of_spec.at) {
-            (Some(at), _) => at.clone(),
+        let target = match (at, &of_spec.at) {
+            (Some(at), _) => parse_target(&at.to_string())?,
             (None, Some(at)) => parse_target(at)?,
             (None, None) => parse_target("newest")?,
         };

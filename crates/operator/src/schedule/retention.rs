@@ -89,6 +89,7 @@ pub(super) fn to_policy(retention: &RetentionSpec, zone: &str) -> Result<Policy,
     let within = retention.keep_within.as_ref().map(|text| text.parse()).transpose();
     let size = retention.max_total_size.as_ref().map(|text| text.parse()).transpose();
     Ok(Policy {
+        keep_history: None,
         keep_last: retention.keep_last,
         keep_hourly: retention.keep_hourly,
         keep_daily: retention.keep_daily,

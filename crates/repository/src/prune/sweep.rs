@@ -31,6 +31,8 @@ pub(super) enum SweepTask<'a> {
     Backup(&'a ListedBackup),
     Orphan(&'a OrphanFolder),
     Superseded(&'a ListedBackup),
+    /// An object of history that no point which is kept needs.
+    History(&'a StoredObject),
 }
 
 /// Deletes the folders of backups, and of what never became one.
@@ -65,6 +67,10 @@ impl<'a> Sweep<'a> {
             }
             SweepTask::Superseded(backup) => {
                 self.delete_in_order(&superseded_objects(backup), &mut report).await;
+                None
+            }
+            SweepTask::History(object) => {
+                self.delete_in_order(std::slice::from_ref(object), &mut report).await;
                 None
             }
             SweepTask::Orphan(orphan) => {

@@ -33,7 +33,7 @@ pub struct Within {
 
 impl Within {
     /// The time that lies so far before another, by the calendar of a zone: a day before noon is noon.
-    pub(super) fn before(self, at: Timestamp, zone: &TimeZone) -> Timestamp {
+    pub(crate) fn before(self, at: Timestamp, zone: &TimeZone) -> Timestamp {
         let zoned = at.to_zoned(zone.clone());
         zoned.checked_sub(self.span).map_or(Timestamp::MIN, |before| before.timestamp())
     }

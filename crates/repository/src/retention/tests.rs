@@ -281,6 +281,7 @@ fn arb_policy() -> impl Strategy<Value = Policy> {
     let within = prop::option::of(prop::sample::select(vec!["36h", "15d", "4w", "6mo", "2y"]));
     (rule(), rule(), rule(), rule(), rule(), rule(), within, 0_u32..5, zones).prop_map(
         |(last, hourly, daily, weekly, monthly, yearly, within, min_backups, zone)| Policy {
+            keep_history: None,
             keep_last: last,
             keep_hourly: hourly,
             keep_daily: daily,

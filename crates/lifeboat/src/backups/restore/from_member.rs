@@ -46,7 +46,7 @@ impl RestoreArgs {
         self.new_cluster.check_feasible(&planned, self.bump())?;
         let member = StoppedMember {
             log: if *db_only { UseLog::No } else { UseLog::Whole },
-            at: self.at.as_history()?,
+            at: crate::member_data::as_member_point(&self.at)?,
             backups: RepositoryBackups::if_named(
                 &self.repository,
                 self.cluster.as_ref(),

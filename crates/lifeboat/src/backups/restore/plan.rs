@@ -8,12 +8,9 @@ use crate::{
     report::Failure,
     restore_args::PlannedCluster,
 };
+use history::{ChosenPoint, ReplayPlan};
 use jiff::Timestamp;
-use repository::{
-    BackupId, ClusterName, Manifest,
-    listing::{FallenRevision, UnfitReason},
-    manifest::Source,
-};
+use repository::{ClusterName, Manifest, listing::FallenRevision, manifest::Source};
 use restore::Room;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -25,11 +22,7 @@ pub(super) struct Plan<'a> {
     pub(super) args: &'a RestoreArgs,
     pub(super) url: &'a str,
     pub(super) manifest: &'a Manifest,
-    /// How new its data are.
-    pub(super) dated: Timestamp,
-    pub(super) fallen: Option<&'a FallenRevision>,
-    pub(super) is_exact: bool,
-    pub(super) skipped: &'a [(BackupId, UnfitReason)],
+    pub(super) chosen: &'a ChosenPoint,
     pub(super) planned: &'a PlannedCluster,
     pub(super) rooms: Vec<Room>,
 }
@@ -44,6 +37,9 @@ struct PlanJson<'a> {
     age_seconds: i64,
     revision: Revision,
     restored_revision: Revision,
+    /// The history that is replayed on the backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<&'a ReplayPlan>,
     exact: bool,
     skipped: Vec<String>,
     /// Where time and revision disagree on which backup is the newest.
@@ -93,7 +89,9 @@ impl Plan<'_> {
             (true, _) => output::print_result(&self.text(problems)),
             // The plan is where a doubt about the backup is warned of.
             (false, _)
-                if is_quiet() && self.fallen.is_none() && self.manifest.etcd.doubt.is_none() =>
+                if is_quiet()
+                    && self.chosen.fallen.is_none()
+                    && self.manifest.etcd.doubt.is_none() =>
             {
                 Ok(())
             }
@@ -106,7 +104,7 @@ impl Plan<'_> {
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
     fn restored_revision(&self) -> Revision {
-        self.manifest.etcd.revision.saturating_add(self.args.bump())
+        self.chosen.revision().saturating_add(self.chosen.widen_bump(self.args.bump()))
     }
 
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {
@@ -119,11 +117,17 @@ impl Plan<'_> {
             name: manifest.id.to_string(),
             object: format!("{url}/{}", object(manifest)),
             age_seconds: Timestamp::now().as_second() - manifest.started.as_second(),
-            revision: manifest.etcd.revision,
+            revision: self.chosen.revision(),
             restored_revision: self.restored_revision(),
-            exact: self.is_exact,
-            skipped: self.skipped.iter().map(|(id, unfit)| format!("{id}: {unfit}")).collect(),
-            fallen: self.fallen,
+            history: self.chosen.replay.as_ref(),
+            exact: self.chosen.is_exact,
+            skipped: self
+                .chosen
+                .skipped
+                .iter()
+                .map(|(id, unfit)| format!("{id}: {unfit}"))
+                .collect(),
+            fallen: self.chosen.fallen.as_ref(),
             initial_cluster: planned.initial_cluster(),
             target_version: args
                 .new_cluster
@@ -147,13 +151,30 @@ impl Plan<'_> {
 
     fn text(&self, problems: &[Failure]) -> String {
         let Self { args, url, manifest, planned, .. } = self;
-        let exact = if self.is_exact { "" } else { " (the nearest before what was asked for)" };
-        let mut text = format!("restoring {} of {}{exact}\n", manifest.id, manifest.cluster);
+        let exact =
+            if self.chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
+        let (replay, now) = (self.chosen.replay.as_ref(), Timestamp::now());
+        let mut text = match replay {
+            Some(replay) => format!(
+                "restoring {} at {}{exact}\n",
+                manifest.cluster,
+                replay.describe(&args.at, now)
+            ),
+            None => format!("restoring {} of {}{exact}\n", manifest.id, manifest.cluster),
+        };
         let mut line = |name: &str, value: &str| text += &format!("  {name:<9} {value}\n");
         line("from", &format!("{url}/{}", object(manifest)));
-        let (begun, lost) = self.age();
+        let (begun, mut lost) = self.age();
         line("begun", &begun);
-        let revision = manifest.etcd.revision;
+        if let Some(replay) = replay {
+            line("history", &replay.describe_way(manifest));
+            lost = format!(
+                " since {:.0}: the last {}",
+                replay.until,
+                age(replay.until, now.max(replay.until))
+            );
+        }
+        let revision = self.chosen.revision();
         let raised = match args.bump() {
             0 => "not raised".to_owned(),
             _ => format!("raised to {}", self.restored_revision()),
@@ -176,7 +197,7 @@ impl Plan<'_> {
             let [needed, free] = [room.needed, room.available].map(humanize_bytes);
             line("space", &format!("{needed} of {free} that are free, {}", room.path.display()));
         }
-        if let Some(fallen) = self.fallen {
+        if let Some(fallen) = self.chosen.fallen.as_ref() {
             let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
             line("WARNING", &fallen.to_string());
             line("", &format!("this restores {}; the other is taken by --at {other}", manifest.id));
@@ -206,8 +227,12 @@ impl Plan<'_> {
             }
             // Its data can be much older than the day on which somebody saved it.
             Source::DataDir { .. } => " since the member stopped".to_owned(),
-            _ if self.dated < started => {
-                format!(" since {:.0} at the latest: the last {}", self.dated, age(self.dated, now))
+            _ if self.chosen.backup.dated < started => {
+                format!(
+                    " since {:.0} at the latest: the last {}",
+                    self.chosen.backup.dated,
+                    age(self.chosen.backup.dated, now)
+                )
             }
             _ => format!(" since then: the last {}", age(started, now)),
         };

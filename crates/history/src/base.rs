@@ -1,0 +1,77 @@
+//! A new base that is made of the last one and the history since, without a word to etcd. Only a proved state becomes one.
+
+use crate::{HistoryAccess, HistoryError, ProofOptions, ProofOutcome, run_blocking};
+use backup::{Job, Source, Watcher};
+use repository::Manifest;
+use snapshot::DigestRule;
+use std::sync::Arc;
+
+impl HistoryAccess {
+    /// Proves the newest history and stores its last proved state as a backup, unless the newest base has that already.
+    pub async fn make_base(
+        &self,
+        target: backup::Target,
+        options: backup::Options,
+        interrupted: impl Future<Output = ()>,
+    ) -> Result<Option<Manifest>, HistoryError> {
+        let mut interrupted = std::pin::pin!(interrupted);
+        let source = tokio::select! {
+            () = &mut interrupted => return Err(Box::new(backup::BackupError::Interrupted).into()),
+            source = self.replay_next_base() => source?,
+        };
+        let Some(source) = source else { return Ok(None) };
+        store_base(
+            &Job { cluster: self.cluster.clone(), source, targets: vec![target], options },
+            interrupted,
+        )
+        .await
+        .map(Some)
+    }
+
+    pub(crate) async fn replay_next_base(&self) -> Result<Option<Source>, HistoryError> {
+        let report = self.verify(ProofOptions { again: false, record: true }).await?;
+        if let Some((missing, why)) = report.find_damage() {
+            return Err(HistoryError::Unreadable { missing, why: why.to_owned() });
+        }
+        let (catalog, listing) = self.list().await?;
+        let stretch = catalog
+            .stretches(&listing)
+            .pop()
+            .ok_or_else(|| HistoryError::NoHistory { cluster: self.cluster.clone() })?;
+        let base = &stretch.base_for(stretch.revisions.last).manifest;
+        let proved = report.results.iter().filter(|(timeline, _, outcome)| {
+            *timeline == stretch.timeline.start.id && *outcome == ProofOutcome::Proved
+        });
+        let Some(revision) = proved
+            .map(|(_, range, _)| range.last)
+            .max()
+            .filter(|revision| *revision > base.etcd.revision)
+        else {
+            return Ok(None);
+        };
+        let plan =
+            self.plan_replay((&stretch, revision)).await?.replay.expect("it was just planned");
+        let point = self.fetch_point(base, Some(&plan), &Watcher::none()).await?;
+        if point.has_old_auth {
+            let what =
+                "the users and roles as they are now; only a backup from etcd has them".to_owned();
+            return Err(HistoryError::NoSuchPoint { cluster: self.cluster.clone(), what });
+        }
+        let snapshot =
+            run_blocking(move || point.snapshot.verify(DigestRule::Required, &mut drop)).await?;
+        Ok(Some(Source::Replayed {
+            snapshot: Arc::new(snapshot),
+            base: Box::new(base.etcd.clone()),
+            dated: plan.received.max(base.started),
+        }))
+    }
+}
+
+/// Runs a backup into one repository.
+pub(crate) async fn store_base(
+    job: &Job,
+    interrupted: impl Future<Output = ()>,
+) -> Result<Manifest, HistoryError> {
+    let mut report = backup::run(job, &Watcher::none(), interrupted).await.map_err(Box::new)?;
+    Ok(report.results.remove(0).result.map_err(Box::new)?)
+}

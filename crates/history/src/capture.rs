@@ -1,0 +1,193 @@
+//! Records every change of a cluster in a repository, for as long as it runs.
+//!
+//! ```text
+//!   watcher, one for each of two members ─┐
+//!   samples: HashKV, users and roles ─────┴─▶ recorder ─▶ spool ─▶ upload ─▶ repository ◀─ upkeep: bases, holes, merges
+//! ```
+//!
+//! All parts are futures of one task. A recording lasts as long as its timeline; `resume` finds where the next one begins.
+//! Nothing excludes a second capture of the same cluster: segments may overlap.
+
+mod event;
+mod options;
+mod recorder;
+mod recording;
+mod resume;
+mod samples;
+mod spool;
+mod upkeep;
+mod watcher;
+
+pub use event::{CaptureActivity, CaptureEvent};
+pub use options::{CaptureJob, CaptureOptions, InvalidOption};
+
+use crate::{HistoryAccess, HistoryError};
+use advice::Explain;
+use etcd_live::one_line;
+use recording::{Recording, RecordingEnd};
+use repository::Repository;
+use spool::SegmentSpool;
+use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, pin::pin, time::Duration};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+/// How long a capture that is stopped waits for etcd's last answers, and then for the store.
+const STOP_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Captures until `stop` is ready, and then stores what it has. The future is not `Send`.
+///
+/// # Errors
+///
+/// It cannot begin: etcd, the store or the spool cannot be used. Once it has begun, failures are events and are tried again.
+pub async fn capture(
+    job: &CaptureJob,
+    tell: &dyn Fn(CaptureEvent),
+    stop: impl Future<Output = ()>,
+) -> Result<(), HistoryError> {
+    let capture = Capture {
+        job,
+        tell,
+        spool: SegmentSpool::open(job)?,
+        spooled: Notify::new(),
+        troubles: RefCell::default(),
+    };
+    let outcome = tokio::select! {
+        outcome = capture.record_timelines(stop) => outcome,
+        never = capture.keep_uploading() => match never {},
+    };
+    // Even if etcd is gone for good, what an earlier capture has left in the spool must reach the repository.
+    if !matches!(timeout(STOP_PATIENCE, capture.upload_spool()).await, Ok(Ok(()))) {
+        tell(CaptureEvent::LeftInSpool { dir: capture.spool.dir().to_owned() });
+    }
+    outcome
+}
+
+struct Capture<'j> {
+    job: &'j CaptureJob,
+    tell: &'j dyn Fn(CaptureEvent),
+    spool: SegmentSpool,
+    /// Wakes the upload.
+    spooled: Notify,
+    /// What fails at present, and when that was last told.
+    troubles: RefCell<BTreeMap<CaptureActivity, Instant>>,
+}
+
+impl Capture<'_> {
+    async fn record_timelines(&self, stop: impl Future<Output = ()>) -> Result<(), HistoryError> {
+        // Members that differ would end one timeline after the other, each with a snapshot.
+        const PAUSE_MAX: Duration = Duration::from_secs(300);
+        let (mut stop, mut pause) = (pin!(stop), Backoff::up_to(PAUSE_MAX));
+        let mut start = tokio::select! {
+            () = &mut stop => return Ok(()),
+            start = self.find_start(None) => start?,
+        };
+        loop {
+            let (timeline, began) = (start.index.timeline, Instant::now());
+            let ended = match Recording::run(self, start, &mut stop).await {
+                RecordingEnd::Stopped => return Ok(()),
+                RecordingEnd::Diverged(reason) => Some((timeline, reason)),
+                RecordingEnd::Interrupted => None,
+            };
+            if began.elapsed() > PAUSE_MAX {
+                pause = Backoff::up_to(PAUSE_MAX);
+            }
+            let resuming = async {
+                pause.wait().await;
+                self.retry(CaptureActivity::Resume, async || self.find_start(ended.as_ref()).await)
+                    .await
+            };
+            start = tokio::select! {
+                () = &mut stop => return Ok(()),
+                start = resuming => start,
+            };
+        }
+    }
+
+    async fn keep_uploading(&self) -> Infallible {
+        loop {
+            self.retry(CaptureActivity::Upload, async || self.upload_spool().await).await;
+            self.spooled.notified().await;
+        }
+    }
+
+    async fn upload_spool(&self) -> Result<(), HistoryError> {
+        let names = self.spool.list()?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        // It is opened each time, so that nothing is written to where a disk is no longer mounted.
+        let repository = self.open_history().await?.repository;
+        // They go one after the other, so that the repository never shows a gap that is no hole.
+        for name in &names {
+            let stored =
+                repository.write_segment(&self.job.cluster, &self.spool.read(name)?).await?;
+            self.spool.remove(name)?;
+            if let Some(segment) = stored {
+                (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_history(&self) -> Result<HistoryAccess, HistoryError> {
+        Ok(self.job.access(Repository::open(self.job.target.store.clone()).await?))
+    }
+
+    async fn retry<T>(
+        &self,
+        activity: CaptureActivity,
+        attempt: impl AsyncFn() -> Result<T, HistoryError>,
+    ) -> T {
+        let mut pause = Backoff::up_to(Duration::from_secs(10));
+        loop {
+            match self.report(activity.clone(), attempt().await) {
+                Some(done) => return done,
+                None => pause.wait().await,
+            }
+        }
+    }
+
+    /// Tells when something begins to fail, now and then while it does, and when it works again.
+    fn report<T>(
+        &self,
+        activity: CaptureActivity,
+        outcome: Result<T, impl Explain + 'static>,
+    ) -> Option<T> {
+        const REMINDER: Duration = Duration::from_secs(600);
+        let mut troubles = self.troubles.borrow_mut();
+        match &outcome {
+            Ok(_) if troubles.remove(&activity).is_some() => {
+                (self.tell)(CaptureEvent::Recovered(activity));
+            }
+            Err(error) if troubles.get(&activity).is_none_or(|told| told.elapsed() > REMINDER) => {
+                troubles.insert(activity.clone(), Instant::now());
+                (self.tell)(CaptureEvent::Failed {
+                    activity,
+                    why: one_line(error),
+                    advice: error.advice(),
+                });
+            }
+            _ => {}
+        }
+        outcome.ok()
+    }
+}
+
+/// Pauses that double.
+struct Backoff {
+    next: Duration,
+    max: Duration,
+}
+
+impl Backoff {
+    fn up_to(max: Duration) -> Self {
+        Self { next: Duration::from_millis(100), max }
+    }
+
+    async fn wait(&mut self) {
+        sleep(self.next).await;
+        self.next = self.max.min(self.next * 2);
+    }
+}

@@ -1,0 +1,170 @@
+use advice::Advice;
+use etcd_live::Endpoint;
+use repository::{
+    Manifest,
+    history::{HistoryStatus, RevisionRange, SegmentName, TimelineId, TimelineStart},
+};
+use std::{fmt, path::PathBuf};
+use units::{Revision, humanize_bytes};
+
+/// What happens in a capture.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the text of each variant says what it and its fields are")]
+pub enum CaptureEvent {
+    TimelineBegan(TimelineStart),
+    Resumed {
+        timeline: TimelineId,
+        after: Revision,
+    },
+    Watching {
+        endpoint: Endpoint,
+        after: Revision,
+    },
+    LossyRelease {
+        version: String,
+        mended_in: &'static str,
+    },
+    Spooled {
+        spool_bytes: u64,
+    },
+    Stored {
+        segment: SegmentName,
+        spool_bytes: u64,
+    },
+    SpoolFull {
+        spool_bytes: u64,
+    },
+    LeftInSpool {
+        dir: PathBuf,
+    },
+    Hole(RevisionRange),
+    Filled(RevisionRange),
+    AuthChanged,
+    BaseMade {
+        manifest: Box<Manifest>,
+        reason: &'static str,
+    },
+    /// The repository was listed, as it is about once a minute.
+    Surveyed(Box<HistoryStatus>),
+    Failed {
+        activity: CaptureActivity,
+        why: String,
+        advice: Advice,
+    },
+    Recovered(CaptureActivity),
+}
+
+/// A part of a capture that can fail while the others go on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the text of each variant says what it is")]
+pub enum CaptureActivity {
+    Resume,
+    Watch(String),
+    AskRevision,
+    AskLease,
+    AskHash,
+    AskAuth,
+    Spool,
+    Upload,
+    List,
+    Base,
+    OfflineBase,
+    Fill,
+    Merge,
+}
+
+impl CaptureEvent {
+    /// Whether a person should look at it.
+    pub fn is_warning(&self) -> bool {
+        match self {
+            Self::TimelineBegan(start) => start.id.number > 1,
+            Self::LossyRelease { .. }
+            | Self::SpoolFull { .. }
+            | Self::LeftInSpool { .. }
+            | Self::Hole(_)
+            | Self::Failed { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Whether it happens all the time, and so is for metrics rather than for a log.
+    pub fn is_routine(&self) -> bool {
+        matches!(self, Self::Spooled { .. } | Self::Stored { .. } | Self::Surveyed(_))
+    }
+}
+
+impl fmt::Display for CaptureEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TimelineBegan(start) => {
+                write!(f, "timeline {} begins: {}", start.id.number, start.reason)
+            }
+            Self::Resumed { timeline, after } => {
+                write!(f, "timeline {} goes on after revision {after}", timeline.number)
+            }
+            Self::Watching { endpoint, after } => {
+                write!(f, "watching {endpoint} after revision {after}")
+            }
+            Self::LossyRelease { version, mended_in } => {
+                write!(
+                    f,
+                    "the watch of etcd {version} is known to lose events, which shows as a hole or as damage; {mended_in} has mended that"
+                )
+            }
+            Self::Spooled { spool_bytes } => {
+                write!(f, "{} wait in the spool", humanize_bytes(*spool_bytes))
+            }
+            Self::Stored { segment, .. } => write!(
+                f,
+                "stored up to revision {}, until {:.0}",
+                segment.revisions.last, segment.until
+            ),
+            Self::SpoolFull { spool_bytes } => {
+                write!(
+                    f,
+                    "the spool is full with {}: changes stay in etcd until the store takes it, and what etcd compacts meanwhile is a hole",
+                    humanize_bytes(*spool_bytes)
+                )
+            }
+            Self::LeftInSpool { dir } => write!(
+                f,
+                "the store has not taken all: the next capture sends what is left in {}",
+                dir.display()
+            ),
+            Self::Hole(revisions) => write!(
+                f,
+                "a hole in history: no member can deliver {revisions} any more; `lifeboat history fill` reads a member's log"
+            ),
+            Self::Filled(revisions) => write!(f, "filled in {revisions} from the member's log"),
+            Self::AuthChanged => write!(f, "users or roles have changed"),
+            Self::BaseMade { manifest, reason } => write!(
+                f,
+                "made the base {} at revision {}: {reason}",
+                manifest.id, manifest.etcd.revision
+            ),
+            Self::Surveyed(status) => write!(f, "history has {} segments", status.segments),
+            Self::Failed { activity, why, .. } => write!(f, "cannot {activity}: {why}"),
+            Self::Recovered(activity) => write!(f, "can {activity} again"),
+        }
+    }
+}
+
+impl fmt::Display for CaptureActivity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Watch(endpoint) => return write!(f, "watch {endpoint}"),
+            Self::Resume => "go on with the capture",
+            Self::AskRevision => "confirm that nothing was missed",
+            Self::AskLease => "ask for the TTLs of leases",
+            Self::AskHash => "ask for the hashes that prove history",
+            Self::AskAuth => "see changes of users and roles",
+            Self::Spool => "write to the spool",
+            Self::Upload => "store segments",
+            Self::List => "list the repository",
+            Self::Base => "make a base",
+            Self::OfflineBase => "make a base of history",
+            Self::Fill => "fill a hole",
+            Self::Merge => "merge segments",
+        })
+    }
+}

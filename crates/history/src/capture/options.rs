@@ -1,0 +1,95 @@
+use crate::HistoryAccess;
+use codec::Identities;
+use data_dir::StoppedMember;
+use etcd_live::{Connector, Endpoint};
+use repository::{ClusterName, Repository};
+use std::time::Duration;
+
+/// What is captured, and where it goes.
+#[derive(Clone)]
+pub struct CaptureJob {
+    /// The cluster's name in the repository.
+    pub cluster: ClusterName,
+    /// How its members are reached.
+    pub connector: Connector,
+    /// Its members. Two of them are watched.
+    pub endpoints: Vec<Endpoint>,
+    /// The repository, and how segments and bases are stored there.
+    pub target: backup::Target,
+    /// With these, bases of an encrypted repository are made without etcd too.
+    pub identities: Identities,
+    /// How bases are made. The spool is a folder in its `spool_dir`.
+    pub backup_options: backup::Options,
+    /// What a user can choose.
+    pub options: CaptureOptions,
+}
+
+/// What a user can choose of a capture.
+#[derive(Clone, Debug)]
+pub struct CaptureOptions {
+    /// How long changes wait for the store at most.
+    pub segment_age: Duration,
+    /// How often the members are asked for their HashKV.
+    pub hash_every: Duration,
+    /// How old the newest base may get before the capture makes one.
+    pub base_every: Duration,
+    /// How much may wait in the spool. Beyond that, changes are left in etcd.
+    pub spool_bytes_max: u64,
+    /// A member on this machine, whose log fills holes.
+    pub member: Option<StoppedMember>,
+}
+
+/// An option that is out of its range.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("{name} must be {range}")]
+pub struct InvalidOption {
+    /// Its name as a flag or a setting has it.
+    pub name: &'static str,
+    /// What it may be.
+    pub range: &'static str,
+}
+
+impl Default for CaptureOptions {
+    fn default() -> Self {
+        Self {
+            segment_age: Duration::from_secs(10),
+            // Kubernetes keeps at least five minutes, so every revision is in an answer before it is compacted.
+            hash_every: Duration::from_mins(4),
+            base_every: Duration::from_hours(24),
+            spool_bytes_max: 1 << 30,
+            member: None,
+        }
+    }
+}
+
+impl CaptureOptions {
+    /// Checks what a user has chosen.
+    pub fn check(&self) -> Result<(), InvalidOption> {
+        let second = Duration::from_secs(1);
+        let rules = [
+            (
+                "segment-age",
+                "between 1s and 5m",
+                (second..=Duration::from_mins(5)).contains(&self.segment_age),
+            ),
+            ("hash-every", "at least 1s", self.hash_every >= second),
+            ("base-every", "at least 1m", self.base_every >= Duration::from_mins(1)),
+            ("max-spool-size", "at least 1MiB", self.spool_bytes_max >= 1 << 20),
+        ];
+        rules
+            .into_iter()
+            .find(|(.., holds)| !holds)
+            .map_or(Ok(()), |(name, range, _)| Err(InvalidOption { name, range }))
+    }
+}
+
+impl CaptureJob {
+    pub(super) fn access(&self, repository: Repository) -> HistoryAccess {
+        HistoryAccess {
+            repository,
+            cluster: self.cluster.clone(),
+            identities: self.identities.clone(),
+            spool_dir: self.backup_options.spool_dir.clone(),
+        }
+    }
+}

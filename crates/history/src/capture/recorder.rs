@@ -1,0 +1,205 @@
+//! Makes one run of revisions of what the watchers deliver, and cuts it into segments.
+
+use super::{
+    CaptureEvent,
+    recording::{Observation, Recording, RecordingEnd},
+};
+use crate::{BlockDraft, HistoryError, RevisionChanges, run_blocking};
+use jiff::Timestamp;
+use repository::history::{AuthState, BlockIndex, RevisionRange};
+use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval_at},
+};
+use units::Revision;
+
+/// How long a change is in memory alone.
+const JOURNAL_EVERY: Duration = Duration::from_millis(100);
+
+/// So many revisions may one watcher be ahead of the other, and they are still compared.
+const CHECKSUMS_MAX: usize = 1 << 16;
+
+pub(super) struct Recorder<'r> {
+    recording: &'r Recording<'r>,
+    draft: BlockDraft,
+    /// How many revisions of the draft are in the journal.
+    journalled: usize,
+    /// Whether the draft says anything that no segment does.
+    has_news: bool,
+    is_spool_full: bool,
+    /// The revision that the recording began after, and its fingerprint.
+    joint: (Revision, u32),
+    checksums: BTreeMap<Revision, u32>,
+}
+
+impl<'r> Recorder<'r> {
+    pub(super) fn new(recording: &'r Recording<'r>, previous: &BlockIndex) -> Self {
+        Self {
+            recording,
+            draft: BlockDraft::after(previous),
+            journalled: 0,
+            has_news: false,
+            is_spool_full: false,
+            joint: (previous.revisions().last, previous.fingerprint),
+            checksums: BTreeMap::new(),
+        }
+    }
+
+    /// Records until the recording ends, or the spool cannot be written.
+    pub(super) async fn run(
+        mut self,
+        mut observed: mpsc::Receiver<Observation>,
+    ) -> Result<(), HistoryError> {
+        let capture = self.recording.capture;
+        capture.spool.clear_journal()?;
+        let [mut journal_due, mut segment_due] = [JOURNAL_EVERY, capture.job.options.segment_age]
+            .map(|period| {
+                let mut ticks = interval_at(Instant::now() + period, period);
+                ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+                ticks
+            });
+        loop {
+            let has_room = self.check_room();
+            tokio::select! {
+                biased;
+                _ = segment_due.tick(), if self.has_news => self.cut_segment().await?,
+                _ = journal_due.tick() => self.write_journal().await?,
+                Some(observation) = observed.recv(), if has_room => {
+                    if let ControlFlow::Break(reason) = self.take(observation).await? {
+                        self.recording.end(RecordingEnd::Diverged(reason));
+                        break;
+                    }
+                }
+                () = self.recording.wait_for_end() => break,
+            }
+        }
+        self.cut_segment().await
+    }
+
+    fn check_room(&mut self) -> bool {
+        let capture = self.recording.capture;
+        let (spool_bytes, max) = (capture.spool.bytes(), capture.job.options.spool_bytes_max);
+        if spool_bytes >= max && !self.is_spool_full {
+            (capture.tell)(CaptureEvent::SpoolFull { spool_bytes });
+        }
+        // A spool that stays near its limit is told of once.
+        self.is_spool_full = spool_bytes >= if self.is_spool_full { max / 2 } else { max };
+        spool_bytes < max
+    }
+
+    fn last_revision(&self) -> Revision {
+        self.draft.index.revisions().last
+    }
+
+    /// Breaks with the reason if the cluster has left the timeline.
+    async fn take(
+        &mut self,
+        observation: Observation,
+    ) -> Result<ControlFlow<String>, HistoryError> {
+        match observation {
+            Observation::Revisions(revisions, received) => {
+                for (revision, changes) in revisions {
+                    if !self.agrees_with_past(revision, &changes) {
+                        return Ok(ControlFlow::Break(format!(
+                            "the cluster's revision {revision} is not the one that was recorded"
+                        )));
+                    }
+                    self.add_revision(revision, changes, received).await?;
+                }
+            }
+            Observation::Newest(revision, time) if revision <= self.last_revision() => {
+                self.draft.extend_until(time);
+                self.has_news = true;
+            }
+            Observation::Lost(revision) if revision > self.last_revision() => {
+                self.skip_hole(revision).await?;
+            }
+            Observation::Hash(checkpoint) => {
+                self.draft.content.checkpoints.push(checkpoint);
+                self.has_news = true;
+            }
+            Observation::AuthFingerprint(fingerprint)
+                if fingerprint != self.draft.index.auth.fingerprint =>
+            {
+                self.draft.index.auth = AuthState { fingerprint, changed: Timestamp::now() };
+                self.has_news = true;
+                self.recording.auth_changed.set(self.draft.index.auth.changed);
+                self.ask_for_base(CaptureEvent::AuthChanged);
+            }
+            Observation::Newest(..) | Observation::Lost(_) | Observation::AuthFingerprint(_) => {}
+        }
+        self.recording.last.send_replace(self.last_revision());
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Compares a revision with what another watcher, or an earlier capture, has delivered under its number.
+    fn agrees_with_past(&mut self, revision: Revision, changes: &RevisionChanges) -> bool {
+        if self.checksums.len() > CHECKSUMS_MAX {
+            self.checksums.pop_first();
+        }
+        let (checksum, (joint, fingerprint)) = (changes.checksum(), self.joint);
+        *self.checksums.entry(revision).or_insert(checksum) == checksum
+            && (revision != joint || [0, changes.fingerprint()].contains(&fingerprint))
+    }
+
+    async fn add_revision(
+        &mut self,
+        revision: Revision,
+        changes: RevisionChanges,
+        received: Timestamp,
+    ) -> Result<(), HistoryError> {
+        if revision <= self.last_revision() {
+            return Ok(());
+        }
+        assert_eq!(
+            revision,
+            self.last_revision().saturating_add(1),
+            "a watcher begins at what is recorded, and leaves no gap"
+        );
+        self.draft.push(changes, received);
+        self.has_news = true;
+        if self.draft.is_full() { self.cut_segment().await } else { Ok(()) }
+    }
+
+    async fn skip_hole(&mut self, last: Revision) -> Result<(), HistoryError> {
+        let hole = RevisionRange { after: self.last_revision(), last };
+        // A segment on either side, even an empty one, shows the hole in the repository.
+        self.has_news = true;
+        self.cut_segment().await?;
+        (self.draft.index.after, self.draft.index.fingerprint, self.has_news) = (last, 0, true);
+        self.draft.extend_until(Timestamp::now());
+        self.cut_segment().await?;
+        self.recording.hole_end.set(last);
+        self.ask_for_base(CaptureEvent::Hole(hole));
+        Ok(())
+    }
+
+    fn ask_for_base(&self, reason: CaptureEvent) {
+        (self.recording.capture.tell)(reason);
+        self.recording.base_needed.notify_one();
+    }
+
+    async fn write_journal(&mut self) -> Result<(), HistoryError> {
+        let (capture, revisions) = (self.recording.capture, self.draft.index.times.len());
+        if self.journalled == revisions {
+            return Ok(());
+        }
+        let newest = self.draft.skip(std::mem::replace(&mut self.journalled, revisions));
+        let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
+        run_blocking(move || spool.append_to_journal(&newest.seal(&encoding)?)).await
+    }
+
+    async fn cut_segment(&mut self) -> Result<(), HistoryError> {
+        if !std::mem::take(&mut self.has_news) {
+            return Ok(());
+        }
+        let (capture, draft) = (self.recording.capture, self.draft.take());
+        let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
+        run_blocking(move || spool.add(draft.seal(&encoding)?)).await?;
+        self.journalled = 0;
+        (capture.tell)(CaptureEvent::Spooled { spool_bytes: capture.spool.bytes() });
+        capture.spooled.notify_one();
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! The capture of one timeline: what its parts share, and what they tell the recorder.
+
+use super::{Capture, CaptureActivity, STOP_PATIENCE, recorder::Recorder, resume::RecordingStart};
+use crate::{Checkpoint, RevisionChanges};
+use etcd_live::Connection;
+use etcd_schema::{ClusterId, MemberId};
+use jiff::Timestamp;
+use repository::history::TimelineId;
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+};
+use tokio::{
+    sync::{Notify, mpsc, watch},
+    time::timeout,
+};
+use units::Revision;
+
+/// A member that hangs during a compaction loses its watch the changes in between. A second member has delivered them by then.
+const WATCHERS: usize = 2;
+
+/// What the recorder is told.
+pub(super) enum Observation {
+    /// Revisions without a gap, and when they arrived.
+    Revisions(Vec<(Revision, RevisionChanges)>, Timestamp),
+    /// At this time the cluster had no revision above this one.
+    Newest(Revision, Timestamp),
+    /// No member that answers can deliver the revisions up to this one.
+    Lost(Revision),
+    Hash(Checkpoint),
+    AuthFingerprint(u32),
+}
+
+/// Why a recording is over.
+#[derive(Clone, Debug)]
+pub(super) enum RecordingEnd {
+    Stopped,
+    /// The cluster has left the timeline, as this text says.
+    Diverged(String),
+    /// It has to begin again at what is stored.
+    Interrupted,
+}
+
+pub(super) struct Recording<'c> {
+    pub(super) capture: &'c Capture<'c>,
+    pub(super) timeline: TimelineId,
+    pub(super) cluster_id: ClusterId,
+    /// The last revision that the recorder has.
+    pub(super) last: watch::Sender<Revision>,
+    /// The members that are being watched.
+    pub(super) watched: RefCell<BTreeMap<MemberId, Connection>>,
+    /// A base is needed at this revision or later, because of a hole.
+    pub(super) hole_end: Cell<Revision>,
+    /// A base is needed from this time or later, because users or roles have changed.
+    pub(super) auth_changed: Cell<Timestamp>,
+    /// Wakes the upkeep.
+    pub(super) base_needed: Notify,
+    observations: mpsc::Sender<Observation>,
+    end: watch::Sender<Option<RecordingEnd>>,
+}
+
+impl<'c> Recording<'c> {
+    pub(super) async fn run(
+        capture: &'c Capture<'c>,
+        start: RecordingStart,
+        stop: impl Future<Output = ()>,
+    ) -> RecordingEnd {
+        let (observations, observed) = mpsc::channel(WATCHERS);
+        let recording = Self {
+            capture,
+            timeline: start.index.timeline,
+            cluster_id: start.cluster_id,
+            last: watch::Sender::new(start.index.revisions().last),
+            watched: RefCell::default(),
+            hole_end: Cell::default(),
+            auth_changed: Cell::new(start.index.auth.changed),
+            base_needed: Notify::new(),
+            observations,
+            end: watch::Sender::new(None),
+        };
+        let watchers = (0..WATCHERS.min(capture.job.endpoints.len()))
+            .map(|number| recording.keep_watching(number));
+        let observing = async {
+            futures::join!(
+                futures::future::join_all(watchers),
+                recording.keep_asking_hashes(),
+                recording.keep_asking_auth()
+            )
+        };
+        let is_stopped = Cell::new(false);
+        let stopping = async {
+            stop.await;
+            is_stopped.set(true);
+            let _ = timeout(STOP_PATIENCE, recording.take_last_samples()).await;
+            recording.end(RecordingEnd::Stopped);
+        };
+        let writing = async {
+            capture.report(
+                CaptureActivity::Spool,
+                Recorder::new(&recording, &start.index).run(observed).await,
+            );
+            recording.end(RecordingEnd::Interrupted);
+        };
+        futures::join!(
+            writing,
+            recording.unless_ended(observing),
+            recording.unless_ended(stopping),
+            recording.keep_up()
+        );
+        recording
+            .end
+            .send_replace(None)
+            .filter(|_| !is_stopped.get())
+            .unwrap_or(RecordingEnd::Stopped)
+    }
+
+    pub(super) fn last_revision(&self) -> Revision {
+        *self.last.borrow()
+    }
+
+    /// Waits while the recorder is behind, or its spool is full. Then etcd holds the changes back.
+    pub(super) async fn observe(&self, observation: Observation) {
+        // The recorder goes only when the recording ends.
+        let _ = self.observations.send(observation).await;
+    }
+
+    /// Ends the recording. The first reason counts.
+    pub(super) fn end(&self, reason: RecordingEnd) {
+        self.end.send_modify(|end| _ = end.get_or_insert(reason));
+    }
+
+    pub(super) async fn wait_for_end(&self) {
+        let _ = self.end.subscribe().wait_for(Option::is_some).await;
+    }
+
+    pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait_for_end() => None,
+            done = work => Some(done),
+        }
+    }
+}

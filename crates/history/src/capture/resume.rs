@@ -1,0 +1,219 @@
+//! Finds where a recording begins: after what is stored or spooled, or on a new timeline.
+
+use super::{Capture, CaptureEvent};
+use crate::{HistoryAccess, HistoryError};
+use advice::{Explain, FailureKind};
+use etcd_live::{Connection, Header};
+use etcd_schema::ClusterId;
+use jiff::Timestamp;
+use repository::{
+    Manifest, Repository,
+    history::{AuthState, BlockIndex, HistoryCatalog, TimelineHistory, TimelineId, TimelineStart},
+    listing::Listing,
+};
+use units::Revision;
+
+/// Where a recording begins.
+pub(super) struct RecordingStart {
+    /// The index of the block before its first one.
+    pub(super) index: BlockIndex,
+    pub(super) cluster_id: ClusterId,
+}
+
+/// The cluster as it is now.
+struct LiveState {
+    connection: Connection,
+    header: Header,
+    /// When it was asked.
+    time: Timestamp,
+    auth_fingerprint: Option<u32>,
+}
+
+impl Capture<'_> {
+    /// `ended` is a timeline that the cluster has left, and how that was seen.
+    pub(super) async fn find_start(
+        &self,
+        ended: Option<&(TimelineId, String)>,
+    ) -> Result<RecordingStart, HistoryError> {
+        let live = self.ask_cluster().await?;
+        // The spool comes first: what leaves it meanwhile is in the repository by then.
+        let spooled = self.spool.list()?.pop().map(|name| self.spool.read(&name)).transpose()?;
+        let spooled = spooled.and_then(|mut blocks| blocks.pop()).map(|block| block.index);
+        let index = match (self.find_stored_start(&live, spooled.as_ref(), ended).await, spooled) {
+            // The watch will show by the fingerprint whether this is still the same cluster.
+            (Err(error), Some(spooled))
+                if error.kind() == FailureKind::StoreUnreachable
+                    && ended.is_none()
+                    && spooled.fingerprint != 0 =>
+            {
+                spooled
+            }
+            (found, _) => found?,
+        };
+        // A clock that was once far ahead must not date all that follows.
+        Ok(RecordingStart {
+            index: BlockIndex { until: index.until.min(live.time), ..index },
+            cluster_id: live.header.cluster_id,
+        })
+    }
+
+    async fn ask_cluster(&self) -> Result<LiveState, HistoryError> {
+        let mut candidates =
+            etcd_live::choose(&self.job.connector, &self.job.endpoints).await?.candidates;
+        let versions = std::collections::BTreeSet::from_iter(
+            candidates.iter().map(|member| member.status.version.clone()),
+        );
+        for version in versions {
+            if let Some(mended_in) = etcd_live::find_release_with_sound_watch(&version) {
+                (self.tell)(CaptureEvent::LossyRelease { version, mended_in });
+            }
+        }
+        let (connection, time) = (candidates.swap_remove(0).connection, Timestamp::now());
+        let header = connection.read_agreed_header().await?;
+        Ok(LiveState {
+            header,
+            time,
+            auth_fingerprint: connection.read_auth_fingerprint().await.ok(),
+            connection,
+        })
+    }
+
+    async fn find_stored_start(
+        &self,
+        live: &LiveState,
+        spooled: Option<&BlockIndex>,
+        ended: Option<&(TimelineId, String)>,
+    ) -> Result<BlockIndex, HistoryError> {
+        let (cluster, target) = (&self.job.cluster, &self.job.target);
+        let known =
+            self.job.backup_options.known_repositories.get(&target.name).map(String::as_str);
+        let access = self.job.access(
+            Repository::open_or_create_unless_known(target.store.clone(), live.time, known).await?,
+        );
+        backup::refuse_to_expose(cluster, target).await.map_err(Box::new)?;
+        loop {
+            let (catalog, listing) = access.list().await?;
+            let reason =
+                match (catalog.timeline_of_cluster(&live.header.cluster_id.to_string()), ended) {
+                    (None, _) if catalog.timelines.is_empty() => "the first capture".to_owned(),
+                    (None, _) => format!("the cluster has the new id {}", live.header.cluster_id),
+                    (Some(timeline), Some((id, reason))) if timeline.start.id == *id => {
+                        reason.clone()
+                    }
+                    (Some(timeline), _) => {
+                        match timeline.bases(&listing).pop().map(|base| &base.manifest) {
+                            Some(base) if live.has_state_of(base).await == Some(false) => {
+                                format!("the cluster's past is not that of backup {}", base.id)
+                            }
+                            base => {
+                                return self
+                                    .continue_timeline(&access, timeline, base, spooled, live)
+                                    .await;
+                            }
+                        }
+                    }
+                };
+            if let Some(index) =
+                self.begin_timeline(&access, &catalog, &listing, reason, live).await?
+            {
+                return Ok(index);
+            }
+        }
+    }
+
+    async fn continue_timeline(
+        &self,
+        access: &HistoryAccess,
+        timeline: &TimelineHistory,
+        base: Option<&Manifest>,
+        spooled: Option<&BlockIndex>,
+        live: &LiveState,
+    ) -> Result<BlockIndex, HistoryError> {
+        let id = timeline.start.id;
+        let mut ends = Vec::from_iter(spooled.filter(|index| index.timeline == id).cloned());
+        if let Some(last) = timeline.last_segment() {
+            // What a damaged segment has lost is asked for again.
+            ends.push(live.index_at(id, last.revisions.after, id.began));
+            ends.extend(
+                access
+                    .repository
+                    .read_segment(&access.cluster, last)
+                    .await?
+                    .0
+                    .into_iter()
+                    .map(|block| block.index),
+            );
+        }
+        let index = ends
+            .into_iter()
+            .max_by_key(|index| (index.revisions().last, index.until))
+            .unwrap_or_else(|| live.index_after(id, base));
+        (self.tell)(CaptureEvent::Resumed { timeline: id, after: index.revisions().last });
+        Ok(index)
+    }
+
+    /// Returns nothing if another capture was faster.
+    async fn begin_timeline(
+        &self,
+        access: &HistoryAccess,
+        catalog: &HistoryCatalog,
+        listing: &Listing,
+        reason: String,
+        live: &LiveState,
+    ) -> Result<Option<BlockIndex>, HistoryError> {
+        let cluster_id = live.header.cluster_id.to_string();
+        // The newest backup is taken for the base if etcd confirms it, and there are no users that may have changed since.
+        let may_reuse =
+            catalog.timeline_of_cluster(&cluster_id).is_none() && live.auth_fingerprint == Some(0);
+        let base = match listing
+            .backups
+            .first()
+            .filter(|backup| may_reuse && backup.unfit_reason().is_none())
+            .map(|backup| &backup.manifest)
+        {
+            Some(base)
+                if base.etcd.cluster_id.as_ref() == Some(&cluster_id)
+                    && live.has_state_of(base).await == Some(true) =>
+            {
+                Some(base)
+            }
+            _ => None,
+        };
+        let start = TimelineStart::new(
+            catalog.next_number,
+            base.map_or(live.time, |base| base.started.min(live.time)),
+            cluster_id,
+            reason,
+        );
+        if access.repository.begin_timeline(&access.cluster, &start).await? != start {
+            return Ok(None);
+        }
+        let index = live.index_after(start.id, base);
+        (self.tell)(CaptureEvent::TimelineBegan(start));
+        Ok(Some(index))
+    }
+}
+
+impl LiveState {
+    /// Whether the cluster has the backup's hash at the backup's revision. After a compaction that cannot be told.
+    async fn has_state_of(&self, backup: &Manifest) -> Option<bool> {
+        let answer = self.connection.hash_kv(backup.etcd.revision).await.ok()?;
+        let stored = &backup.etcd.hash_kv;
+        (answer.compact_revision.max(Revision::UNSET) == stored.compact_revision)
+            .then_some(answer.hash == stored.hash)
+    }
+
+    /// Begins after the base. If there is none yet it begins now, so that a compaction cannot overtake a slow backup.
+    fn index_after(&self, timeline: TimelineId, base: Option<&Manifest>) -> BlockIndex {
+        match base {
+            Some(base) => self.index_at(timeline, base.etcd.revision, base.started),
+            None => self.index_at(timeline, self.header.revision, self.time),
+        }
+    }
+
+    fn index_at(&self, timeline: TimelineId, after: Revision, until: Timestamp) -> BlockIndex {
+        let auth =
+            AuthState { fingerprint: self.auth_fingerprint.unwrap_or(0), ..AuthState::default() };
+        BlockIndex { timeline, after, times: Vec::new(), until, fingerprint: 0, auth }
+    }
+}

@@ -1,0 +1,272 @@
+//! Watches one member at a time, checks what it delivers, and goes on with the next one when it fails.
+
+use super::{
+    Backoff, CaptureActivity, CaptureEvent,
+    recording::{Observation, Recording, RecordingEnd},
+};
+use crate::{Change, RevisionChanges};
+use etcd_live::{Connection, Endpoint, LiveError, WatchBatch, WatchedChange};
+use etcd_schema::MemberId;
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+use std::{
+    cell::Cell,
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+use units::Revision;
+
+/// How often a watched member is asked for the cluster's revision.
+const PROBE_EVERY: Duration = Duration::from_millis(500);
+
+/// After so many probes, a watch that is behind and delivers nothing is opened anew.
+const STALLED_PROBES_MAX: u32 = 60;
+
+/// How long the TTL of a lease is remembered. Clients may choose the id of a lease that has ended for a new one.
+const TTL_REMEMBERED: Duration = Duration::from_secs(10);
+
+/// Why a member is no longer watched, if not for an error.
+enum WatchEnd {
+    /// The other watcher has this member.
+    Taken,
+    Stalled,
+    /// It cannot deliver the revisions up to this one.
+    Lost(Revision),
+}
+
+impl Recording<'_> {
+    pub(super) async fn keep_watching(&self, number: usize) {
+        const PAUSE_MAX: Duration = Duration::from_secs(2);
+        let mut pause = Backoff::up_to(PAUSE_MAX);
+        for endpoint in self.capture.job.endpoints.iter().cycle().skip(number) {
+            if !self.watched.borrow().values().any(|watched| watched.endpoint() == endpoint) {
+                let began = Instant::now();
+                match self.watch_member(endpoint).await {
+                    // While another member is watched, that may still deliver them.
+                    Ok(WatchEnd::Lost(revision)) if self.watched.borrow().is_empty() => {
+                        self.observe(Observation::Lost(revision)).await;
+                    }
+                    Ok(_) => {}
+                    Err(error) => {
+                        _ = self.capture.report(
+                            CaptureActivity::Watch(endpoint.to_string()),
+                            Err::<(), _>(error),
+                        );
+                    }
+                }
+                if began.elapsed() > PAUSE_MAX {
+                    pause = Backoff::up_to(PAUSE_MAX);
+                }
+            }
+            pause.wait().await;
+        }
+    }
+
+    /// Each connection logs in anew, so a watch is never opened with a token that has run out.
+    async fn watch_member(&self, endpoint: &Endpoint) -> Result<WatchEnd, LiveError> {
+        let connection = self.capture.job.connector.connect(endpoint).await?;
+        let member = self.ask_newest(&connection).await?.member_id;
+        if self.watched.borrow().contains_key(&member) {
+            return Ok(WatchEnd::Taken);
+        }
+        self.watched.borrow_mut().insert(member, connection);
+        let watcher =
+            MemberWatcher { recording: self, member, delivered: Cell::new(self.last_revision()) };
+        let end = tokio::select! {
+            end = watcher.forward_changes() => end,
+            end = watcher.keep_probing() => end,
+        };
+        self.watched.borrow_mut().remove(&member);
+        end
+    }
+
+    /// Asks for the cluster's revision. If the cluster has left the timeline, this ends the recording and does not return.
+    ///
+    /// The watch's own progress messages are not used: they overtake events before etcd 3.4.25 and 3.5.8, and they speak only
+    /// for one member, which may be behind.
+    pub(super) async fn ask_newest(
+        &self,
+        connection: &Connection,
+    ) -> Result<etcd_live::Header, LiveError> {
+        let recorded = self.last_revision();
+        let header = connection.read_agreed_header().await?;
+        if header.cluster_id != self.cluster_id {
+            self.end(RecordingEnd::Interrupted);
+        } else if header.revision < recorded {
+            self.end(RecordingEnd::Diverged(format!(
+                "the cluster's revision went back from {recorded} to {}",
+                header.revision
+            )));
+        } else {
+            return Ok(header);
+        }
+        std::future::pending().await
+    }
+}
+
+struct MemberWatcher<'r> {
+    recording: &'r Recording<'r>,
+    member: MemberId,
+    /// The last revision of its unbroken run.
+    delivered: Cell<Revision>,
+}
+
+impl MemberWatcher<'_> {
+    fn connection(&self) -> Connection {
+        self.recording.watched.borrow()[&self.member].clone()
+    }
+
+    /// etcd takes a watch from its compact revision, though that revision may no longer be whole. So the first revision of a
+    /// watch is thrown away, and the watch begins early enough to see the last recorded one again: it must be the same.
+    async fn forward_changes(&self) -> Result<WatchEnd, LiveError> {
+        let (capture, connection, after) =
+            (self.recording.capture, self.connection(), self.delivered.get());
+        let mut from = Revision(after.0 - 1).max(Revision::FIRST);
+        let mut stream = connection.watch_all(from).await?;
+        capture
+            .troubles
+            .borrow_mut()
+            .remove(&CaptureActivity::Watch(connection.endpoint().to_string()));
+        (capture.tell)(CaptureEvent::Watching { endpoint: connection.endpoint().clone(), after });
+        let (mut ttls, mut ttls_since) = (HashMap::new(), Instant::now());
+        loop {
+            let mut revisions = match stream.next().await? {
+                WatchBatch::Revisions(revisions) => revisions,
+                WatchBatch::Compacted(compacted)
+                    if from < compacted && compacted <= self.delivered.get() =>
+                {
+                    from = self.delivered.get();
+                    stream = self.connection().watch_all(from).await?;
+                    continue;
+                }
+                WatchBatch::Compacted(compacted) => return Ok(WatchEnd::Lost(compacted)),
+            };
+            let received = Timestamp::now();
+            revisions.retain(|(revision, _)| *revision > from);
+            let (before, mut delivered) = (self.delivered.get(), self.delivered.get());
+            let behind_gap = cut_at_gap(&mut revisions, &mut delivered);
+            if ttls_since.elapsed() > TTL_REMEMBERED {
+                (ttls, ttls_since) = (HashMap::new(), Instant::now());
+            }
+            self.ask_ttls(&revisions, &mut ttls).await;
+            let revisions = revisions
+                .into_iter()
+                .map(|(revision, changes)| (revision, add_ttls(changes, &ttls)));
+            self.recording.observe(Observation::Revisions(revisions.collect(), received)).await;
+            self.delivered.set(delivered);
+            match behind_gap {
+                // Only a gap at the very beginning of a watch is in the member's data. Any other may be a fault of this watch.
+                Some(next) if (before, delivered) == (after, after) => {
+                    return Ok(WatchEnd::Lost(next));
+                }
+                Some(_) => return Ok(WatchEnd::Stalled),
+                None => {}
+            }
+        }
+    }
+
+    /// Adds the TTLs of leases that are new. One that cannot be had does not hold up the changes for long.
+    async fn ask_ttls(
+        &self,
+        revisions: &[(Revision, Vec<WatchedChange>)],
+        ttls: &mut HashMap<i64, i64>,
+    ) {
+        const TRIES: usize = 3;
+        const REQUESTS_PARALLEL: usize = 32;
+        for _ in 0..TRIES {
+            let unrecorded =
+                revisions.iter().filter(|(revision, _)| *revision > self.recording.last_revision());
+            let leases = unrecorded.flat_map(|(_, changes)| changes).map(|change| change.lease);
+            let unknown: BTreeSet<_> =
+                leases.filter(|lease| *lease != 0 && !ttls.contains_key(lease)).collect();
+            if unknown.is_empty() {
+                return;
+            }
+            let connection = &self.connection();
+            let asked = unknown.into_iter().map(|lease| async move {
+                connection.read_granted_ttl(lease).await.map(|ttl| (lease, ttl))
+            });
+            let mut answers = stream::iter(asked).buffer_unordered(REQUESTS_PARALLEL);
+            while let Some((lease, ttl)) = answers
+                .next()
+                .await
+                .and_then(|answer| self.recording.capture.report(CaptureActivity::AskLease, answer))
+            {
+                ttls.insert(lease, ttl);
+            }
+        }
+    }
+
+    /// Tells the recorder that silence means that nothing has happened, and notices a member or a watch that hangs.
+    async fn keep_probing(&self) -> Result<WatchEnd, LiveError> {
+        let (recording, mut stalled_probes, mut pause) =
+            (self.recording, 0, Backoff::up_to(Duration::from_secs(30)));
+        while stalled_probes < STALLED_PROBES_MAX {
+            let before = self.delivered.get();
+            sleep(PROBE_EVERY).await;
+            let (connection, asked) = (self.connection(), Timestamp::now());
+            let newest = match recording.ask_newest(&connection).await {
+                // A running watch outlives its token, its role and its user, and is worth keeping.
+                Err(error) if error.is_denied() => self.log_in_again(connection.endpoint()).await,
+                newest => Ok(newest?),
+            };
+            let Some(newest) = recording.capture.report(CaptureActivity::AskRevision, newest)
+            else {
+                pause.wait().await;
+                continue;
+            };
+            recording.observe(Observation::Newest(newest.revision, asked)).await;
+            let is_stalled = newest.revision > before && self.delivered.get() == before;
+            stalled_probes = if is_stalled { stalled_probes + 1 } else { 0 };
+        }
+        Ok(WatchEnd::Stalled)
+    }
+
+    async fn log_in_again(&self, endpoint: &Endpoint) -> Result<etcd_live::Header, LiveError> {
+        let connection = self.recording.capture.job.connector.connect(endpoint).await?;
+        let newest = self.recording.ask_newest(&connection).await?;
+        self.recording.watched.borrow_mut().insert(self.member, connection);
+        Ok(newest)
+    }
+}
+
+/// Keeps the revisions before the first gap, moves `delivered` to their end, and returns the revision behind the gap.
+fn cut_at_gap<T>(revisions: &mut Vec<(Revision, T)>, delivered: &mut Revision) -> Option<Revision> {
+    for (at, &(revision, _)) in revisions.iter().enumerate() {
+        if revision > delivered.saturating_add(1) {
+            revisions.truncate(at);
+            return Some(revision);
+        }
+        *delivered = revision.max(*delivered);
+    }
+    None
+}
+
+fn add_ttls(changes: Vec<WatchedChange>, ttls: &HashMap<i64, i64>) -> RevisionChanges {
+    let changes = changes.into_iter().map(|change| Change {
+        record: change.record.into(),
+        is_delete: change.is_delete,
+        lease_ttl: ttls.get(&change.lease).copied().unwrap_or(0),
+    });
+    RevisionChanges { changes: changes.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_behind_a_gap_is_passed_on() {
+        let cut = |numbers: &[i64]| {
+            let (mut revisions, mut delivered) =
+                (numbers.iter().map(|number| (Revision(*number), ())).collect(), Revision(5));
+            let behind = cut_at_gap(&mut revisions, &mut delivered);
+            (revisions.len(), delivered.0, behind.map(|revision| revision.0))
+        };
+        assert_eq!(cut(&[5, 6, 7]), (3, 7, None));
+        assert_eq!(cut(&[6, 7, 6, 8]), (4, 8, None));
+        assert_eq!(cut(&[6, 8, 7]), (1, 6, Some(8)));
+        assert_eq!(cut(&[7]), (0, 5, Some(7)));
+    }
+}

@@ -1,0 +1,352 @@
+//! Chooses the backup, and the history on top of it, that come nearest to a point without passing it.
+
+use crate::{HistoryAccess, HistoryError, RestorePoint};
+use data_dir::HistoryPoint;
+use jiff::Timestamp;
+use repository::{
+    BackupId, RepositoryError,
+    history::{HistoryCatalog, HistoryStatus, RevisionRange, Stretch, TimelineId, Verdict},
+    listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
+};
+use serde::{Deserialize, Serialize};
+use units::{Revision, age};
+
+/// How far history is replayed on a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplayPlan {
+    /// The timeline whose history it is.
+    pub timeline: TimelineId,
+    /// The revision of the result. It is that of the backup where history only tells that nothing has happened since.
+    pub revision: Revision,
+    /// When that revision was recorded.
+    pub received: Timestamp,
+    /// Until when it was the newest that is recorded.
+    pub until: Timestamp,
+    /// Whether a verification has proved all that is replayed.
+    pub is_proved: bool,
+    /// The size of the segments on the way.
+    pub stored_bytes: u64,
+}
+
+/// What a restore to a point takes.
+#[derive(Clone, Debug)]
+pub struct ChosenPoint {
+    /// The backup that it begins with.
+    pub backup: ListedBackup,
+    /// The history on top of it, if the point lies in history.
+    pub replay: Option<ReplayPlan>,
+    /// Whether it is the very point that was asked for; otherwise it is the nearest before.
+    pub is_exact: bool,
+    /// Backups that would have been better, but cannot be relied on.
+    pub skipped: Vec<(BackupId, UnfitReason)>,
+    /// Where time and revision disagree on which backup is the newest.
+    pub fallen: Option<FallenRevision>,
+    /// The backup to take if this one turns out to be damaged.
+    pub next: Option<BackupId>,
+    /// The highest revision that history has recorded, and so clients may have seen.
+    pub recorded: Revision,
+}
+
+impl ChosenPoint {
+    /// The revision of the data.
+    pub fn revision(&self) -> Revision {
+        self.replay.as_ref().map_or(self.backup.manifest.etcd.revision, |replay| replay.revision)
+    }
+
+    /// What to add to the revision of the data, so that it ends up `bump` above all that was recorded. A bump of 0 stays 0.
+    pub fn widen_bump(&self, bump: u64) -> u64 {
+        if bump == 0 { 0 } else { bump.saturating_add(self.recorded.writes_since(self.revision())) }
+    }
+
+    /// Whether it may take a key. History can be encrypted though its base is not.
+    pub fn may_need_key(&self) -> bool {
+        self.backup.manifest.encryption.is_some()
+            || self.revision() > self.backup.manifest.etcd.revision
+    }
+
+    /// The size of the backup's database and of the compressed history. The result is larger, unless compactions make up for it.
+    pub fn estimate_bytes(&self) -> u64 {
+        self.backup.manifest.db.bytes + self.replay.as_ref().map_or(0, |replay| replay.stored_bytes)
+    }
+
+    fn of_backup(found: FoundBackup<'_>) -> Self {
+        let FoundBackup { backup, is_exact, skipped, fallen, next } = found;
+        Self {
+            backup: backup.clone(),
+            replay: None,
+            is_exact,
+            skipped,
+            fallen,
+            next,
+            recorded: Revision::UNSET,
+        }
+    }
+}
+
+impl ReplayPlan {
+    /// Says what is replayed on the backup.
+    pub fn describe_way(&self, base: &repository::Manifest) -> String {
+        let revisions = RevisionRange { after: base.etcd.revision, last: self.revision };
+        let proof = if self.is_proved { "proved" } else { "not all proved yet" };
+        match revisions.is_empty() {
+            true => "nothing to replay: the backup has this revision".to_owned(),
+            false => format!(
+                "{revisions} of timeline {}, {}, {proof}",
+                self.timeline.number,
+                units::humanize_bytes(self.stored_bytes)
+            ),
+        }
+    }
+
+    /// Says what was taken, such as `revision 123456, 2026-11-22T10:42:17Z, 3s before the target`.
+    pub fn describe(&self, point: &RestorePoint, now: Timestamp) -> String {
+        let distance = match point {
+            RestorePoint::Past(HistoryPoint::Time(target)) => {
+                format!("{} before the target", age(self.received, *target))
+            }
+            _ => format!("{} ago", age(self.received, now.max(self.received))),
+        };
+        format!("revision {}, {:.0}, {distance}", self.revision, self.received)
+    }
+}
+
+type Located<'s> = (&'s Stretch<'s>, Revision);
+
+impl HistoryAccess {
+    /// Chooses what to restore. Without history this is the choice of a backup, and reads as few manifests.
+    /// `warn` is told what cannot be read, of holes that matter, and of other timelines that may be meant.
+    pub async fn choose_point(
+        &self,
+        point: &RestorePoint,
+        now: Timestamp,
+        warn: &(dyn Fn(String) + Sync),
+    ) -> Result<ChosenPoint, HistoryError> {
+        let (catalog, target) = (self.repository.history(&self.cluster).await?, point.as_target());
+        let listing = match &target {
+            Some(target) if catalog.timelines.is_empty() => {
+                self.repository.backups_near(&self.cluster, target, now).await?
+            }
+            _ => self.repository.backups(&self.cluster).await?,
+        };
+        listing.describe_unreadable().into_iter().for_each(warn);
+        catalog.unreadable.iter().for_each(|error| warn(error.to_string()));
+        let stretches = catalog.stretches(&listing);
+        let mut chosen = match &target {
+            Some(target) => self.choose_nearest(target, &listing, &stretches, now).await?,
+            None => self.plan_replay(self.locate_named(point, &catalog, &stretches).await?).await?,
+        };
+        chosen.recorded = catalog.highest_revision();
+        list_doubts(point, &chosen, &HistoryStatus::new(&catalog, &listing))
+            .into_iter()
+            .for_each(warn);
+        Ok(chosen)
+    }
+
+    /// Finds the nearest backup, and takes history instead where that comes at least as near.
+    async fn choose_nearest(
+        &self,
+        target: &Target,
+        listing: &Listing,
+        stretches: &[Stretch<'_>],
+        now: Timestamp,
+    ) -> Result<ChosenPoint, HistoryError> {
+        let found = ChosenPoint::of_backup(listing.find(target, now)?);
+        let is_of_timeline = |stretch: &Stretch<'_>| {
+            stretch.timeline.bases(listing).iter().any(|base| base.id() == found.backup.id())
+        };
+        let located = match *target {
+            Target::Name(_) => None,
+            // The order of backups has decided which timeline is the newest: an etcd that came up empty is not.
+            Target::Newest => {
+                let newest =
+                    stretches.iter().rfind(|stretch| is_of_timeline(stretch)).or(stretches.last());
+                newest.map(|stretch| (stretch, stretch.revisions.last))
+            }
+            Target::Revision(revision) => {
+                let begun = stretches.iter().filter(|stretch| stretch.revisions.after <= revision);
+                begun
+                    .map(|stretch| (stretch, revision.min(stretch.revisions.last)))
+                    .max_by_key(|(_, reached)| *reached)
+            }
+            Target::Time(time) => {
+                match stretches.iter().rfind(|stretch| stretch.bases[0].manifest.started <= time) {
+                    Some(stretch) => Some((stretch, self.find_revision_at(stretch, time).await?)),
+                    None => None,
+                }
+            }
+        };
+        let Some((stretch, revision)) = located else { return Ok(found) };
+        let is_as_near = match *target {
+            Target::Revision(_) => revision >= found.revision(),
+            _ if is_of_timeline(stretch) => revision >= found.revision(),
+            Target::Newest if found.fallen.is_some() => revision >= found.revision(),
+            _ => stretch.until() >= found.backup.dated,
+        };
+        if !is_as_near {
+            return Ok(found);
+        }
+        let is_exact = match *target {
+            Target::Revision(wanted) => revision == wanted,
+            Target::Time(time) => time <= stretch.until(),
+            _ => true,
+        };
+        let mut chosen = self.plan_replay((stretch, revision)).await?;
+        if is_of_timeline(stretch) && found.revision() == chosen.backup.manifest.etcd.revision {
+            // Of backups with one revision, this has the users and roles of the time that was asked for.
+            chosen = ChosenPoint { replay: chosen.replay, ..found };
+        }
+        Ok(ChosenPoint { is_exact, ..chosen })
+    }
+
+    /// Finds a mark, or a change of a key. Nothing but the very point will do for these.
+    async fn locate_named<'s>(
+        &self,
+        point: &RestorePoint,
+        catalog: &HistoryCatalog,
+        stretches: &'s [Stretch<'s>],
+    ) -> Result<Located<'s>, HistoryError> {
+        let cluster = self.cluster.clone();
+        if stretches.is_empty() {
+            return Err(HistoryError::NoHistory { cluster });
+        }
+        if let RestorePoint::Mark(name) = point {
+            let Some((_, mark)) = catalog.marks.iter().find(|(known, _)| known == name) else {
+                return Err(RepositoryError::NoSuchMark { cluster, name: name.to_string() }.into());
+            };
+            let found = stretches.iter().find(|stretch| {
+                stretch.timeline.start.id == mark.timeline
+                    && stretch.revisions.reaches(mark.revision)
+            });
+            let what = format!("revision {}, where the mark {name} is", mark.revision);
+            return found
+                .map(|stretch| (stretch, mark.revision))
+                .ok_or(HistoryError::NoSuchPoint { cluster, what });
+        }
+        if let RestorePoint::Past(past) = point
+            && let Some(search) = past.search_key()
+        {
+            for stretch in stretches.iter().rev() {
+                if let Some(revision) = self.search_stretch(stretch, &search).await? {
+                    return Ok((stretch, revision));
+                }
+            }
+        }
+        Err(HistoryError::NoSuchPoint { cluster, what: format!("the point {point}") })
+    }
+
+    /// The newest revision of the stretch that is known to have been there at this time.
+    async fn find_revision_at(
+        &self,
+        stretch: &Stretch<'_>,
+        time: Timestamp,
+    ) -> Result<Revision, HistoryError> {
+        let backed_up = stretch.bases.iter().filter(|base| base.manifest.started <= time);
+        let mut known = backed_up
+            .map(|base| base.manifest.etcd.revision)
+            .fold(stretch.revisions.after, Ord::max);
+        let mut possible = known;
+        for segment in stretch
+            .timeline
+            .segments_along(stretch.revisions)
+            .filter(|segment| segment.name.from <= time)
+        {
+            let bound = if segment.name.until <= time { &mut known } else { &mut possible };
+            *bound = segment.name.revisions.last.max(*bound);
+        }
+        if possible > known {
+            let indexes = self
+                .read_indexes(
+                    stretch.timeline.start.id,
+                    RevisionRange { after: known, last: possible },
+                )
+                .await?;
+            let received = indexes
+                .iter()
+                .flat_map(|index| index.dated_revisions())
+                .filter(|(_, received)| *received <= time);
+            known = received.map(|(revision, _)| revision).fold(known, Ord::max);
+            // Where a segment is damaged, the time may lie in what is lost.
+            let has_next =
+                indexes.iter().any(|index| index.after <= known && known < index.revisions().last);
+            if known < possible.min(stretch.revisions.last) && !has_next {
+                let missing = RevisionRange { after: known, last: possible };
+                return Err(HistoryError::Unreadable {
+                    missing,
+                    why: "the segment with the next one is damaged".to_owned(),
+                });
+            }
+        }
+        Ok(known.min(stretch.revisions.last))
+    }
+
+    pub(crate) async fn plan_replay(
+        &self,
+        (stretch, revision): Located<'_>,
+    ) -> Result<ChosenPoint, HistoryError> {
+        let (timeline, backup) = (stretch.timeline, stretch.base_for(revision));
+        let revisions = RevisionRange { after: backup.manifest.etcd.revision, last: revision };
+        let indexes = self
+            .read_indexes(timeline.start.id, RevisionRange { after: revision, last: revision })
+            .await?;
+        let find_time = |wanted| {
+            indexes
+                .iter()
+                .flat_map(|index| index.dated_revisions())
+                .filter(|(revision, _)| *revision == wanted)
+                .map(|(_, time)| time)
+                .min()
+        };
+        let backed_up = stretch
+            .bases
+            .iter()
+            .find(|base| base.manifest.etcd.revision >= revision)
+            .map(|base| base.manifest.started);
+        let received = find_time(revision)
+            .into_iter()
+            .chain(backed_up)
+            .min()
+            .unwrap_or_else(|| stretch.until());
+        let idle = indexes
+            .iter()
+            .filter(|index| index.revisions().last == revision)
+            .map(|index| index.until);
+        let replay = ReplayPlan {
+            timeline: timeline.start.id,
+            revision,
+            received,
+            until: idle.fold(received, Ord::max),
+            is_proved: revisions.subtract(&timeline.ranges_with(Verdict::Proved)).is_empty(),
+            stored_bytes: timeline.segments_along(revisions).map(|segment| segment.bytes).sum(),
+        };
+        let found =
+            FoundBackup { backup, is_exact: true, skipped: Vec::new(), fallen: None, next: None };
+        Ok(ChosenPoint { replay: Some(replay), ..ChosenPoint::of_backup(found) })
+    }
+}
+
+/// Says where the point that was meant may not be the one that was chosen.
+fn list_doubts(point: &RestorePoint, chosen: &ChosenPoint, status: &HistoryStatus) -> Vec<String> {
+    let (mut doubts, is_latest) = (Vec::new(), *point == RestorePoint::Latest);
+    let Some(replay) = &chosen.replay else { return doubts };
+    for timeline in &status.timelines {
+        if timeline.id == replay.timeline {
+            let holes = timeline.holes.iter().filter(|hole| match point.names_key() {
+                true => hole.after.revision >= replay.revision,
+                false => hole.after.revision == replay.revision && (is_latest || !chosen.is_exact),
+            });
+            doubts.extend(holes.map(ToString::to_string));
+        } else if let Some(end) = timeline.stretches.last().map(|last| last.until)
+            && (is_latest && end.time > replay.until
+                || end.revision > replay.revision
+                    && matches!(
+                        point,
+                        RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Revision(_))
+                    )
+                    && timeline.id < replay.timeline)
+        {
+            let (taken, other) = (replay.timeline.number, timeline.id.number);
+            doubts.push(format!("this is timeline {taken}, but timeline {other} goes up to {end}; that is the point time:{}", end.time));
+        }
+    }
+    doubts
+}

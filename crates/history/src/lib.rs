@@ -1,0 +1,74 @@
+//! Every revision between backups: captured from a cluster, proved, and replayed to any point.
+//!
+//! ```text
+//!   two members ─watch─▶ capture ─▶ spool ─▶ segments ─┐                  ┌─▶ fetch_point: a snapshot to restore
+//!   a member's log ────────── fill ─────────────▲      ├─▶ replay ────────┼─▶ verify: HashKV as the members said
+//!                                          a backup ───┘                  └─▶ make_base: a backup without etcd
+//! ```
+//!
+//! Where segments lie, and how they are merged and pruned, is in [`repository::history`].
+//!
+//! **Invariant:** a replay has every revision from its base to its target, or it fails. **Invariant:** a capture needs no key
+//! that can read what it writes.
+
+mod base;
+pub mod capture;
+mod choice;
+mod content;
+mod error;
+mod fill;
+mod key_search;
+mod mark;
+mod point;
+mod proof;
+mod reader;
+mod replay;
+mod state;
+
+pub use choice::{ChosenPoint, ReplayPlan};
+pub use content::{BlockContent, BlockDraft, Change, Checkpoint, RevisionChanges};
+pub use error::HistoryError;
+pub use point::{NotARestorePoint, RestorePoint};
+pub use proof::{ProofOptions, ProofOutcome, ProofReport};
+pub use replay::FetchedPoint;
+
+use codec::Identities;
+use repository::{
+    ClusterName, Repository,
+    history::{HistoryCatalog, HistoryStatus},
+    listing::Listing,
+};
+use std::path::PathBuf;
+
+/// The backups and the history of one cluster, with what it takes to read them.
+#[derive(Clone, Debug)]
+pub struct HistoryAccess {
+    /// The repository that they are in.
+    pub repository: Repository,
+    /// The cluster's name there.
+    pub cluster: ClusterName,
+    /// The keys of what is encrypted. Choosing a point takes them only if it [names a key](RestorePoint::names_key).
+    pub identities: Identities,
+    /// Where temporary files are made; they have no name.
+    pub spool_dir: PathBuf,
+}
+
+impl HistoryAccess {
+    /// Says what can be restored.
+    pub async fn read_status(&self) -> Result<HistoryStatus, HistoryError> {
+        let (catalog, listing) = self.list().await?;
+        Ok(HistoryStatus::new(&catalog, &listing))
+    }
+
+    async fn list(&self) -> Result<(HistoryCatalog, Listing), HistoryError> {
+        Ok(futures::try_join!(
+            self.repository.history(&self.cluster),
+            self.repository.backups(&self.cluster)
+        )?)
+    }
+}
+
+/// Does work that blocks on a thread of its own.
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.expect("the work does not panic")
+}

@@ -1,0 +1,76 @@
+//! A point to restore, as people name it.
+
+use data_dir::HistoryPoint;
+use repository::{keep::PinName, listing::Target};
+use std::{fmt, str::FromStr};
+
+/// What is to be restored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestorePoint {
+    /// The newest backup, and all history after it.
+    Latest,
+    /// The backup whose name begins so, without any history.
+    Backup(String),
+    /// The point that has this mark.
+    Mark(PinName),
+    /// A revision, a time, or the state before a change of a key.
+    Past(HistoryPoint),
+}
+
+/// Text that names no point.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0:?} names no backup and no point of history: write latest, revision:N, time:2026-11-22T16:00:00Z, time:2026-11-22T16:00 (local time), time:90m (so long ago), mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name"
+)]
+pub struct NotARestorePoint(String);
+
+impl RestorePoint {
+    /// The backup that comes nearest where there is no history, if one can.
+    pub fn as_target(&self) -> Option<Target> {
+        match self {
+            Self::Latest => Some(Target::Newest),
+            Self::Backup(name) => Some(Target::Name(name.clone())),
+            Self::Past(HistoryPoint::Revision(revision)) => Some(Target::Revision(*revision)),
+            Self::Past(HistoryPoint::Time(time)) => Some(Target::Time(*time)),
+            Self::Past(_) | Self::Mark(_) => None,
+        }
+    }
+
+    /// Whether changes must be read, and so decrypted, to find it.
+    pub fn names_key(&self) -> bool {
+        matches!(self, Self::Past(point) if point.search_key().is_some())
+    }
+}
+
+impl From<Target> for RestorePoint {
+    fn from(target: Target) -> Self {
+        match target {
+            Target::Newest => Self::Latest,
+            Target::Name(name) => Self::Backup(name),
+            Target::Revision(revision) => Self::Past(HistoryPoint::Revision(revision)),
+            Target::Time(time) => Self::Past(HistoryPoint::Time(time)),
+        }
+    }
+}
+
+impl FromStr for RestorePoint {
+    type Err = NotARestorePoint;
+
+    fn from_str(text: &str) -> Result<Self, NotARestorePoint> {
+        (text.parse::<Target>().ok().map(Self::from))
+            .or_else(|| text.parse().ok().map(Self::Past))
+            .or_else(|| text.strip_prefix("mark:")?.parse().ok().map(Self::Mark))
+            .ok_or_else(|| NotARestorePoint(text.to_owned()))
+    }
+}
+
+impl fmt::Display for RestorePoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Latest => f.write_str("latest"),
+            Self::Backup(name) => f.write_str(name),
+            Self::Mark(name) => write!(f, "mark:{name}"),
+            Self::Past(point) => point.fmt(f),
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Proves history: replayed, it has the HashKV that the members had answered.
+//!
+//! An answer at revision R of a member that had compacted to C covers every change after C, and of those before only what was
+//! still alive at R. So it proves the revisions from C to R, and a row of answers proves a stretch.
+
+use crate::{Checkpoint, HistoryAccess, HistoryError, run_blocking, state::ReplayedDatabase};
+use backup::Watcher;
+use etcd_schema::{
+    compaction::{TombstoneAtRevision, dropped_by_compaction},
+    hash_kv, records,
+};
+use repository::{
+    BackupId, Manifest,
+    history::{RevisionRange, TimelineHistory, TimelineId, Verdict},
+};
+use std::fmt;
+use units::Revision;
+
+/// How history is verified.
+#[derive(Clone, Copy, Debug)]
+pub struct ProofOptions {
+    /// Whether what has a verdict already is read again. Otherwise only the history since the newest base is.
+    pub again: bool,
+    /// Whether verdicts are noted in the repository.
+    pub record: bool,
+}
+
+/// What was found of some revisions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProofOutcome {
+    /// They have the hash that etcd had answered.
+    Proved,
+    /// They are whole, but no answer of etcd covers them.
+    Unproved,
+    /// They cannot be relied on, for this reason.
+    Damaged(String),
+}
+
+/// What a verification has found.
+#[derive(Debug, Default)]
+pub struct ProofReport {
+    /// The revisions that were looked at, the oldest first.
+    pub results: Vec<(TimelineId, RevisionRange, ProofOutcome)>,
+    /// Damage that costs no revision, and verdicts that could not be noted.
+    pub warnings: Vec<String>,
+}
+
+impl ProofReport {
+    /// The first revisions that are damaged, and why.
+    pub fn find_damage(&self) -> Option<(RevisionRange, &str)> {
+        self.results.iter().find_map(|(_, revisions, outcome)| match outcome {
+            ProofOutcome::Damaged(why) => Some((*revisions, why.as_str())),
+            _ => None,
+        })
+    }
+}
+
+impl fmt::Display for ProofOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Proved => "proved",
+            Self::Unproved => "unproved",
+            Self::Damaged(_) => "damaged",
+        })
+    }
+}
+
+type Findings = Vec<(RevisionRange, ProofOutcome)>;
+
+impl HistoryAccess {
+    /// Replays history from each base to the next, and compares it with what etcd had answered. A cluster without history costs
+    /// one listing.
+    pub async fn verify(&self, options: ProofOptions) -> Result<ProofReport, HistoryError> {
+        let (mut catalog, mut report) =
+            (self.repository.history(&self.cluster).await?, ProofReport::default());
+        if let Some(error) = catalog.unreadable.pop() {
+            return Err(error.into());
+        }
+        let Some(newest) = catalog.timelines.last().map(|timeline| timeline.start.id) else {
+            return Ok(report);
+        };
+        let listing = self.repository.backups(&self.cluster).await?;
+        for timeline in &catalog.timelines {
+            // What was found damaged may have been put back from a copy.
+            let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
+            let (stretches, damaged) =
+                (unjudged.stretches(&listing), timeline.ranges_with(Verdict::Damaged));
+            let end = stretches
+                .last()
+                .map(|last| last.revisions.last)
+                .filter(|_| timeline.start.id == newest);
+            for stretch in &stretches {
+                for (at, base) in stretch.bases.iter().enumerate() {
+                    let (base, next) =
+                        (&base.manifest, stretch.bases.get(at + 1).map(|next| &next.manifest));
+                    let revisions = RevisionRange {
+                        after: base.etcd.revision,
+                        last: next.map_or(stretch.revisions.last, |next| next.etcd.revision),
+                    };
+                    let is_judged = timeline.ranges_with(Verdict::Proved).iter().any(|proved| {
+                        proved.after < revisions.last && proved.reaches(revisions.last)
+                    }) || revisions.subtract(&damaged) != [revisions];
+                    let is_newest = next.is_none() && end == Some(revisions.last);
+                    if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
+                        let findings = self
+                            .prove_interval(
+                                timeline.start.id,
+                                base,
+                                next,
+                                revisions,
+                                &mut report.warnings,
+                            )
+                            .await?;
+                        self.add_findings(timeline, findings, options, &mut report).await;
+                    }
+                }
+            }
+        }
+        Ok(report)
+    }
+
+    async fn prove_interval(
+        &self,
+        timeline: TimelineId,
+        base: &Manifest,
+        next: Option<&Manifest>,
+        revisions: RevisionRange,
+        warnings: &mut Vec<String>,
+    ) -> Result<Findings, HistoryError> {
+        let (database, mut summary) =
+            match self.replay(base, timeline, revisions.last, &Watcher::none()).await {
+                Ok(replayed) => replayed,
+                Err(HistoryError::Unreadable { missing, why }) => {
+                    return Ok(vec![(missing, ProofOutcome::Damaged(why))]);
+                }
+                Err(error @ HistoryError::Conflict { revision, .. }) => {
+                    let last = revision.max(revisions.first());
+                    return Ok(vec![(
+                        RevisionRange { after: Revision(last.0 - 1), last },
+                        ProofOutcome::Damaged(error.to_string()),
+                    )]);
+                }
+                Err(error) => return Err(error),
+            };
+        warnings.append(&mut summary.damage);
+        // A backup is as good as an answer: it came from etcd, or from history that was proved.
+        summary.checkpoints.extend(next.map(|next| Checkpoint {
+            revision: next.etcd.revision.0,
+            compact_revision: next.etcd.hash_kv.compact_revision.0,
+            hash: next.etcd.hash_kv.hash,
+            member_id: 0,
+        }));
+        let base = base.id;
+        run_blocking(move || check_all_answers(&database, summary.checkpoints, base, revisions))
+            .await
+    }
+
+    async fn add_findings(
+        &self,
+        timeline: &TimelineHistory,
+        findings: Findings,
+        options: ProofOptions,
+        report: &mut ProofReport,
+    ) {
+        for (revisions, outcome) in findings {
+            let verdict = match outcome {
+                ProofOutcome::Proved => Some(Verdict::Proved),
+                ProofOutcome::Damaged(_) => Some(Verdict::Damaged),
+                ProofOutcome::Unproved => None,
+            };
+            if let Some(verdict) = verdict.filter(|_| options.record)
+                && let Err(error) =
+                    self.repository.note_verdict(&self.cluster, timeline, verdict, revisions).await
+            {
+                report
+                    .warnings
+                    .push(format!("what was found could not be noted in the repository: {error}"));
+            }
+            report.results.push((timeline.start.id, revisions, outcome));
+        }
+    }
+}
+
+/// Goes back from the newest answer. Each costs a pass over the database, so those that add nothing are left out.
+fn check_all_answers(
+    database: &ReplayedDatabase,
+    mut answers: Vec<Checkpoint>,
+    base: BackupId,
+    revisions: RevisionRange,
+) -> Result<Findings, HistoryError> {
+    let (mut proved, mut wrong) = (Vec::new(), None);
+    loop {
+        match check_newest_answers(database, &answers, base) {
+            Ok(None) => break,
+            Ok(Some(range)) => {
+                proved.push(RevisionRange { after: range.after.max(revisions.after), ..range });
+                answers.retain(|answer| {
+                    answer.revision < range.last.0 && revisions.after < range.after
+                });
+                let adjoining = answers
+                    .iter()
+                    .map(|answer| answer.revision)
+                    .filter(|revision| *revision >= range.after.0)
+                    .min();
+                answers.retain(|answer| answer.revision <= adjoining.unwrap_or(i64::MAX));
+            }
+            Err(error @ HistoryError::WrongHash { revision, .. }) => {
+                answers.retain(|answer| answer.revision < revision.0);
+                proved.clear();
+                wrong = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let proved = RevisionRange::join(proved);
+    let proved_until = proved.last().map_or(revisions.after, |range| range.last);
+    let open = revisions.subtract(&proved).into_iter().map(|range| match &wrong {
+        Some(error) if range.last > proved_until => {
+            (range, ProofOutcome::Damaged(error.to_string()))
+        }
+        _ => (range, ProofOutcome::Unproved),
+    });
+    let mut findings: Findings =
+        open.chain(proved.into_iter().map(|range| (range, ProofOutcome::Proved))).collect();
+    findings.sort_by_key(|(range, _)| *range);
+    Ok(findings)
+}
+
+/// Compares the database with the answers at the highest revision, and says what that proves. One that agrees is enough: a
+/// member that differs from another is no fault of the history.
+pub(crate) fn check_newest_answers(
+    database: &ReplayedDatabase,
+    answers: &[Checkpoint],
+    base: BackupId,
+) -> Result<Option<RevisionRange>, HistoryError> {
+    // A member that had compacted less than the base has hashed records that are not here.
+    let compacted = database.compact_revision()?;
+    let comparable = || answers.iter().filter(|answer| answer.compact_revision >= compacted);
+    let newest = comparable().map(|answer| answer.revision).max();
+    let mut outcome = Ok(None);
+    for answer in comparable().filter(|answer| Some(answer.revision) == newest) {
+        let (revision, found) = (Revision(answer.revision), hash_as_member(database, answer)?);
+        if found == answer.hash {
+            // The state at the revision itself is proved even if the member had compacted up to it.
+            return Ok(Some(RevisionRange {
+                after: Revision(answer.compact_revision.min(answer.revision - 1)),
+                last: revision,
+            }));
+        }
+        outcome = Err(HistoryError::WrongHash { base, revision, found, answered: answer.hash });
+    }
+    outcome
+}
+
+fn hash_as_member(database: &ReplayedDatabase, answer: &Checkpoint) -> Result<u32, HistoryError> {
+    let (keys, revision) = (database.key_bucket(), Some(answer.revision));
+    let compacted = Some(answer.compact_revision).filter(|revision| *revision > 0);
+    let hash = hash_kv(|| records(&keys), compacted, revision)?.hash;
+    let Some(compact_to) = compacted.filter(|_| hash != answer.hash) else { return Ok(hash) };
+    // In rare states, as when no key is left, the hash depends on what the compaction has really deleted.
+    for rule in [TombstoneAtRevision::Kept, TombstoneAtRevision::Dropped] {
+        let dropped = dropped_by_compaction(|| records(&keys), compact_to, rule)
+            .map_err(HistoryError::of_records)?;
+        let left = || {
+            records(&keys)
+                .enumerate()
+                .filter(|(place, _)| !dropped.contains(*place))
+                .map(|(_, record)| record)
+        };
+        if hash_kv(left, compacted, revision)?.hash == answer.hash {
+            return Ok(answer.hash);
+        }
+    }
+    Ok(hash)
+}

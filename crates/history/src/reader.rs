@@ -1,0 +1,262 @@
+//! Reads a run of revisions out of segments that may overlap, be damaged, or be merged away meanwhile.
+//!
+//! Segments are fetched here, decoded on a second thread and used on a third, with short queues between them.
+
+use crate::{BlockContent, Checkpoint, HistoryAccess, HistoryError, RevisionChanges, run_blocking};
+use codec::Identities;
+use futures::future::join_all;
+use jiff::Timestamp;
+use repository::{
+    RepositoryError,
+    history::{
+        Block, BlockError, BlockIndex, ListedSegment, RevisionRange, SEGMENT_BYTES_MAX,
+        SegmentName, TimelineId,
+    },
+};
+use std::collections::{BTreeSet, VecDeque};
+use stores::{REQUESTS_PARALLEL, StoreError};
+use tokio::sync::mpsc;
+use units::Revision;
+
+/// How often segments are listed anew because one was merged away.
+const LISTINGS_MAX: usize = 10;
+
+type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
+
+enum Decoded {
+    Block(SegmentName, BlockIndex, BlockContent),
+    Damage(SegmentName, String),
+    Failure(HistoryError),
+}
+
+/// The revisions that were asked for, on a thread that may block.
+pub(crate) struct ChangeReader {
+    decoded: mpsc::Receiver<Decoded>,
+    revisions: RevisionRange,
+}
+
+/// What the segments have said beside their changes.
+#[derive(Debug, Default)]
+pub(crate) struct ReadSummary {
+    /// The answers for revisions that were read.
+    pub(crate) checkpoints: Vec<Checkpoint>,
+    /// When users or roles last changed, before the last revision.
+    pub(crate) auth_changed: Timestamp,
+    /// The checksum of the revision before the first, and the segment that has it.
+    pub(crate) joint: Option<(u32, SegmentName)>,
+    /// Damaged segments that were not needed, because others have their revisions.
+    pub(crate) damage: Vec<String>,
+}
+
+impl HistoryAccess {
+    /// Lets `consume` read these revisions.
+    pub(crate) async fn read_changes<T: Send + 'static>(
+        &self,
+        timeline: TimelineId,
+        revisions: RevisionRange,
+        consume: impl FnOnce(ChangeReader) -> Result<T, HistoryError> + Send + 'static,
+    ) -> Result<T, HistoryError> {
+        let ((to_decoder, fetched), (to_reader, decoded)) = (mpsc::channel(1), mpsc::channel(2));
+        let identities = self.identities.clone();
+        let (fed, _, consumed) = futures::join!(
+            self.feed_segments(timeline, revisions, to_decoder),
+            run_blocking(move || decode_segments(fetched, revisions, &identities, &to_reader)),
+            run_blocking(move || consume(ChangeReader { decoded, revisions })),
+        );
+        // To the reader, a store that has failed looks like history that ends.
+        fed.and(consumed)
+    }
+
+    /// The indexes of the sound blocks that have one of these revisions, or begin or end there.
+    pub(crate) async fn read_indexes(
+        &self,
+        timeline: TimelineId,
+        revisions: RevisionRange,
+    ) -> Result<Vec<BlockIndex>, HistoryError> {
+        let ((sender, mut fetched), mut indexes) = (mpsc::channel::<FetchedSegment>(1), Vec::new());
+        let gathering = async {
+            while let Some((_, blocks, _)) = fetched.recv().await {
+                indexes.extend(
+                    blocks
+                        .into_iter()
+                        .map(|block| block.index)
+                        .filter(|index| index.revisions().touches(revisions)),
+                );
+            }
+        };
+        futures::join!(self.feed_segments(timeline, revisions, sender), gathering).0?;
+        Ok(indexes)
+    }
+
+    async fn feed_segments(
+        &self,
+        timeline: TimelineId,
+        revisions: RevisionRange,
+        sender: mpsc::Sender<FetchedSegment>,
+    ) -> Result<(), HistoryError> {
+        let mut sent = BTreeSet::new();
+        'listings: for listings in 1.. {
+            let catalog = self.repository.history(&self.cluster).await?;
+            let Some(timeline) = catalog.timeline(timeline) else { break };
+            let mut unsent: VecDeque<_> = timeline.segments_along(revisions).copied().collect();
+            unsent.retain(|segment| !sent.contains(&segment.name));
+            while !unsent.is_empty() {
+                let names = take_batch(&mut unsent);
+                let reads: Vec<_> = names
+                    .iter()
+                    .map(|name| self.repository.read_segment(&self.cluster, *name))
+                    .collect();
+                for (name, read) in names.into_iter().zip(join_all(reads).await) {
+                    let (blocks, error) = match read {
+                        Err(RepositoryError::Store(StoreError::NotFound { .. }))
+                            if listings < LISTINGS_MAX =>
+                        {
+                            continue 'listings;
+                        }
+                        read => read?,
+                    };
+                    if sender.send((name, blocks, error)).await.is_err() {
+                        break 'listings;
+                    }
+                    sent.insert(name);
+                }
+            }
+            break;
+        }
+        Ok(())
+    }
+}
+
+/// Takes as many segments as may be fetched at once: many small ones, or a large one.
+fn take_batch(segments: &mut VecDeque<ListedSegment>) -> Vec<SegmentName> {
+    let (mut names, mut bytes) = (Vec::new(), 0);
+    while let Some(next) = segments.pop_front_if(|next| {
+        names.is_empty()
+            || names.len() < REQUESTS_PARALLEL && bytes + next.bytes <= SEGMENT_BYTES_MAX
+    }) {
+        bytes += next.bytes;
+        names.push(next.name);
+    }
+    names
+}
+
+/// Returns `None` if the reader has gone before the end.
+fn decode_segments(
+    mut fetched: mpsc::Receiver<FetchedSegment>,
+    revisions: RevisionRange,
+    identities: &Identities,
+    to_reader: &mpsc::Sender<Decoded>,
+) -> Option<()> {
+    while let Some((name, blocks, error)) = fetched.blocking_recv() {
+        let object = format!("segment {name}");
+        for block in blocks.into_iter().filter(|block| block.index.revisions().touches(revisions)) {
+            let decoded = match block
+                .open(&object, identities)
+                .map(|content| BlockContent::parse(content, &block.index))
+            {
+                Ok(Some(content)) => Decoded::Block(name, block.index, content),
+                Ok(None) => Decoded::Damage(
+                    name,
+                    format!("{object}: a block does not hold what its index says"),
+                ),
+                Err(error) if error.is_damage() => {
+                    Decoded::Damage(name, etcd_live::one_line(&error))
+                }
+                Err(error) => Decoded::Failure(error.into()),
+            };
+            to_reader.blocking_send(decoded).ok()?;
+        }
+        if let Some(error) = error {
+            to_reader.blocking_send(Decoded::Damage(name, format!("{object}: {error}"))).ok()?;
+        }
+    }
+    Some(())
+}
+
+impl ChangeReader {
+    /// Shows each revision once, in order. Those that several segments have are compared.
+    pub(crate) fn visit(
+        mut self,
+        visit: &mut dyn FnMut(Revision, &RevisionChanges) -> Result<(), HistoryError>,
+    ) -> Result<ReadSummary, HistoryError> {
+        let RevisionRange { after, last } = self.revisions;
+        let (mut summary, mut seen, mut damage) =
+            (ReadSummary::default(), SeenRevisions::default(), Vec::new());
+        let mut missing = self.revisions;
+        while let Some(decoded) = self.decoded.blocking_recv() {
+            let (name, index, content) = match decoded {
+                Decoded::Block(name, index, content) => (name, index, content),
+                Decoded::Damage(name, why) => {
+                    damage.push((name.revisions, why));
+                    continue;
+                }
+                Decoded::Failure(error) => return Err(error),
+            };
+            if index.after > missing.after {
+                missing.last = index.after;
+                break;
+            }
+            seen.forget_up_to(name.revisions.after);
+            for ((revision, _), changes) in index.dated_revisions().zip(&content.revisions) {
+                if revision == after {
+                    summary.joint = Some((changes.checksum(), name));
+                } else if revision <= missing.after {
+                    seen.compare(revision, changes, name)?;
+                } else if revision <= last {
+                    visit(revision, changes)?;
+                    seen.add(revision, changes, name);
+                    (missing.after, summary.auth_changed) = (revision, index.auth.changed);
+                }
+            }
+            let is_on_the_way = |checkpoint: &Checkpoint| {
+                after.0 < checkpoint.revision && checkpoint.revision <= last.0
+            };
+            summary.checkpoints.extend(content.checkpoints.into_iter().filter(is_on_the_way));
+        }
+        if !missing.is_empty() {
+            let cause =
+                damage.into_iter().find(|(revisions, _)| revisions.reaches(missing.first()));
+            let why = cause.map_or_else(|| format!("no segment has {missing}"), |(_, why)| why);
+            return Err(HistoryError::Unreadable { missing, why });
+        }
+        Ok(ReadSummary { damage: damage.into_iter().map(|(_, why)| why).collect(), ..summary })
+    }
+}
+
+/// The checksums of the revisions that a later segment may have again: for each segment, its first new revision and those from there.
+#[derive(Default)]
+struct SeenRevisions(VecDeque<(SegmentName, Revision, Vec<u32>)>);
+
+impl SeenRevisions {
+    fn add(&mut self, revision: Revision, changes: &RevisionChanges, segment: SegmentName) {
+        match self.0.back_mut() {
+            Some((name, _, checksums)) if *name == segment => checksums.push(changes.checksum()),
+            _ => self.0.push_back((segment, revision, vec![changes.checksum()])),
+        }
+    }
+
+    fn compare(
+        &self,
+        revision: Revision,
+        changes: &RevisionChanges,
+        segment: SegmentName,
+    ) -> Result<(), HistoryError> {
+        let before = self.0.iter().find_map(|(name, first, checksums)| {
+            Some((name, checksums.get(usize::try_from(revision.0 - first.0).ok()?)?))
+        });
+        match before {
+            Some((name, checksum)) if *checksum != changes.checksum() => {
+                Err(HistoryError::Conflict {
+                    revision,
+                    first: format!("segment {name}"),
+                    second: format!("segment {segment}"),
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn forget_up_to(&mut self, revision: Revision) {
+        self.0.retain(|(name, ..)| name.revisions.last > revision);
+    }
+}

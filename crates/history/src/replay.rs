@@ -1,0 +1,152 @@
+//! The snapshot of a point: a backup, and the history after it replayed on top.
+
+use crate::{
+    HistoryAccess, HistoryError, ReplayPlan, proof::check_newest_answers, reader::ReadSummary,
+    run_blocking, state::ReplayedDatabase,
+};
+use backup::{Event, Watcher, fetch};
+use data_dir::GUESSED_TTL_SECONDS;
+use etcd_schema::{Crc32c, RecordRevision, bucket};
+use jiff::Timestamp;
+use repository::{
+    Manifest,
+    history::{Mark, RevisionRange, TimelineId},
+};
+use snapshot::{DigestRule, Fetched, Snapshot, Verified};
+use std::path::PathBuf;
+use units::Revision;
+
+/// A point, ready to be restored.
+#[derive(Debug)]
+pub struct FetchedPoint {
+    /// An ordinary snapshot in a temporary file, whose pages are still to be walked.
+    pub snapshot: Snapshot<Fetched>,
+    /// The revision on the way at which the replay was found to have the HashKV that etcd had answered.
+    pub checked_at: Option<Revision>,
+    /// What a person should know of it.
+    pub warnings: Vec<String>,
+    pub(crate) has_old_auth: bool,
+}
+
+impl HistoryAccess {
+    /// Fetches a backup, and replays history on it if there is a plan for that. Pruning leaves both alone meanwhile.
+    pub async fn fetch_point(
+        &self,
+        base: &Manifest,
+        plan: Option<&ReplayPlan>,
+        watcher: &Watcher,
+    ) -> Result<FetchedPoint, HistoryError> {
+        let Some(plan) = plan.filter(|plan| plan.revision > base.etcd.revision) else {
+            let snapshot = self.fetch_backup(base, watcher).await?;
+            return Ok(FetchedPoint {
+                snapshot,
+                checked_at: None,
+                warnings: Vec::new(),
+                has_old_auth: false,
+            });
+        };
+        // Who may only read the repository must be able to restore too, so a hold that fails stops nothing.
+        let point = Mark::new(plan.timeline, plan.revision, Timestamp::now());
+        let hold = self.repository.hold_history(&self.cluster, base.id, point).await;
+        let replayed = self.replay(base, plan.timeline, plan.revision, watcher).await;
+        if let Ok(hold) = hold {
+            // One that is left behind expires.
+            let _ = self.repository.remove_mark(&self.cluster, &hold).await;
+        }
+        let ((database, summary), base) = (replayed?, base.clone());
+        let name =
+            PathBuf::from(format!("revision {} of the history of {}", plan.revision, self.cluster));
+        run_blocking(move || finish_point(database, summary, &base, &name)).await
+    }
+
+    pub(crate) async fn fetch_backup(
+        &self,
+        manifest: &Manifest,
+        watcher: &Watcher,
+    ) -> Result<Snapshot<Fetched>, HistoryError> {
+        let from = fetch::From::Backup {
+            store: self.repository.store().clone(),
+            manifest: Box::new(manifest.clone()),
+        };
+        Ok(fetch::fetch(&from, &self.identities, &self.spool_dir, watcher).await?)
+    }
+
+    /// Builds the database with all that the base has, and all changes up to `last`.
+    pub(crate) async fn replay(
+        &self,
+        base: &Manifest,
+        timeline: TimelineId,
+        last: Revision,
+        watcher: &Watcher,
+    ) -> Result<(ReplayedDatabase, ReadSummary), HistoryError> {
+        let fetched = self.fetch_backup(base, watcher).await?;
+        let (id, after, dir, watcher) =
+            (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
+        let status_hash = base.etcd.hash;
+        self.read_changes(timeline, RevisionRange { after, last }, move |reader| {
+            let base = fetched
+                .verify(DigestRule::Required, &mut |finding| watcher.tell(Event::Found(finding)))?;
+            if (base.survey().revision(), base.survey().status_hash) != (after, status_hash) {
+                return Err(HistoryError::WrongBase(id));
+            }
+            let mut summary = ReadSummary::default();
+            let database = ReplayedDatabase::build(&base.db(), &dir, |writer| {
+                summary =
+                    reader.visit(&mut |revision, changes| writer.append(revision, changes))?;
+                Ok(())
+            })?;
+            match summary.joint.zip(sum_last_revision(&base)) {
+                Some(((of_history, segment), of_base)) if of_history != of_base => {
+                    Err(HistoryError::Conflict {
+                        revision: after,
+                        first: format!("backup {id}"),
+                        second: format!("segment {segment}"),
+                    })
+                }
+                _ => Ok((database, summary)),
+            }
+        })
+        .await
+    }
+}
+
+fn finish_point(
+    database: ReplayedDatabase,
+    summary: ReadSummary,
+    base: &Manifest,
+    name: &std::path::Path,
+) -> Result<FetchedPoint, HistoryError> {
+    let compacted = summary.checkpoints.iter().map(|checkpoint| checkpoint.compact_revision).max();
+    let checked = check_newest_answers(&database, &summary.checkpoints, base.id)?;
+    let database = database.compact(Revision(compacted.unwrap_or(0)))?;
+
+    let (mut warnings, has_old_auth) = (summary.damage, summary.auth_changed > base.started);
+    if has_old_auth {
+        warnings.push(format!(
+            "users and roles are those of backup {}, though they had changed by {:.0}",
+            base.id, summary.auth_changed
+        ));
+    }
+    if database.guessed_leases > 0 {
+        warnings.push(format!("the TTL of {} of the leases is not known, as they had ended before they were recorded; they get {GUESSED_TTL_SECONDS} s", database.guessed_leases));
+    }
+    Ok(FetchedPoint {
+        snapshot: database.into_snapshot(name)?,
+        checked_at: checked.map(|range| range.last),
+        warnings,
+        has_old_auth,
+    })
+}
+
+/// The checksum of the records of a snapshot's last revision, unless a compaction may have taken some of them.
+fn sum_last_revision(snapshot: &Snapshot<Verified>) -> Option<u32> {
+    let Revision(main) = snapshot.survey().revision();
+    let records = snapshot
+        .db()
+        .bucket(bucket::KEY)
+        .ok()??
+        .range_from(&RecordRevision { main, sub: 0 }.encode());
+    let mut sum = Crc32c::default();
+    records.flatten().for_each(|(_, record)| sum.update(record));
+    (snapshot.survey().meta.compact_revision() < Some(main)).then(|| sum.value())
+}

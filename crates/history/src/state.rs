@@ -1,0 +1,221 @@
+//! Writes the database that a base and the changes after it make, in one pass.
+//!
+//! ```text
+//!   bucket     what becomes of it
+//!   key        the records of the base, then one for each change
+//!   lease      the leases that keys are attached to at the end; a watch does not show the others come and go
+//!   meta       as in the base, but that no raft log continues it
+//!   others     as in the base
+//! ```
+
+use crate::{HistoryError, RevisionChanges};
+use bolt::{Bucket, Builder, Db, Mapped, Options};
+use data_dir::GUESSED_TTL_SECONDS;
+use etcd_schema::{
+    KeyValue, Lease, Meta, RecordRevision, RevisionKey, bucket,
+    compaction::{Dropped, TombstoneAtRevision, dropped_by_compaction},
+    lease_key, records,
+};
+use hashbrown::HashMap;
+use snapshot::{Fetched, Output, Snapshot};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+use units::Revision;
+
+/// A database in a temporary file without a name.
+pub(crate) struct ReplayedDatabase {
+    file: File,
+    mapped: Mapped,
+    dir: PathBuf,
+    /// How many leases got [`GUESSED_TTL_SECONDS`].
+    pub(crate) guessed_leases: usize,
+}
+
+/// Takes the revisions that follow the base.
+pub(crate) struct RecordWriter {
+    builder: Builder<Output>,
+    /// The lease of each living key that has one, and its TTL if a change has told it.
+    leased_keys: HashMap<Box<[u8]>, (i64, i64)>,
+}
+
+impl ReplayedDatabase {
+    /// Writes the base, and what `append` adds to it, into a new file in `dir`.
+    pub(crate) fn build(
+        base: &Db<'_>,
+        dir: &Path,
+        append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
+    ) -> Result<Self, HistoryError> {
+        Self::write(base, None, dir, append)
+    }
+
+    /// Writes it again without what a compaction to this revision deletes. Hours of changes that etcd had long dropped would
+    /// otherwise count against the quota of the restored cluster.
+    pub(crate) fn compact(self, revision: Revision) -> Result<Self, HistoryError> {
+        if revision.0 <= self.compact_revision()? {
+            return Ok(self);
+        }
+        let compacted = Self::write(&self.db(), Some(revision), &self.dir, |_| Ok(()))?;
+        Ok(Self { guessed_leases: self.guessed_leases, ..compacted })
+    }
+
+    fn write(
+        base: &Db<'_>,
+        compact_to: Option<Revision>,
+        dir: &Path,
+        append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
+    ) -> Result<Self, HistoryError> {
+        let failed = HistoryError::of_spool(dir);
+        let file = tempfile::tempfile_in(dir).map_err(&failed)?;
+        let output = Output::of_temporary(file.try_clone().map_err(&failed)?, base.size());
+        let builder =
+            Builder::new(output, Options { page_size: base.page_size(), ..Options::default() })?;
+        let mut writer = RecordWriter { builder, leased_keys: HashMap::new() };
+        let (mut append, mut guessed_leases) = (Some(append), 0);
+        // Buckets come in the order of their names, so all records are known before the leases.
+        for source in base.buckets() {
+            let source = source.map_err(HistoryError::of_records)?;
+            writer.builder.begin_bucket(source.name())?;
+            match source.name() {
+                bucket::KEY => {
+                    writer.copy_records(&source, compact_to)?;
+                    append.take().map_or(Ok(()), |append| append(&mut writer))?;
+                }
+                bucket::LEASE => guessed_leases = writer.write_leases(&source)?,
+                bucket::META => writer.write_meta(&source, compact_to)?,
+                _ => writer.copy_rows(&source, &[])?,
+            }
+            writer.builder.end_bucket()?;
+        }
+        writer.builder.finish()?;
+        Ok(Self {
+            mapped: Mapped::open(&file).map_err(failed)?,
+            file,
+            dir: dir.to_owned(),
+            guessed_leases,
+        })
+    }
+
+    fn db(&self) -> Db<'_> {
+        Db::open(&self.mapped).expect("it was just built")
+    }
+
+    /// Its bucket `key`.
+    pub(crate) fn key_bucket(&self) -> Bucket<'_> {
+        self.db().bucket(bucket::KEY).ok().flatten().expect("its base was verified")
+    }
+
+    /// How far it is compacted, or 0.
+    pub(crate) fn compact_revision(&self) -> Result<i64, HistoryError> {
+        Ok(Meta::of(&self.db()).map_err(HistoryError::of_records)?.compact_revision().unwrap_or(0))
+    }
+
+    /// Makes it a snapshot with a digest, which messages call `name`.
+    pub(crate) fn into_snapshot(self, name: &Path) -> Result<Snapshot<Fetched>, HistoryError> {
+        let Self { file, mapped, dir, .. } = self;
+        let end = mapped.len() as u64;
+        drop(mapped);
+        let digests = Snapshot::of_temporary(name, &file)?.digests_with_trailer()?;
+        file.write_all_at(&digests.database.0, end).map_err(HistoryError::of_spool(dir))?;
+        Ok(Snapshot::of_temporary(name, &file)?.with_digests(digests))
+    }
+}
+
+impl RecordWriter {
+    /// Adds the next revision.
+    pub(crate) fn append(
+        &mut self,
+        Revision(main): Revision,
+        revision: &RevisionChanges,
+    ) -> Result<(), HistoryError> {
+        for (sub, change) in (0..).zip(&revision.changes) {
+            let key =
+                RevisionKey { revision: RecordRevision { main, sub }, tombstone: change.is_delete };
+            self.put_record(&key.encode(), &change.record, change.lease_ttl)?;
+        }
+        Ok(())
+    }
+
+    fn put_record(&mut self, key: &[u8], value: &[u8], lease_ttl: i64) -> Result<(), HistoryError> {
+        let kv = KeyValue::parse(value).map_err(HistoryError::of_records)?;
+        if kv.lease != 0 {
+            self.leased_keys.insert(kv.key.into(), (kv.lease, lease_ttl));
+        } else if !self.leased_keys.is_empty() {
+            self.leased_keys.remove(kv.key);
+        }
+        Ok(self.builder.put(key, value)?)
+    }
+
+    fn copy_records(
+        &mut self,
+        source: &Bucket<'_>,
+        compact_to: Option<Revision>,
+    ) -> Result<(), HistoryError> {
+        let find_dropped = |to: Revision| {
+            dropped_by_compaction(|| records(source), to.0, TombstoneAtRevision::Dropped)
+        };
+        let dropped = compact_to
+            .map_or(Ok(Dropped::default()), find_dropped)
+            .map_err(HistoryError::of_records)?;
+        for (place, pair) in source.iter().enumerate() {
+            let (key, value) = pair.map_err(HistoryError::of_records)?;
+            if !dropped.contains(place) {
+                self.put_record(key, value, 0)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many TTLs had to be guessed.
+    fn write_leases(&mut self, of_base: &Bucket<'_>) -> Result<usize, HistoryError> {
+        let mut leases: Vec<_> = std::mem::take(&mut self.leased_keys).into_values().collect();
+        leases.sort_by_key(|(id, ttl)| (lease_key(*id), std::cmp::Reverse(*ttl)));
+        leases.dedup_by_key(|(id, _)| *id);
+        let mut guessed = 0;
+        for (id, ttl) in leases {
+            let encode = |ttl| Lease { id, ttl, remaining_ttl: 0 }.encode_value();
+            let row = match of_base.get(&lease_key(id)).map_err(HistoryError::of_records)? {
+                _ if ttl > 0 => encode(ttl),
+                Some(row) => row.to_vec(),
+                None => {
+                    guessed += 1;
+                    encode(GUESSED_TTL_SECONDS)
+                }
+            };
+            self.builder.put(&lease_key(id), &row)?;
+        }
+        Ok(guessed)
+    }
+
+    fn write_meta(
+        &mut self,
+        source: &Bucket<'_>,
+        compact_to: Option<Revision>,
+    ) -> Result<(), HistoryError> {
+        let compacted = compact_to.map(|Revision(main)| RecordRevision { main, sub: 0 }.encode());
+        // With the index of the base, a member's log would be applied to it a second time.
+        let mut changed: Vec<bolt::Pair<'_>> = vec![(Meta::CONSISTENT_INDEX, &[0; 8])];
+        if let Some(revision) = &compacted {
+            changed.extend(
+                [Meta::SCHEDULED_COMPACT, Meta::FINISHED_COMPACT].map(|key| (key, &revision[..])),
+            );
+        }
+        self.copy_rows(source, &changed)
+    }
+
+    fn copy_rows(
+        &mut self,
+        source: &Bucket<'_>,
+        changed: &[bolt::Pair<'_>],
+    ) -> Result<(), HistoryError> {
+        let mut rows = source
+            .iter()
+            .collect::<Result<BTreeMap<_, _>, _>>()
+            .map_err(HistoryError::of_records)?;
+        rows.extend(changed.iter().copied());
+        Ok(rows.into_iter().try_for_each(|(key, value)| self.builder.put(key, value))?)
+    }
+}

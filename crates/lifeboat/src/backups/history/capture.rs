@@ -1,0 +1,154 @@
+use super::WriteArgs;
+use crate::{
+    backups::{
+        args::{load_settings, require_cluster_name, spool_dir},
+        backup::{connect_as_configured, find_configured_cluster},
+        encoding::usage,
+    },
+    context::CommandContext,
+    interrupt::Interrupt,
+    output::{self, Format},
+    report::{Failure, in_flags},
+};
+use data_dir::StoppedMember;
+use etcd_live::Connector;
+use history::capture::{CaptureEvent, CaptureJob, CaptureOptions, capture};
+use jiff::Timestamp;
+use repository::retention::Size;
+use serde_json::json;
+use settings::Span;
+use std::path::PathBuf;
+
+/// Record every change in a repository, until Ctrl-C
+///
+/// Two of the endpoints are watched. A backup is made whenever history needs one to
+/// go on from: at first, after a hole, when users or roles change. Once it runs, it
+/// waits for members and stores that fail. Started again, it goes on where it was.
+/// With -w json, a line is printed for each segment that is stored.
+///
+/// Example:
+///   lifeboat history capture --repo s3://backups/etcd --cluster prod \
+///       --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379 \
+///       --cacert ca.pem --cert client.pem --key client-key.pem --recipient age1…
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CaptureArgs {
+    /// How long changes wait for the store at most, from 1s to 5m [default: 10s]
+    #[arg(long, value_name = "SPAN")]
+    segment_age: Option<Span>,
+
+    /// How often members are asked for the HashKV that proves history [default: 4m]
+    #[arg(long, value_name = "SPAN")]
+    hash_every: Option<Span>,
+
+    /// How old the newest backup may get before one is made [default: 24h]
+    #[arg(long, value_name = "SPAN")]
+    base_every: Option<Span>,
+
+    /// How much may wait on the disk while the store is away [default: 1GiB]
+    #[arg(long, value_name = "SIZE")]
+    max_spool_size: Option<Size>,
+
+    /// The data directory of a member on this machine, whose log fills holes
+    #[arg(long, value_name = "DIR")]
+    fill_from: Option<PathBuf>,
+
+    /// Where that member's log is, if not in its data directory
+    #[arg(long, value_name = "DIR", requires = "fill_from")]
+    wal_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+impl CaptureArgs {
+    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let (job, interrupt) = (self.make_job(context)?, Interrupt::watch()?);
+        let last_stored = std::cell::Cell::new(None);
+        let tell = |event| {
+            print_event(context, &event);
+            if matches!(event, CaptureEvent::Stored { .. }) {
+                last_stored.set(Some(event));
+            }
+        };
+        let outcome = context.block_on(async { Ok(capture(&job, &tell, interrupt.wait()).await?) });
+        if let Some(stored) = last_stored.take() {
+            info_line!("{stored}");
+        }
+        outcome
+    }
+
+    fn make_job(&self, context: &CommandContext) -> Result<CaptureJob, Failure> {
+        let write = &self.write;
+        let options = self.choose_options(CaptureOptions::default())?;
+        let (cluster, place) =
+            (require_cluster_name(write.cluster.as_ref())?, write.repository.place()?);
+        let spool_dir = spool_dir(write.spool_dir.as_ref(), &write.repository)?;
+        let config = load_settings(write.repository.config.as_deref())?
+            .filter(|_| !context.connection.names_endpoints());
+        let (connector, endpoints, backup_options) = match config {
+            Some(config) => {
+                let configured = find_configured_cluster(&config, &cluster)?;
+                let backup::Source::Live { connector, endpoints } =
+                    connect_as_configured(configured)?
+                else {
+                    unreachable!("the clusters of a config file are live ones")
+                };
+                (connector, endpoints, settings::backup_options(configured, spool_dir))
+            }
+            None => {
+                let connector = Connector::new(context.connection.connect_options()?)?;
+                (
+                    connector,
+                    context.connection.endpoints()?,
+                    backup::Options { spool_dir, ..Default::default() },
+                )
+            }
+        };
+        let identities = place.configured_identities(&write.identities)?;
+        Ok(CaptureJob {
+            cluster,
+            connector,
+            endpoints,
+            target: write.target(place)?,
+            identities,
+            backup_options,
+            options,
+        })
+    }
+
+    fn choose_options(&self, default: CaptureOptions) -> Result<CaptureOptions, Failure> {
+        let options = CaptureOptions {
+            segment_age: self.segment_age.map_or(default.segment_age, |span| span.0),
+            hash_every: self.hash_every.map_or(default.hash_every, |span| span.0),
+            base_every: self.base_every.map_or(default.base_every, |span| span.0),
+            spool_bytes_max: self.max_spool_size.map_or(default.spool_bytes_max, Size::bytes),
+            member: self
+                .fill_from
+                .as_ref()
+                .map(|dir| StoppedMember::new(dir, self.wal_dir.clone()))
+                .or(default.member),
+        };
+        options
+            .check()
+            .map_err(|error| usage(format!("--{error}"), "correct it, or leave it out"))?;
+        Ok(options)
+    }
+}
+
+fn print_event(context: &CommandContext, event: &CaptureEvent) {
+    let now = Timestamp::now();
+    match event {
+        CaptureEvent::Stored { segment, spool_bytes } if context.format == Format::Json => {
+            let line = json!({"timeline": segment.timeline.number, "revision": segment.revisions.last, "until": segment.until, "spool_bytes": spool_bytes});
+            // A reader that has gone is no reason to stop recording.
+            let _ = output::print_result(&output::to_json_line(&line));
+        }
+        CaptureEvent::Failed { advice, .. } => {
+            stderr_line!("{now:.0} warning: {event}\nhelp: {}", in_flags(advice));
+        }
+        _ if event.is_routine() => {}
+        _ if event.is_warning() => stderr_line!("{now:.0} warning: {event}"),
+        _ => info_line!("{now:.0} {event}"),
+    }
+}

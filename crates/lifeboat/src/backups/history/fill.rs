@@ -1,0 +1,56 @@
+use super::WriteArgs;
+use crate::{
+    context::CommandContext,
+    output::{self, Format},
+    report::Failure,
+};
+use data_dir::StoppedMember;
+use serde_json::json;
+use std::path::PathBuf;
+
+/// Fill the holes of history, and add its last seconds, from the log of a member
+///
+/// The member may be running, stopped or unable to start. Its files are only read.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FillArgs {
+    /// The member's data directory
+    #[arg(value_name = "DIR")]
+    data_dir: PathBuf,
+
+    /// Where its log is, if not in the data directory
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    write: WriteArgs,
+}
+
+impl FillArgs {
+    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let (cluster, results) = context.block_on(async {
+            let (access, target) = self.write.open().await?;
+            let results = access
+                .fill(&StoppedMember::new(self.data_dir, self.wal_dir), &target.encoding)
+                .await?;
+            Ok((access.cluster, results))
+        })?;
+        let filled: Vec<_> =
+            results.iter().flatten().copied().filter(|revisions| !revisions.is_empty()).collect();
+        let mut failures: Vec<Failure> =
+            results.into_iter().filter_map(|result| Some(result.err()?.into())).collect();
+        failures.dedup_by_key(|failure| failure.to_string());
+        output::print_result(&match context.format {
+            Format::Json => output::to_json_line(&json!({"cluster": cluster, "filled": filled})),
+            _ if filled.is_empty() && failures.is_empty() => {
+                format!("the history of {cluster} has all that this member has\n")
+            }
+            _ => filled
+                .iter()
+                .map(|revisions| format!("added {revisions} to the history of {cluster}\n"))
+                .collect(),
+        })?;
+        let last = failures.pop();
+        failures.iter().for_each(Failure::warn);
+        last.map_or(Ok(()), Err)
+    }
+}

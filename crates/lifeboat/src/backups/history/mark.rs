@@ -1,0 +1,81 @@
+use crate::{
+    backups::args::{IdentityArgs, RepositoryArgs, one_cluster},
+    context::CommandContext,
+    output::{self, Format},
+    report::Failure,
+};
+use history::{HistoryAccess, RestorePoint};
+use repository::{ClusterName, Repository, keep::PinName};
+use serde_json::json;
+use settings::Span;
+
+/// Give a name to this moment, for `restore --at mark:NAME`
+///
+/// It returns when the running capture has stored the moment, so a script can go on
+/// with what is risky. `prune` keeps what a mark needs until the mark is removed.
+///
+/// Examples:
+///   lifeboat history mark before-upgrade --repo s3://backups/etcd
+///   lifeboat history mark before-upgrade --repo s3://backups/etcd --remove
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MarkArgs {
+    /// The name of the mark
+    name: PinName,
+
+    /// Mark a point of the past instead, written as for `restore --at`
+    #[arg(long, value_name = "POINT")]
+    at: Option<RestorePoint>,
+
+    /// Remove the mark
+    #[arg(long, conflicts_with = "at")]
+    remove: bool,
+
+    /// How long to wait for the capture
+    #[arg(long, value_name = "SPAN", default_value = "30s")]
+    wait: Span,
+
+    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterName>,
+
+    #[command(flatten)]
+    repository: RepositoryArgs,
+
+    #[command(flatten)]
+    identities: IdentityArgs,
+}
+
+impl MarkArgs {
+    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let (place, name) = (self.repository.place()?, &self.name);
+        let identities = place.identities_to_find(
+            &self.identities,
+            self.at.as_ref().unwrap_or(&RestorePoint::Latest),
+        )?;
+        let (json, text) = context.block_on(async {
+            let repository = Repository::open(place.store).await?;
+            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            if self.remove {
+                repository.remove_mark(&cluster, name).await?;
+                return Ok((json!({"cluster": cluster, "name": name.to_string(), "removed": true}), format!("removed the mark {name} of {cluster}\n")));
+            }
+            let access = HistoryAccess { repository, cluster: cluster.clone(), identities, spool_dir: std::env::temp_dir() };
+            let point = match self.at {
+                Some(point) => point,
+                None => {
+                    info_line!("waiting until the capture has stored this moment");
+                    access.wait_for_present(self.wait.0).await?
+                }
+            };
+            let mark = access.mark_point(name, &point).await?;
+            let json = json!({"cluster": cluster, "name": name.to_string(), "timeline": mark.timeline.number, "revision": mark.revision});
+            Ok((json, format!("marked revision {} of {cluster}; restore it with --at mark:{name}\n", mark.revision)))
+        })?;
+        output::print_result(&if context.format == Format::Json {
+            output::to_json_line(&json)
+        } else {
+            text
+        })
+    }
+}

@@ -1,0 +1,44 @@
+//! What `verify` prints of history.
+
+use crate::{
+    context::CommandContext,
+    output::{self, Format},
+    report::Failure,
+};
+use history::{HistoryAccess, ProofOptions, ProofOutcome};
+use serde_json::json;
+
+pub(crate) async fn verify_history(
+    context: &CommandContext,
+    access: &HistoryAccess,
+    options: ProofOptions,
+) -> Result<(), Failure> {
+    let (report, cluster) = (access.verify(options).await?, &access.cluster);
+    report.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+    for (timeline, revisions, outcome) in &report.results {
+        let (finding, note) = match outcome {
+            ProofOutcome::Proved => (None, ""),
+            ProofOutcome::Unproved => (None, ": whole, but no hash of etcd covers it"),
+            ProofOutcome::Damaged(why) => (Some(why), ""),
+        };
+        finding.iter().for_each(|why| stderr_line!("finding: {why}"));
+        output::print_result(&match context.format {
+            Format::Json => output::to_json_line(&json!({
+                "cluster": cluster,
+                "name": "history",
+                "timeline": timeline.number,
+                "revisions": revisions,
+                "result": outcome.to_string(),
+                "findings": finding.as_slice(),
+            })),
+            _ => format!(
+                "{outcome}: history of {cluster}, timeline {}, {revisions}{note}\n",
+                timeline.number
+            ),
+        })?;
+    }
+    report.find_damage().map_or(Ok(()), |(revisions, _)| {
+        let help = "a running capture makes a new base within a minute; without one, run `lifeboat backup`";
+        Err(Failure::damaged(format!("the history of {cluster} is damaged in {revisions}"), help))
+    })
+}

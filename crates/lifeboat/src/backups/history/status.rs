@@ -1,0 +1,121 @@
+use crate::{
+    backups::args::{BackupFilter, RepositoryArgs},
+    context::CommandContext,
+    output::{self, Format, humanize_bytes},
+    report::Failure,
+};
+use jiff::Timestamp;
+use repository::{
+    ClusterName,
+    history::{HistoryStatus, StretchStatus},
+};
+use serde::Serialize;
+use units::age;
+
+/// Show from when to when history can be restored, its holes, its marks, and what is proved
+///
+/// It needs no key and asks no member. With -w json there is a line for each cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StatusArgs {
+    /// Only this cluster; may be given several times [env: LIFEBOAT_CLUSTER]
+    #[arg(long = "cluster", value_name = "NAME")]
+    clusters: Vec<ClusterName>,
+
+    #[command(flatten)]
+    repository: RepositoryArgs,
+}
+
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    #[serde(flatten)]
+    status: &'a HistoryStatus,
+    /// The age of the latest point.
+    lag_seconds: Option<i64>,
+}
+
+impl StatusArgs {
+    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        context.block_on(async {
+            let repository = self.repository.open().await?;
+            let filter = BackupFilter { clusters: self.clusters, since: None, until: None };
+            for cluster in filter.clusters(&repository).await? {
+                let (catalog, listing) =
+                    (repository.history(&cluster).await?, repository.backups(&cluster).await?);
+                catalog.unreadable.iter().for_each(|error| stderr_line!("warning: {error}"));
+                let (status, now) = (&HistoryStatus::new(&catalog, &listing), Timestamp::now());
+                let lag_seconds =
+                    status.latest.map(|latest| now.duration_since(latest.time).as_secs());
+                output::print_result(&match context.format {
+                    Format::Json => output::to_json_line(&StatusJson { status, lag_seconds }),
+                    _ => describe_status(status, now),
+                })?;
+            }
+            Ok(())
+        })
+    }
+}
+
+fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
+    let cluster = &status.cluster;
+    let Some((earliest, latest)) = status.earliest.zip(status.latest) else {
+        return match status.segments {
+            0 => format!("{cluster}: no history; `lifeboat history capture` records it\n"),
+            _ => format!(
+                "{cluster}: history cannot be restored, as there is no sound backup for it to go on from\n"
+            ),
+        };
+    };
+    let mut text = format!(
+        "{cluster}: recoverable until {:.0}, {} ago, revision {}\n",
+        latest.time,
+        age(latest.time, now),
+        latest.revision
+    );
+    let mut line = |name: &str, value: String| text += &format!("  {name:<12} {value}\n");
+    line("earliest", format!("{earliest}, {} ago", age(earliest.time, now)));
+    line("segments", format!("{}, {}", status.segments, humanize_bytes(status.stored_bytes)));
+    for timeline in &status.timelines {
+        line(
+            &format!("timeline {}", timeline.id.number),
+            format!(
+                "cluster {}, since {:.0}: {}",
+                timeline.cluster_id, timeline.id.began, timeline.reason
+            ),
+        );
+        if timeline.stretches.is_empty() {
+            line("  NO BASE", "there is no sound backup for it to go on from".to_owned());
+        }
+        for stretch in &timeline.stretches {
+            line(
+                "  whole",
+                format!("{} to {}, {}", stretch.from, stretch.until, describe_proof(stretch)),
+            );
+            for hole in timeline.holes.iter().filter(|hole| hole.after == stretch.until) {
+                line(if hole.is_damage { "  DAMAGED" } else { "  HOLE" }, hole.to_string());
+            }
+        }
+        for (name, mark) in status.marks.iter().filter(|(_, mark)| mark.timeline == timeline.id) {
+            line(
+                "  mark",
+                format!("{name} at revision {}, set {:.0}", mark.revision, mark.created),
+            );
+        }
+    }
+    text
+}
+
+fn describe_proof(stretch: &StretchStatus) -> String {
+    match stretch.unproved[..] {
+        [] => "proved".to_owned(),
+        [all] if (all.after, all.last) == (stretch.from.revision, stretch.until.revision) => {
+            "not proved yet (`lifeboat verify`)".to_owned()
+        }
+        [only] => format!("proved but for {only}"),
+        [ref earlier @ .., last] => {
+            format!(
+                "proved but for {last}, and {} earlier ones",
+                earlier.iter().map(|range| range.last.writes_since(range.after)).sum::<u64>()
+            )
+        }
+    }
+}

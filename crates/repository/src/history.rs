@@ -1,0 +1,35 @@
+//! The changes between backups, as a repository keeps them.
+//!
+//! ```text
+//!   <cluster>/history/timelines/<number>.json                    revisions can be compared within one timeline
+//!   <cluster>/history/<timeline>/<revisions>-<times>-<digest>.log   a segment: a row of blocks
+//!   <cluster>/history/<timeline>/<revisions>.proved, .damaged    what a verification has found; .pruned: what is no hole
+//!   <cluster>/history/marks/<name>.json                          named points, and holds of running restores
+//! ```
+//!
+//! Names say what a segment covers, so one listing tells what can be restored. Revisions and times are not encrypted, so
+//! segments are merged and pruned without a key. What is inside a block is known to the crate `history` alone.
+
+mod block;
+mod catalog;
+mod mark;
+mod merge;
+mod range;
+mod retention;
+mod segment_name;
+mod status;
+mod timeline;
+
+#[cfg(test)]
+mod tests;
+
+pub use block::{AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, read_blocks};
+pub use catalog::{HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict};
+pub use mark::Mark;
+pub use merge::SEGMENT_BYTES_MAX;
+pub use range::RevisionRange;
+pub(crate) use retention::{OldHistory, plan_retention};
+pub use segment_name::SegmentName;
+pub use status::{DatedRevision, HistoryStatus, Hole, StretchStatus, TimelineStatus};
+pub(crate) use timeline::GUARD_PIN;
+pub use timeline::{TimelineId, TimelineStart};

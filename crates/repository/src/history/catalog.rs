@@ -1,0 +1,372 @@
+//! The history of a cluster as the names in the store tell it, and the stretches of it that can be restored.
+
+use super::{
+    BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, TimelineId,
+    TimelineStart, read_blocks,
+};
+use crate::{
+    ClusterName, Repository, RepositoryError,
+    keep::PinName,
+    layout::history_folder,
+    listing::{ListedBackup, Listing},
+    repository::{FORMAT, create_json, read_json},
+};
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+use serde::de::DeserializeOwned;
+use stores::{REQUESTS_PARALLEL, StoreError};
+use units::Revision;
+
+/// All history of one cluster.
+#[derive(Debug, Default)]
+pub struct HistoryCatalog {
+    /// Its timelines, the oldest first.
+    pub timelines: Vec<TimelineHistory>,
+    /// Marks and holds.
+    pub marks: Vec<(PinName, Mark)>,
+    /// Timelines and marks that cannot be read. Nothing is pruned while there is one.
+    pub unreadable: Vec<RepositoryError>,
+    /// The number that the next timeline gets.
+    pub next_number: u32,
+}
+
+/// What is stored of one timeline.
+#[derive(Clone, Debug)]
+pub struct TimelineHistory {
+    /// Its name and its cluster.
+    pub start: TimelineStart,
+    /// When another timeline of the same cluster id took its place.
+    pub superseded: Option<Timestamp>,
+    /// Its segments, in the order of their names. They may overlap.
+    pub segments: Vec<ListedSegment>,
+    /// What verifications and pruning have noted.
+    pub verdicts: Vec<(Verdict, RevisionRange)>,
+}
+
+/// A segment in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListedSegment {
+    /// What it covers.
+    pub name: SegmentName,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// What was found or decided of some revisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Replayed, they have the HashKV that a member had answered.
+    Proved,
+    /// They cannot be read, or have another hash. No restore goes through them.
+    Damaged,
+    /// They were deleted on purpose, behind what a mark keeps. That is no hole.
+    Pruned,
+}
+
+impl Verdict {
+    /// The word for it, which is also the ending of its note.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Proved => "proved",
+            Self::Damaged => "damaged",
+            Self::Pruned => "pruned",
+        }
+    }
+
+    pub(super) fn path(
+        self,
+        cluster: &ClusterName,
+        timeline: TimelineId,
+        revisions: RevisionRange,
+    ) -> String {
+        format!("{}{timeline}/{}.{}", history_folder(cluster), revisions.to_name(), self.as_str())
+    }
+
+    fn parse(path: &str) -> Option<(TimelineId, (Self, RevisionRange))> {
+        let (timeline, name) = path.split_once('/')?;
+        let (revisions, ending) = name.split_once('.')?;
+        let verdict = [Self::Proved, Self::Damaged, Self::Pruned]
+            .into_iter()
+            .find(|verdict| verdict.as_str() == ending)?;
+        Some((TimelineId::from_name(timeline)?, (verdict, RevisionRange::from_name(revisions)?)))
+    }
+}
+
+/// Revisions of which each can be restored: an unbroken run that begins with a backup.
+#[derive(Clone, Debug)]
+pub struct Stretch<'a> {
+    /// The timeline that it is part of.
+    pub timeline: &'a TimelineHistory,
+    /// From the first backup to the last change.
+    pub revisions: RevisionRange,
+    /// The backups on the way, by revision and then by time. There is at least one.
+    pub bases: Vec<&'a ListedBackup>,
+}
+
+impl<'a> Stretch<'a> {
+    /// The backup from which the way to this revision is shortest.
+    pub fn base_for(&self, revision: Revision) -> &'a ListedBackup {
+        self.bases
+            .iter()
+            .rfind(|base| base.manifest.etcd.revision <= revision)
+            .unwrap_or(&self.bases[0])
+    }
+
+    /// The latest time of which its last revision is known to be the state.
+    pub fn until(&self) -> Timestamp {
+        let ends = self
+            .timeline
+            .segments_along(self.revisions)
+            .filter(|segment| segment.name.revisions.last <= self.revisions.last);
+        ends.map(|segment| segment.name.until)
+            .fold(self.base_for(self.revisions.last).manifest.started, Ord::max)
+    }
+}
+
+impl TimelineHistory {
+    /// The segment that reaches furthest.
+    pub fn last_segment(&self) -> Option<SegmentName> {
+        self.segments
+            .iter()
+            .map(|segment| segment.name)
+            .max_by_key(|name| (name.revisions.last, name.until))
+    }
+
+    /// The segments that have one of these changes, or that begin or end at one of the two ends.
+    pub fn segments_along(&self, revisions: RevisionRange) -> impl Iterator<Item = &ListedSegment> {
+        self.segments.iter().filter(move |segment| segment.name.revisions.touches(revisions))
+    }
+
+    /// The revisions that have this verdict.
+    pub fn ranges_with(&self, verdict: Verdict) -> Vec<RevisionRange> {
+        RevisionRange::join(
+            self.verdicts.iter().filter(|(found, _)| *found == verdict).map(|(_, range)| *range),
+        )
+    }
+
+    /// The unbroken runs of changes, whether or not there is a backup to begin with.
+    pub fn runs(&self) -> Vec<RevisionRange> {
+        let damaged = self.ranges_with(Verdict::Damaged);
+        let stored =
+            RevisionRange::join(self.segments.iter().map(|segment| segment.name.revisions));
+        stored.into_iter().flat_map(|run| run.split_at(&damaged)).collect()
+    }
+
+    /// The sound backups of this timeline, by revision and then by time.
+    pub fn bases<'l>(&self, listing: &'l Listing) -> Vec<&'l ListedBackup> {
+        let end = self.last_segment();
+        let belongs = |backup: &&ListedBackup| {
+            let (etcd, started) = (&backup.manifest.etcd, backup.manifest.started);
+            // The cluster may have begun anew under its old id, and no capture has seen that yet.
+            let went_back =
+                end.is_some_and(|end| started > end.until && etcd.revision < end.revisions.last);
+            etcd.cluster_id.as_ref() == Some(&self.start.cluster_id)
+                && (self.start.id.began..self.superseded.unwrap_or(Timestamp::MAX))
+                    .contains(&started)
+                && !went_back
+                && backup.unfit_reason().is_none()
+        };
+        let mut bases: Vec<_> = listing.backups.iter().filter(belongs).collect();
+        bases.sort_by_key(|base| (base.manifest.etcd.revision, base.manifest.started));
+        bases
+    }
+
+    /// What can be restored, the oldest first.
+    pub fn stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
+        let bases = self.bases(listing);
+        let find_stretch = |run: RevisionRange| {
+            let bases: Vec<_> = bases
+                .iter()
+                .copied()
+                .filter(|base| run.reaches(base.manifest.etcd.revision))
+                .collect();
+            let revisions = RevisionRange { after: bases.first()?.manifest.etcd.revision, ..run };
+            Some(Stretch { timeline: self, revisions, bases })
+        };
+        self.runs().into_iter().filter_map(find_stretch).collect()
+    }
+}
+
+impl HistoryCatalog {
+    /// The timeline of that name.
+    pub fn timeline(&self, id: TimelineId) -> Option<&TimelineHistory> {
+        self.timelines.iter().find(|timeline| timeline.start.id == id)
+    }
+
+    /// The newest timeline of the cluster with this id.
+    pub fn timeline_of_cluster(&self, cluster_id: &str) -> Option<&TimelineHistory> {
+        self.timelines.iter().rfind(|timeline| timeline.start.cluster_id == cluster_id)
+    }
+
+    /// What can be restored, of all timelines, the oldest first.
+    pub fn stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
+        self.timelines.iter().flat_map(|timeline| timeline.stretches(listing)).collect()
+    }
+
+    /// The highest revision that was ever recorded.
+    pub fn highest_revision(&self) -> Revision {
+        self.timelines
+            .iter()
+            .filter_map(|timeline| Some(timeline.last_segment()?.revisions.last))
+            .max()
+            .unwrap_or_default()
+    }
+}
+
+impl Repository {
+    /// Lists the history of a cluster. No segment is opened.
+    pub async fn history(&self, cluster: &ClusterName) -> Result<HistoryCatalog, RepositoryError> {
+        let folder = history_folder(cluster);
+        let objects = self.store().list(&folder).await?;
+        let names: Vec<_> = objects
+            .iter()
+            .filter_map(|object| Some((object.path.strip_prefix(&folder)?, object.bytes)))
+            .collect();
+        let stems_in = |kind: &str| -> Vec<&str> {
+            names
+                .iter()
+                .filter_map(|(name, _)| name.strip_prefix(kind)?.strip_suffix(".json"))
+                .collect()
+        };
+        let (numbers, mark_names, mut unreadable) =
+            (stems_in("timelines/"), stems_in("marks/"), Vec::new());
+        let next_number = numbers
+            .iter()
+            .filter_map(|number| number.parse::<u32>().ok())
+            .max()
+            .unwrap_or(0)
+            .saturating_add(1);
+        let mut starts: Vec<(_, TimelineStart)> =
+            self.read_all_json(&format!("{folder}timelines/"), numbers, &mut unreadable).await?;
+        let marks =
+            self.read_all_json(&format!("{folder}marks/"), mark_names, &mut unreadable).await?;
+
+        let mut segments: Vec<_> = names
+            .iter()
+            .filter_map(|&(name, bytes)| {
+                Some(ListedSegment { name: SegmentName::parse(name)?, bytes })
+            })
+            .collect();
+        let verdicts: Vec<_> = names.iter().filter_map(|(name, _)| Verdict::parse(name)).collect();
+        segments.sort();
+        starts.sort_by_key(|(_, start)| start.id);
+        let timelines = starts.iter().map(|(_, start)| {
+            let next = starts
+                .iter()
+                .find(|(_, next)| next.id > start.id && next.cluster_id == start.cluster_id);
+            TimelineHistory {
+                start: start.clone(),
+                superseded: next.map(|(_, next)| next.id.began),
+                segments: segments
+                    .iter()
+                    .copied()
+                    .filter(|segment| segment.name.timeline == start.id)
+                    .collect(),
+                verdicts: verdicts
+                    .iter()
+                    .filter(|(id, _)| *id == start.id)
+                    .map(|(_, verdict)| *verdict)
+                    .collect(),
+            }
+        });
+        let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
+        Ok(HistoryCatalog {
+            timelines: timelines.collect(),
+            marks: marks.collect(),
+            unreadable,
+            next_number,
+        })
+    }
+
+    async fn read_all_json<'s, T: DeserializeOwned>(
+        &self,
+        folder: &str,
+        stems: Vec<&'s str>,
+        unreadable: &mut Vec<RepositoryError>,
+    ) -> Result<Vec<(&'s str, T)>, RepositoryError> {
+        let paths: Vec<_> = stems.iter().map(|stem| format!("{folder}{stem}.json")).collect();
+        let reads: Vec<_> = paths.iter().map(|path| read_json(self.store(), path)).collect();
+        let results: Vec<_> = stream::iter(reads).buffered(REQUESTS_PARALLEL).collect().await;
+        let mut found = Vec::new();
+        for (stem, result) in stems.into_iter().zip(results) {
+            match result {
+                Ok(value) => found.push((stem, value)),
+                Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
+                Err(error @ RepositoryError::Store(_)) => return Err(error),
+                Err(error) => unreadable.push(error),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads the sound blocks at the front of a segment, and says what is wrong with the rest.
+    pub async fn read_segment(
+        &self,
+        cluster: &ClusterName,
+        name: SegmentName,
+    ) -> Result<(Vec<Block>, Option<BlockError>), RepositoryError> {
+        let bytes = self.store().read(&name.path(cluster), 2 * BLOCK_BYTES_MAX as u64).await?;
+        let (mut blocks, error) = read_blocks(&bytes);
+        if let Some(BlockError::Format(format)) = error {
+            return Err(RepositoryError::Format {
+                url: self.store().url().to_owned(),
+                path: name.path(cluster),
+                format,
+            });
+        }
+        let error = error.or_else(|| {
+            (SegmentName::of_blocks(&blocks) != Some(name)).then_some(BlockError::Misnamed)
+        });
+        blocks.retain(|block| {
+            block.index.timeline == name.timeline
+                && name.revisions.contains(block.index.revisions())
+        });
+        Ok((blocks, error))
+    }
+
+    /// Stores blocks of one timeline that leave no gap as a segment, unless it is there already.
+    pub async fn write_segment(
+        &self,
+        cluster: &ClusterName,
+        blocks: &[Block],
+    ) -> Result<Option<SegmentName>, RepositoryError> {
+        let Some(name) = SegmentName::of_blocks(blocks) else { return Ok(None) };
+        self.store()
+            .create(&name.path(cluster), Block::concat(blocks))
+            .await
+            .or_else(accept_existing)?;
+        Ok(Some(name))
+    }
+
+    /// Notes what a verification has found. A proof takes back what was noted of damage within it.
+    pub async fn note_verdict(
+        &self,
+        cluster: &ClusterName,
+        timeline: &TimelineHistory,
+        verdict: Verdict,
+        revisions: RevisionRange,
+    ) -> Result<(), RepositoryError> {
+        let (id, note) = (timeline.start.id, serde_json::json!({"format": FORMAT}));
+        create_json(self.store(), &verdict.path(cluster, id, revisions), &note)
+            .await
+            .or_else(accept_existing)?;
+        for &(before, range) in &timeline.verdicts {
+            if (before, verdict) == (Verdict::Damaged, Verdict::Proved) && revisions.contains(range)
+            {
+                self.store().delete(&before.path(cluster, id, range)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl SegmentName {
+    /// Where the segment lies in a repository.
+    pub fn path(&self, cluster: &ClusterName) -> String {
+        format!("{}{self}", history_folder(cluster))
+    }
+}
+
+pub(super) fn accept_existing(error: StoreError) -> Result<(), StoreError> {
+    if error.is_exists() { Ok(()) } else { Err(error) }
+}

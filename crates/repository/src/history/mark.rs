@@ -1,0 +1,102 @@
+//! Named points of history. Pruning keeps what it takes to restore each.
+
+use super::TimelineId;
+use crate::{
+    BackupId, ClusterName, Repository, RepositoryError,
+    keep::PinName,
+    layout::history_folder,
+    repository::{FORMAT, create_json, random_id, read_json},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use units::Revision;
+
+/// How long the hold of a restore counts that was killed before it could take it back.
+const HOLD_LASTS: SignedDuration = SignedDuration::from_hours(24);
+
+/// A point that somebody has named, or that a running restore holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    format: u32,
+    /// The timeline of the point.
+    pub timeline: TimelineId,
+    /// The revision of the point.
+    pub revision: Revision,
+    /// When the mark was set.
+    pub created: Timestamp,
+    /// The backup that a running restore begins with. Marks of people have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_base: Option<BackupId>,
+}
+
+impl Mark {
+    /// Describes a mark that is to be set.
+    pub fn new(timeline: TimelineId, revision: Revision, created: Timestamp) -> Self {
+        Self { format: FORMAT, timeline, revision, created, held_base: None }
+    }
+
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+        self.held_base.is_some() && now.duration_since(self.created) > HOLD_LASTS
+    }
+}
+
+impl Repository {
+    /// Sets a mark. That it is there already, at the same point, is no error.
+    pub async fn set_mark(
+        &self,
+        cluster: &ClusterName,
+        name: &PinName,
+        mark: &Mark,
+    ) -> Result<(), RepositoryError> {
+        let path = mark_path(cluster, name);
+        create_json(self.store(), &path, mark).await.or_else(super::catalog::accept_existing)?;
+        match read_json(self.store(), &path).await? {
+            Mark { timeline, revision, .. }
+                if (timeline, revision) == (mark.timeline, mark.revision) =>
+            {
+                Ok(())
+            }
+            Mark { revision, .. } => {
+                Err(RepositoryError::MarkTaken { name: name.to_string(), revision })
+            }
+        }
+    }
+
+    /// Keeps pruning away from a backup and the history from there to a point. Returns the mark to remove afterwards.
+    pub async fn hold_history(
+        &self,
+        cluster: &ClusterName,
+        base: BackupId,
+        point: Mark,
+    ) -> Result<PinName, RepositoryError> {
+        let name = format!("restore-{}", random_id(point.created)).parse()?;
+        create_json(
+            self.store(),
+            &mark_path(cluster, &name),
+            &Mark { held_base: Some(base), ..point },
+        )
+        .await?;
+        Ok(name)
+    }
+
+    /// Removes a mark or a hold.
+    pub async fn remove_mark(
+        &self,
+        cluster: &ClusterName,
+        name: &PinName,
+    ) -> Result<(), RepositoryError> {
+        let path = mark_path(cluster, name);
+        match self.store().size(&path).await {
+            Ok(_) => Ok(self.store().delete(&path).await?),
+            Err(error) if error.is_not_found() => Err(RepositoryError::NoSuchMark {
+                cluster: cluster.clone(),
+                name: name.to_string(),
+            }),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+pub(super) fn mark_path(cluster: &ClusterName, name: &PinName) -> String {
+    format!("{}marks/{name}.json", history_folder(cluster))
+}

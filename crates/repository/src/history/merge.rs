@@ -1,0 +1,118 @@
+//! Merges short segments into those of five minutes, and these into those of an hour. Blocks stay as they are.
+//!
+//! One pass writes a merged segment, and the next one deletes its parts, after it has read them back in it. So a listing that
+//! runs meanwhile sees the one or the others. Several may merge at once: a segment goes only for a larger one that has it all.
+
+use super::{Block, ListedSegment, TimelineHistory};
+use crate::{ClusterName, Repository, RepositoryError};
+use jiff::Timestamp;
+use stores::StoreError;
+
+/// No merge makes a segment larger than this, because segments are read whole.
+pub const SEGMENT_BYTES_MAX: u64 = 8 << 20;
+
+/// The lengths that segments are merged to, in seconds.
+const WINDOWS: [i64; 2] = [3600, 300];
+
+/// How long after its end a window is left alone, for segments that are still on their way.
+const SETTLE_SECONDS: i64 = 60;
+
+impl Repository {
+    /// Makes one pass over a timeline. Damaged segments are left as they are, for a verification to find.
+    pub async fn merge_segments(
+        &self,
+        cluster: &ClusterName,
+        timeline: &TimelineHistory,
+        now: Timestamp,
+    ) -> Result<(), RepositoryError> {
+        let remaining = self.delete_merged_parts(cluster, &timeline.segments).await?;
+        'groups: for group in group_segments(remaining, now) {
+            let mut blocks = Vec::new();
+            for segment in &group {
+                let Some(more) = self.read_if_sound(cluster, segment).await? else {
+                    continue 'groups;
+                };
+                blocks.extend(more);
+            }
+            blocks.sort_by_key(|block| {
+                (block.index.revisions(), block.index.until, block.bytes().clone())
+            });
+            blocks.dedup();
+            self.write_segment(cluster, &blocks).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the segments whose blocks are all in a larger one, and returns the others.
+    async fn delete_merged_parts(
+        &self,
+        cluster: &ClusterName,
+        segments: &[ListedSegment],
+    ) -> Result<Vec<ListedSegment>, RepositoryError> {
+        let mut by_time = segments.to_vec();
+        by_time.sort_by_key(|segment| (segment.name.from, u64::MAX - segment.bytes));
+        let mut remaining = std::collections::BTreeSet::from_iter(segments.iter().copied());
+        for (at, whole) in by_time.iter().enumerate() {
+            let later =
+                by_time[at + 1..].iter().take_while(|part| part.name.from <= whole.name.until);
+            let parts: Vec<_> =
+                later.filter(|part| remaining.contains(*part) && may_hold(whole, part)).collect();
+            if parts.is_empty() {
+                continue;
+            }
+            let Some(held) = self.read_if_sound(cluster, whole).await? else { continue };
+            for part in parts {
+                let blocks = self.read_if_sound(cluster, part).await?;
+                if blocks.is_some_and(|blocks| blocks.iter().all(|block| held.contains(block))) {
+                    self.store().delete(&part.name.path(cluster)).await?;
+                    remaining.remove(part);
+                }
+            }
+        }
+        Ok(remaining.into_iter().collect())
+    }
+
+    async fn read_if_sound(
+        &self,
+        cluster: &ClusterName,
+        segment: &ListedSegment,
+    ) -> Result<Option<Vec<Block>>, RepositoryError> {
+        match self.read_segment(cluster, segment.name).await {
+            Ok((blocks, None)) => Ok(Some(blocks)),
+            Ok(_) | Err(RepositoryError::Store(StoreError::NotFound { .. })) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn may_hold(whole: &ListedSegment, part: &ListedSegment) -> bool {
+    part.bytes < whole.bytes
+        && part.name.until <= whole.name.until
+        && whole.name.revisions.contains(part.name.revisions)
+}
+
+/// Groups of several segments that begin in one window of the past, leave no gap, and are small enough together.
+fn group_segments(mut segments: Vec<ListedSegment>, now: Timestamp) -> Vec<Vec<ListedSegment>> {
+    let find_window = |segment: &ListedSegment| {
+        let mut windows =
+            WINDOWS.iter().map(|length| (length, segment.name.from.as_second() / length));
+        windows.find(|(length, number)| (number + 1) * *length + SETTLE_SECONDS <= now.as_second())
+    };
+    segments.retain(|segment| find_window(segment).is_some());
+    segments.sort_by_key(|segment| (find_window(segment), segment.name));
+    let mut groups: Vec<Vec<ListedSegment>> = Vec::new();
+    for segment in segments {
+        let fits = |group: &&mut Vec<ListedSegment>| {
+            find_window(&group[0]) == find_window(&segment)
+                && group.iter().any(|member| member.name.revisions.touches(segment.name.revisions))
+                && group.iter().map(|member| member.bytes).sum::<u64>() + segment.bytes
+                    <= SEGMENT_BYTES_MAX
+        };
+        match groups.last_mut().filter(fits) {
+            Some(group) => group.push(segment),
+            None => groups.push(vec![segment]),
+        }
+    }
+    groups.retain(|group| group.len() > 1);
+    groups
+}

@@ -1,0 +1,154 @@
+//! Which history is kept, and which backups are kept for it.
+//!
+//! With `keep-history`, every point of that span can be restored. The span ends with the last thing that was recorded, so a
+//! capture that has stopped costs no history. Without it, history reaches back to the oldest backup that other rules keep.
+//! Marks, the holds of running restores and the latest point are kept in any case.
+
+use super::{HistoryCatalog, RevisionRange, TimelineHistory, Verdict, mark::mark_path};
+use crate::{
+    BackupId,
+    listing::Listing,
+    retention::{Policy, RetentionDecision, RetentionReason},
+};
+use jiff::Timestamp;
+use stores::StoredObject;
+use units::Revision;
+
+/// What goes of history.
+pub(crate) struct OldHistory {
+    pub(crate) objects: Vec<StoredObject>,
+    /// The paths of the notes that keep the gaps from being taken for holes.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Turns the decisions for the backups that history needs into keeping them, and returns what can go.
+pub(crate) fn plan_retention(
+    catalog: &HistoryCatalog,
+    listing: &Listing,
+    policy: &Policy,
+    now: Timestamp,
+    decisions: &mut [RetentionDecision],
+) -> OldHistory {
+    let cluster = &listing.cluster;
+    let end =
+        catalog.timelines.iter().filter_map(|timeline| Some(timeline.last_segment()?.until)).max();
+    let cutoff = policy
+        .keep_history
+        .zip(end)
+        .map(|(span, end)| span.before(end.min(now), &policy.time_zone));
+    let (expired, marks): (Vec<_>, Vec<_>) =
+        catalog.marks.iter().partition(|(_, mark)| mark.has_expired(now));
+    let mut unneeded: Vec<_> = expired
+        .iter()
+        .map(|(name, _)| StoredObject { path: mark_path(cluster, name), bytes: 0 })
+        .collect();
+    let mut notes = Vec::new();
+
+    for timeline in &catalog.timelines {
+        let (id, stretches) = (timeline.start.id, timeline.stretches(listing));
+        let mut needed = Vec::new();
+        let is_current = timeline.last_segment().map(|last| last.until) == end;
+        let latest = is_current
+            .then(|| stretches.last().map_or(Revision::UNSET, |last| last.revisions.last));
+        let oldest = match cutoff {
+            Some(cutoff) => find_revision_at(timeline, cutoff),
+            None if !policy.has_rule() && policy.max_total_size.is_none() => Some(Revision::UNSET),
+            None => find_oldest_kept(timeline, listing, decisions),
+        };
+        if let Some(oldest) = oldest.into_iter().chain(latest).min() {
+            // Changes that no backup leads to yet are kept too: one may be on its way, or a member's log may fill the hole.
+            needed.push(RevisionRange { after: oldest, last: Revision::MAX });
+            for stretch in stretches.iter().filter(|stretch| stretch.revisions.last >= oldest) {
+                let base = stretch.base_for(oldest);
+                keep_backup(decisions, base.id(), RetentionReason::HistoryBase);
+                needed.push(RevisionRange {
+                    after: base.manifest.etcd.revision,
+                    ..stretch.revisions
+                });
+            }
+        }
+        let bases = timeline.bases(listing);
+        for (name, mark) in marks.iter().filter(|(_, mark)| mark.timeline == id) {
+            let nearest =
+                bases.iter().copied().rfind(|base| base.manifest.etcd.revision <= mark.revision);
+            if let Some(base) = mark.held_base.and_then(|held| listing.get(held)).or(nearest) {
+                keep_backup(
+                    decisions,
+                    base.id(),
+                    RetentionReason::Marked { name: name.to_string() },
+                );
+                needed.push(RevisionRange {
+                    after: base.manifest.etcd.revision,
+                    last: mark.revision,
+                });
+            }
+        }
+
+        let is_unneeded = |revisions| !needed.iter().any(|range| range.touches(revisions));
+        let (segments, kept): (Vec<_>, Vec<_>) = timeline
+            .segments
+            .iter()
+            .copied()
+            .partition(|segment| is_unneeded(segment.name.revisions));
+        unneeded.extend(segments.iter().map(|segment| StoredObject {
+            path: segment.name.path(cluster),
+            bytes: segment.bytes,
+        }));
+        let kept = RevisionRange::join(kept.iter().map(|segment| segment.name.revisions));
+        let gone = RevisionRange::join(segments.iter().map(|segment| segment.name.revisions));
+        let gaps = kept
+            .windows(2)
+            .map(|around| RevisionRange { after: around[0].last, last: around[1].after });
+        notes.extend(
+            gaps.filter(|gap| gone.iter().any(|gone| gone.touches(*gap)))
+                .map(|gap| Verdict::Pruned.path(cluster, id, gap)),
+        );
+        let verdicts = timeline
+            .verdicts
+            .iter()
+            .filter(|(_, range)| !kept.iter().any(|kept| kept.touches(*range)));
+        unneeded.extend(verdicts.map(|(verdict, range)| StoredObject {
+            path: verdict.path(cluster, id, *range),
+            bytes: 0,
+        }));
+    }
+    OldHistory { objects: unneeded, notes }
+}
+
+/// A revision that is not above the one which the timeline had at that time, unless it had ended before.
+fn find_revision_at(timeline: &TimelineHistory, time: Timestamp) -> Option<Revision> {
+    timeline
+        .segments
+        .iter()
+        .filter(|segment| segment.name.until >= time)
+        .map(|segment| segment.name.revisions.after)
+        .min()
+}
+
+/// The revision of the oldest backup that stays by a rule. A pin is for one backup, not for all that came after it.
+fn find_oldest_kept(
+    timeline: &TimelineHistory,
+    listing: &Listing,
+    decisions: &[RetentionDecision],
+) -> Option<Revision> {
+    let is_rule = |reason: &RetentionReason| !matches!(reason, RetentionReason::Pinned { .. });
+    let kept: Vec<_> = decisions
+        .iter()
+        .filter(|decision| decision.keep && decision.reasons.iter().any(is_rule))
+        .map(|decision| decision.id)
+        .collect();
+    timeline
+        .bases(listing)
+        .into_iter()
+        .find(|base| kept.contains(&base.id()))
+        .map(|base| base.manifest.etcd.revision)
+}
+
+fn keep_backup(decisions: &mut [RetentionDecision], id: BackupId, reason: RetentionReason) {
+    for decision in decisions.iter_mut().filter(|decision| decision.id == id) {
+        if !std::mem::replace(&mut decision.keep, true) {
+            decision.reasons.clear();
+        }
+        decision.reasons.push(reason.clone());
+    }
+}

@@ -1,0 +1,80 @@
+//! The name of a segment, which follows from its bytes. Two objects of one name are the same, so an upload can be repeated.
+
+use super::{Block, RevisionRange, TimelineId};
+use jiff::{Timestamp, civil::DateTime, tz::Offset};
+use sha2::{Digest, Sha256};
+use std::fmt;
+
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.6fZ";
+
+/// What a segment covers. Names sort by timeline, then by their first revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SegmentName {
+    /// The timeline that it belongs to.
+    pub timeline: TimelineId,
+    /// The changes that it holds, without a gap.
+    pub revisions: RevisionRange,
+    /// The earliest time in it.
+    pub from: Timestamp,
+    /// The latest time in it.
+    pub until: Timestamp,
+    digest: u64,
+}
+
+impl SegmentName {
+    /// Names the segment that consists of these blocks, unless there are none.
+    pub fn of_blocks(blocks: &[Block]) -> Option<Self> {
+        let indexes = || blocks.iter().map(|block| &block.index);
+        let sha256 = blocks
+            .iter()
+            .fold(Sha256::new(), |sum, block| sum.chain_update(block.bytes()))
+            .finalize();
+        Some(Self {
+            timeline: blocks.first()?.index.timeline,
+            revisions: RevisionRange {
+                after: indexes().map(|index| index.after).min()?,
+                last: indexes().map(|index| index.revisions().last).max()?,
+            },
+            from: indexes()
+                .map(|index| index.times.first().copied().unwrap_or(index.until))
+                .min()?,
+            until: indexes().map(|index| index.until).max()?,
+            digest: u64::from_be_bytes(*sha256.first_chunk()?),
+        })
+    }
+
+    /// Reads a path below the folder `history`.
+    pub fn parse(path: &str) -> Option<Self> {
+        let (timeline, name) = path.split_once('/')?;
+        let mut parts = name.strip_suffix(".log")?.rsplitn(4, '-');
+        let parsed = Self {
+            timeline: TimelineId::from_name(timeline)?,
+            digest: u64::from_str_radix(parts.next()?, 16).ok()?,
+            until: parse_time(parts.next()?)?,
+            from: parse_time(parts.next()?)?,
+            revisions: RevisionRange::from_name(parts.next()?)?,
+        };
+        (parsed.to_string() == path).then_some(parsed)
+    }
+}
+
+impl fmt::Display for SegmentName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (from, until) = (format_time(self.from), format_time(self.until));
+        write!(
+            f,
+            "{}/{}-{from}-{until}-{:016x}.log",
+            self.timeline,
+            self.revisions.to_name(),
+            self.digest
+        )
+    }
+}
+
+pub(super) fn format_time(time: Timestamp) -> impl fmt::Display {
+    time.strftime(TIME_FORMAT)
+}
+
+pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
+    Offset::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, text).ok()?).ok()
+}

@@ -1,0 +1,80 @@
+//! Timelines. A new one begins when the cluster has another id, or no longer has the past that was recorded.
+
+use super::segment_name::{format_time, parse_time};
+use crate::{
+    ClusterName, Repository, RepositoryError,
+    layout::history_folder,
+    repository::{FORMAT, create_json, read_json},
+};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A Lifeboat that knows no history would prune the backups that history needs. It deletes nothing while there is a pin of a
+/// newer format, and says so. This is the name of such a pin.
+pub(crate) const GUARD_PIN: &str = "lifeboat-history";
+
+/// The name of a timeline. The time keeps apart timelines of the same number in different repositories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TimelineId {
+    /// Timelines of a cluster are counted from 1.
+    pub number: u32,
+    /// No backup from before this time belongs to it. It has whole microseconds.
+    pub began: Timestamp,
+}
+
+impl TimelineId {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        let (number, began) = name.split_once('-')?;
+        Some(Self { number: number.parse().ok()?, began: parse_time(began)? })
+    }
+}
+
+impl fmt::Display for TimelineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:04}-{}", self.number, format_time(self.began))
+    }
+}
+
+/// The object that begins a timeline.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimelineStart {
+    format: u32,
+    /// Its name.
+    #[serde(flatten)]
+    pub id: TimelineId,
+    /// The id of the cluster, hexadecimal.
+    pub cluster_id: String,
+    /// Why it began.
+    pub reason: String,
+}
+
+impl TimelineStart {
+    /// Describes a timeline that is to begin.
+    pub fn new(number: u32, began: Timestamp, cluster_id: String, reason: String) -> Self {
+        let began =
+            Timestamp::from_microsecond(began.as_microsecond()).expect("it was a timestamp");
+        Self { format: FORMAT, id: TimelineId { number, began }, cluster_id, reason }
+    }
+}
+
+impl Repository {
+    /// Begins a timeline. Of two who begin the same number, both get that of the first.
+    pub async fn begin_timeline(
+        &self,
+        cluster: &ClusterName,
+        start: &TimelineStart,
+    ) -> Result<TimelineStart, RepositoryError> {
+        let guard = serde_json::json!({"format": 2, "note": "This cluster has history, which needs its backups."});
+        let path = format!("{}timelines/{:04}.json", history_folder(cluster), start.id.number);
+        for (path, json) in [
+            (&format!("{cluster}/keep/{GUARD_PIN}.json"), guard),
+            (&path, serde_json::json!(start)),
+        ] {
+            create_json(self.store(), path, &json)
+                .await
+                .or_else(super::catalog::accept_existing)?;
+        }
+        read_json(self.store(), &path).await
+    }
+}
