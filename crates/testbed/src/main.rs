@@ -16,6 +16,8 @@ struct Arguments {
 enum Command {
     /// Fill a server with data
     Load(LoadArguments),
+    /// Send a number of puts, as fast as they are taken or at a rate
+    Puts(testbed::Puts),
     /// Write a data directory that has a long log and no database
     Log {
         data_dir: std::path::PathBuf,
@@ -73,6 +75,7 @@ struct ClusterArguments {
 fn main() -> Result<()> {
     match Arguments::parse().command {
         Command::Load(arguments) => load(&arguments),
+        Command::Puts(puts) => block_on(puts.send()),
         Command::Cluster(arguments) => cluster(arguments),
         Command::Log { data_dir, name, peer_url, bytes } => {
             println!("revision {}", testbed::write_long_log(&data_dir, &name, &peer_url, bytes)?);
@@ -80,6 +83,10 @@ fn main() -> Result<()> {
         }
         Command::KubeApi => kube_api(),
     }
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
 fn load(arguments: &LoadArguments) -> Result<()> {
@@ -90,8 +97,7 @@ fn load(arguments: &LoadArguments) -> Result<()> {
         connections: arguments.connections,
         seed: arguments.seed,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let written = runtime.block_on(load::write(&arguments.endpoint, &load))?;
+    let written = block_on(load::write(&arguments.endpoint, &load))?;
     println!("{} bytes in {} puts; {} deletes", written.bytes, written.puts, written.deletes);
     Ok(())
 }

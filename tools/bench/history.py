@@ -1,0 +1,228 @@
+"""The bench of history; `./bench history` starts it. `make_page` says how each row is measured."""
+
+import argparse
+import os
+import random
+import shutil
+import statistics
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from bench import LIFEBOAT, ROOT, etcd_version, lifeboat_version, machine, say
+from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
+from measure import Sample, Watcher, median, run
+
+PAGE = ROOT / "docs/history-performance.md"
+BATCH = 125  # etcd takes 128 operations in a transaction.
+KILLS_AT_ONCE = 5
+LOSS_RATE = 100
+LATENCY_RATE = 300
+CAPTURE_RATE = 5_000
+SMALL_VALUE_BYTES = 16
+
+# What is measured, the goal, and the result.
+Row = tuple[str, str, str]
+
+
+@dataclass
+class Scale:
+    """How much is done. The defaults are those of the page."""
+
+    base_keys: int = 100_000
+    events: int = 1_000_000
+    small_events: int = 10_000_000
+    kills: int = 100
+    runs: int = 3
+    seconds: float = 10
+
+
+SMOKE = Scale(base_keys=250, events=500, small_events=2_500, kills=1, runs=1, seconds=0.1)
+
+
+def record_puts(rig: Rig, requests: int, *flags: str) -> tuple[float, int]:
+    """Records the puts as history and removes etcd. Returns the seconds that etcd took, and the revision of the base."""
+    capture, base = rig.start_capture("--segment-age=1s"), rig.read_live_revision()
+    seconds = run(rig.make_puts_command(requests, *flags)).wall
+    rig.wait_until("capture", capture, lambda: rig.read_stored_revision() == base + requests)
+    rig.stop_capture(capture)
+    kill_all(rig.members)
+    shutil.rmtree(rig.folder / "m0")
+    return seconds, base
+
+
+def time_restore(rig: Rig, revision: int) -> Sample:
+    sample, restored = rig.restore_point(f"revision:{revision}")
+    if restored != revision:
+        raise SystemExit(f"revision {restored} was restored instead of {revision}")
+    return sample
+
+
+def measure_replay(scale: Scale) -> list[Row]:
+    with start_rig() as rig:
+        batched = run(rig.make_puts_command(scale.events // BATCH, f"--batch={BATCH}")).wall
+    with start_rig() as rig:
+        run(rig.make_puts_command(scale.base_keys // BATCH, f"--batch={BATCH}"))
+        single, base = record_puts(rig, scale.events)
+        alone, whole = (median([time_restore(rig, at) for _ in range(scale.runs)]).wall for at in (base, base + scale.events))
+    replay = max(whole - alone, 0.001)
+    parts = f"{whole:.2f} s, less {alone:.2f} s for the base"
+    return [
+        (f"replay of {scale.events:,} events of 1 KB", "≤ 4 s", f"**{replay:.2f} s**, {scale.events / 1000 / replay:.0f} MB/s ({parts})"),
+        ("the same events through etcd", "≥ 10 × as long", f"{single:.1f} s, **{single / replay:.1f} ×**"),
+        (f"the same values through etcd, {BATCH} to a revision", "", f"{batched:.1f} s, {batched / replay:.1f} ×"),
+    ]
+
+
+def kill_everything(delay: float) -> tuple[float, int]:
+    """Returns the seconds that are lost, and how many acknowledged writes still are with the member's disk."""
+    with start_rig() as rig:
+        capture, writer = rig.start_capture("--segment-age=1s"), rig.start_writer(LOSS_RATE, 600)
+        rig.wait_until("capture", capture, lambda: rig.read_stored_revision() > 1)
+        time.sleep(delay)
+        if writer.poll() is not None:
+            raise rig.describe_failure("writer")
+        killed = time.time()
+        kill_all([capture, *rig.members])
+        writer.wait()
+        answers = rig.read_answers()
+        _, restored = rig.restore_point("latest")
+        run([LIFEBOAT, "history", "fill", str(rig.folder / "m0"), *rig.repository])
+        _, filled = rig.restore_point("latest")
+    oldest_lost = min([killed, *(answer.time for answer in answers if answer.revision > restored)])
+    return killed - oldest_lost, sum(answer.revision > filled for answer in answers)
+
+
+def measure_loss(scale: Scale) -> list[Row]:
+    with ThreadPoolExecutor(KILLS_AT_ONCE) as pool:
+        seconds, writes = zip(*pool.map(kill_everything, [random.uniform(0, 2) for _ in range(scale.kills)]), strict=True)
+    lost = f"median **{statistics.median(seconds):.2f} s**, at most **{max(seconds):.2f} s**"
+    return [
+        (f"lost when everything is killed, {scale.kills} times", "median < 1 s, at most 2 s", lost),
+        ("the same with a member's disk left", "0 writes", f"**{sum(writes)} writes**"),
+    ]
+
+
+def time_puts(rig: Rig, watched: int, seconds: float) -> tuple[float, float, float]:
+    """Returns the p99 in milliseconds, and the share of a core that etcd and the capture have used."""
+    captures = [rig.start_capture(watched=watched)] if watched else []
+    began, of_etcd, of_capture = time.monotonic(), read_cpu_seconds(rig.members), read_cpu_seconds(captures)
+    latencies = [answer.latency * 1000 for answer in rig.write_steadily(LATENCY_RATE, seconds)]
+    wall = time.monotonic() - began
+    of_etcd, of_capture = read_cpu_seconds(rig.members) - of_etcd, read_cpu_seconds(captures) - of_capture
+    for capture in captures:
+        rig.stop_capture(capture)
+    return statistics.quantiles(latencies, n=100, method="inclusive")[-1], of_etcd / wall, of_capture / wall
+
+
+def measure_latency(scale: Scale) -> list[Row]:
+    titles = ["without a capture", "with one member watched", "with two members watched"]
+    runs: list[list[tuple[float, float, float]]] = [[] for _ in titles]
+    with start_rig(members=3) as rig:
+        # The database grows, so each round begins with another of the three.
+        for watched in ((first + step) % 3 for first in range(scale.runs) for step in range(3)):
+            runs[watched].append(time_puts(rig, watched, scale.seconds))
+    rows: list[Row] = []
+    for watched, title in enumerate(titles):
+        p99, of_etcd, of_capture = map(statistics.median, zip(*runs[watched], strict=True))
+        result = f"{p99:.2f} ms ({min(runs[watched])[0]:.2f}–{max(runs[watched])[0]:.2f}); CPU of etcd {of_etcd:.0%}"
+        if watched:
+            result = f"**{p99 / statistics.median(one[0] for one in runs[0]) - 1:+.0%}**, {result}, of the capture {of_capture:.0%}"
+        rows.append((f"p99 of a put {title}", "within 5%" if watched else "", result))
+    return rows
+
+
+def measure_capture_heap(scale: Scale) -> list[Row]:
+    with start_rig() as rig:
+        capture = rig.start_capture()
+        watcher, peaks, began = Watcher(capture.pid), [], time.monotonic()
+        watcher.start()
+        for _ in range(scale.runs):
+            rig.write_steadily(CAPTURE_RATE, scale.seconds)
+            peaks.append(f"{watcher.heap / 1024:.0f}")
+        rate = CAPTURE_RATE * scale.seconds * scale.runs / (time.monotonic() - began)
+        rig.stop_capture(capture)
+    result = f"**{watcher.heap / 1024:.0f} MiB** ({', '.join(peaks)} after each {scale.seconds} s; etcd took {rate:,.0f}/s)"
+    return [(f"heap of a capture at {CAPTURE_RATE:,} events/s", "≤ 64 MiB, flat", result)]
+
+
+def measure_replay_heap(scale: Scale) -> list[Row]:
+    requests = scale.small_events // BATCH
+    with start_rig() as rig:
+        _, base = record_puts(rig, requests, f"--batch={BATCH}", f"--value-size={SMALL_VALUE_BYTES}")
+        tenth, whole = time_restore(rig, base + requests // 10), time_restore(rig, base + requests)
+    result = f"**{whole.heap:.0f} MiB**, in {whole.wall:.1f} s ({tenth.heap:.0f} MiB for a tenth of them)"
+    return [(f"heap of a replay of {scale.small_events:,} events", "≤ 64 MiB, flat", result)]
+
+
+CASES = {
+    "replay": measure_replay,
+    "loss": measure_loss,
+    "latency": measure_latency,
+    "capture-heap": measure_capture_heap,
+    "replay-heap": measure_replay_heap,
+}
+
+
+def renew_lines(case: str, lines: list[str]) -> list[str]:
+    """The lines of the page's table, with those of one case replaced. Those of another machine are dropped."""
+    text = PAGE.read_text() if PAGE.exists() else ""
+    earlier = text.splitlines() if machine() in text else []
+    return [line for name in CASES for line in (lines if name == case else earlier) if line.startswith(f"| {name} |")]
+
+
+def make_page(lines: list[str], scale: Scale) -> str:
+    table = "\n".join(["| case | what | goal | measured |", "| --- | --- | --- | --- |", *lines])
+    return f"""# Performance of history
+
+What [history](history.md) costs, loses and takes to restore. `./bench history` writes this page, and `./bench history --only
+replay,loss` renews only those rows.
+
+{table}
+
+- **Machine**: {machine()}. etcd {etcd_version()} without TLS, the
+  writer and lifeboat {lifeboat_version()} (release build) share its cores and its disk. The repository is a folder there, not encrypted.
+- **Events** are puts to 100,000 keys in turn, each a revision of its own, with values of 1,000 bytes that compress to about a
+  quarter. etcd is never compacted. It has one member, unless more are named.
+- **Replay**: `lifeboat restore` of the last revision, less that of the base of {scale.base_keys:,} keys; medians of {scale.runs} runs.
+  *Through etcd* is the time in which the events were written, 64 at once, with the capture beside it. A replay that has to keep their
+  order would take longer. With {BATCH} to a revision and no capture, etcd is at its fastest, but the revisions are no longer the same.
+- **Loss**: {LOSS_RATE} puts a second, `--segment-age 1s`, {KILLS_AT_ONCE} clusters at once. etcd and the capture get SIGKILL at a random instant, and the
+  spool is not used. The loss is the age, at that instant, of the oldest acknowledged write above the restored revision. A bucket adds
+  the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
+- **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.runs} runs of {scale.seconds} s, in turn. CPU is
+  the share of one core, of all three members together. Neither a base nor HashKV falls into a run.
+- **Heap** is the peak of anonymous memory (`RssAnon`). The long replay has values of {SMALL_VALUE_BYTES} bytes, {BATCH} to a revision.
+"""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="./bench history")
+    parser.add_argument("--only", type=lambda text: text.split(","), default=list(CASES), metavar=",".join(CASES))
+    parser.add_argument("--no-write", action="store_true", help=f"leave docs/{PAGE.name} as it is")
+    parser.add_argument("--smoke", action="store_true", help="small, once, and nothing is written")
+    options = parser.parse_args()
+    if unknown := set(options.only) - set(CASES):
+        parser.error(f"no case is called {', '.join(unknown)}")
+    scale = SMOKE if options.smoke else Scale()
+
+    def run_case(case: str) -> None:
+        began = time.monotonic()
+        lines = [f"| {case} | {' | '.join(row)} |" for row in CASES[case](scale)]
+        print("\n".join(lines), flush=True)
+        say(f"history: {case} took {time.monotonic() - began:.0f} s")
+        if not (options.no_write or options.smoke):
+            PAGE.write_text(make_page(renew_lines(case, lines), scale))
+
+    if options.smoke:
+        # Its figures mean nothing, and most of its time is spent waiting.
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(run_case, options.only))
+        return
+    for case in options.only:
+        os.sync()
+        run_case(case)
+
+
+if __name__ == "__main__":
+    main()
