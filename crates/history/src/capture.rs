@@ -27,7 +27,13 @@ use etcd_live::one_line;
 use recording::{Recording, RecordingEnd};
 use repository::Repository;
 use spool::SegmentSpool;
-use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, pin::pin, time::Duration};
+use std::{
+    cell::{OnceCell, RefCell},
+    collections::BTreeMap,
+    convert::Infallible,
+    pin::pin,
+    time::Duration,
+};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -50,6 +56,13 @@ pub async fn capture(
         job,
         tell,
         spool: SegmentSpool::open(job)?,
+        repository_id: job
+            .backup_options
+            .known_repositories
+            .get(&job.target.name)
+            .cloned()
+            .map(OnceCell::from)
+            .unwrap_or_default(),
         spooled: Notify::new(),
         troubles: RefCell::default(),
     };
@@ -68,6 +81,8 @@ struct Capture<'j> {
     job: &'j CaptureJob,
     tell: &'j dyn Fn(CaptureEvent),
     spool: SegmentSpool,
+    /// The id of the repository, once it is known. None is made in its place if it is gone.
+    repository_id: OnceCell<String>,
     /// Wakes the upload.
     spooled: Notify,
     /// What fails at present, and when that was last told.

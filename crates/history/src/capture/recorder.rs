@@ -53,6 +53,11 @@ impl<'r> Recorder<'r> {
     ) -> Result<(), HistoryError> {
         let capture = self.recording.capture;
         capture.spool.clear_journal()?;
+        // The first segment shows at once that history has begun, however long the others are.
+        if self.joint.1 == 0 {
+            self.has_news = true;
+            self.cut_segment().await?;
+        }
         let [mut journal_due, mut segment_due] = [JOURNAL_EVERY, capture.job.options.segment_age]
             .map(|period| {
                 let mut ticks = interval_at(Instant::now() + period, period);

@@ -85,11 +85,11 @@ impl Capture<'_> {
         ended: Option<&(TimelineId, String)>,
     ) -> Result<BlockIndex, HistoryError> {
         let (cluster, target) = (&self.job.cluster, &self.job.target);
-        let known =
-            self.job.backup_options.known_repositories.get(&target.name).map(String::as_str);
+        let known = self.repository_id.get().map(String::as_str);
         let access = self.job.access(
             Repository::open_or_create_unless_known(target.store.clone(), live.time, known).await?,
         );
+        self.repository_id.get_or_init(|| access.repository.id().to_owned());
         backup::refuse_to_expose(cluster, target).await.map_err(Box::new)?;
         loop {
             let (catalog, listing) = access.list().await?;

@@ -140,11 +140,15 @@ impl Recording<'_> {
             connector: job.connector.clone(),
             endpoints: job.endpoints.clone(),
         });
+        let mut options = job.backup_options.clone();
+        options
+            .known_repositories
+            .insert(job.target.name.clone(), access.repository.id().to_owned());
         let backup = Job {
             cluster: job.cluster.clone(),
             source,
             targets: vec![job.target.clone()],
-            options: job.backup_options.clone(),
+            options,
         };
         let stored = store_base(&backup, self.wait_for_end()).await;
         if let Some(manifest) = capture.report(CaptureActivity::Base, stored) {

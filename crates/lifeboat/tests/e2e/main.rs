@@ -6,6 +6,7 @@
 
 mod auth;
 mod bad_input;
+mod capture;
 mod certificates;
 mod command_line;
 mod compatibility;

@@ -1,0 +1,395 @@
+//! History that is made of the recorded watches of real servers: replayed, proved, damaged and pruned.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use backup::Watcher;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use codec::{Encoding, Identities};
+use etcd_schema::{KeyValue, bucket};
+use history::{
+    BlockDraft, Change, Checkpoint, ChosenPoint, HistoryAccess, HistoryError, ProofOptions,
+    RevisionChanges,
+};
+use jiff::Timestamp;
+use repository::{
+    Repository,
+    history::{AuthState, BlockIndex, Mark, SegmentName, TimelineId, TimelineStart},
+    prune::{PruneOptions, PrunePlan},
+    retention::Policy,
+};
+use snapshot::{DigestRule, Snapshot, Verified};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use stores::Store;
+use testbed::fixtures::{VERSIONS, expected, fixture};
+use units::Revision;
+
+/// Here every revision is written in an hour of its own.
+fn time_of(revision: i64) -> Timestamp {
+    Timestamp::from_second(1_700_000_000 + revision * 3600).unwrap()
+}
+
+fn open_fixture(path: &str) -> Snapshot<Verified> {
+    Snapshot::open(&fixture(path)).unwrap().verify(DigestRule::Required, &mut drop).unwrap()
+}
+
+fn list_records(snapshot: &Snapshot<Verified>) -> Vec<bolt::Pair<'_>> {
+    snapshot.db().bucket(bucket::KEY).unwrap().unwrap().iter().map(Result::unwrap).collect()
+}
+
+fn read_watch(version: &str) -> BTreeMap<i64, RevisionChanges> {
+    let mut revisions = BTreeMap::<_, RevisionChanges>::new();
+    for line in std::fs::read_to_string(fixture(&format!("{version}/watch.jsonl"))).unwrap().lines()
+    {
+        let event: serde_json::Value = serde_json::from_str(line).unwrap();
+        let bytes = BASE64_STANDARD.decode(event["kv_b64"].as_str().unwrap()).unwrap();
+        let (kv, is_delete) = (KeyValue::parse(&bytes).unwrap(), event["type"] == "DELETE");
+        let record = if is_delete {
+            KeyValue { key: kv.key, ..KeyValue::default() }.encode()
+        } else {
+            bytes.clone()
+        };
+        revisions.entry(kv.mod_revision).or_default().changes.push(Change {
+            record: record.into(),
+            is_delete,
+            lease_ttl: 0,
+        });
+    }
+    revisions
+}
+
+/// An encrypted repository with a base at revision 360, and the changes up to 600 at hand.
+struct Archive {
+    folder: tempfile::TempDir,
+    access: HistoryAccess,
+    target: backup::Target,
+    timeline: TimelineId,
+    watch: BTreeMap<i64, RevisionChanges>,
+    last_state: Snapshot<Verified>,
+}
+
+impl Archive {
+    async fn new(version: &str) -> Self {
+        use age::secrecy::ExposeSecret;
+        let (folder, mut identities) = (tempfile::tempdir().unwrap(), Identities::none());
+        identities
+            .add(age::x25519::Identity::generate().to_string().expose_secret(), "the test")
+            .unwrap();
+        let (store, encoding) = (
+            Store::local(folder.path()),
+            Encoding { recipients: identities.recipients(), ..Encoding::default() },
+        );
+        let repository = Repository::open_or_create(store.clone(), time_of(0)).await.unwrap();
+        let (cluster, start) = (
+            "prod".parse().unwrap(),
+            TimelineStart::new(1, time_of(0), "c1".into(), "a test".into()),
+        );
+        repository.begin_timeline(&cluster, &start).await.unwrap();
+        let target = backup::Target { name: "test".into(), store, encoding, may_expose: false };
+
+        let etcd = r#"{"cluster_id": "c1", "revision": 0, "compact_revision": 0, "hash": 0, "total_key": 0, "live_keys": 0,
+            "hash_kv": {"hash": 0, "compact_revision": 0}}"#;
+        let snapshot = Arc::new(open_fixture(&format!("{version}/base.db")));
+        let source = backup::Source::Replayed {
+            snapshot,
+            base: serde_json::from_str(etcd).unwrap(),
+            dated: time_of(360),
+        };
+        let job = backup::Job {
+            cluster,
+            source,
+            targets: vec![target.clone()],
+            options: Default::default(),
+        };
+        assert_eq!(
+            backup::run(&job, &Watcher::none(), std::future::pending()).await.unwrap().failure(),
+            None
+        );
+
+        let access = HistoryAccess {
+            repository,
+            cluster: job.cluster,
+            identities,
+            spool_dir: folder.path().into(),
+        };
+        Self {
+            folder,
+            access,
+            target,
+            timeline: start.id,
+            watch: read_watch(version),
+            last_state: open_fixture(&format!("{version}/final.db")),
+        }
+    }
+
+    /// Stores a segment, with the hash that the server's own database has at its end.
+    async fn store(&self, after: i64, last: i64) -> SegmentName {
+        self.store_compacted(after, last, 202).await
+    }
+
+    async fn store_compacted(&self, after: i64, last: i64, compact_revision: i64) -> SegmentName {
+        let previous = BlockIndex {
+            timeline: self.timeline,
+            after: Revision(after),
+            times: Vec::new(),
+            until: time_of(after),
+            fingerprint: 0,
+            auth: AuthState::default(),
+        };
+        let mut draft = BlockDraft::after(&previous);
+        (after + 1..=last)
+            .for_each(|revision| draft.push(self.watch[&revision].clone(), time_of(revision)));
+        let keys = self.last_state.db().bucket(bucket::KEY).unwrap().unwrap();
+        let hash = etcd_schema::hash_kv(
+            || etcd_schema::records(&keys),
+            Some(compact_revision),
+            Some(last),
+        )
+        .unwrap()
+        .hash;
+        draft.content.checkpoints.push(Checkpoint {
+            revision: last,
+            compact_revision,
+            hash,
+            member_id: 1,
+        });
+        self.access
+            .repository
+            .write_segment(&self.access.cluster, &[draft.seal(&self.target.encoding).unwrap()])
+            .await
+            .unwrap()
+            .unwrap()
+    }
+
+    fn falsify(&mut self, revision: i64) {
+        let kv = KeyValue {
+            key: b"false",
+            create_revision: revision,
+            mod_revision: revision,
+            version: 1,
+            ..KeyValue::default()
+        };
+        self.watch
+            .get_mut(&revision)
+            .unwrap()
+            .changes
+            .push(Change { record: kv.encode().into(), ..Change::default() });
+    }
+
+    fn file_of(&self, segment: SegmentName) -> PathBuf {
+        self.folder.path().join(segment.path(&self.access.cluster))
+    }
+
+    async fn choose(&self, point: &str) -> Result<ChosenPoint, HistoryError> {
+        self.access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await
+    }
+
+    async fn restore(&self, point: &str) -> Result<Snapshot<Verified>, HistoryError> {
+        let chosen = self.choose(point).await?;
+        let fetched = self
+            .access
+            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .await?;
+        Ok(fetched.snapshot.verify(DigestRule::Required, &mut |finding| panic!("{finding}"))?)
+    }
+
+    async fn reach(&self, point: &str) -> i64 {
+        self.restore(point).await.unwrap().survey().revision().0
+    }
+
+    async fn verify(&self) -> Vec<String> {
+        let report = self.access.verify(ProofOptions { again: true, record: true }).await.unwrap();
+        report
+            .results
+            .iter()
+            .map(|(_, revisions, outcome)| format!("{outcome} {revisions}"))
+            .collect()
+    }
+
+    async fn make_base(&self) -> Option<i64> {
+        let made = self
+            .access
+            .make_base(self.target.clone(), Default::default(), std::future::pending())
+            .await;
+        made.unwrap().map(|manifest| manifest.etcd.revision.0)
+    }
+
+    /// Returns the revisions of the backups that are left.
+    async fn prune(&self, keep_last: u32, keep_history: Option<&str>, now: Timestamp) -> Vec<i64> {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        let policy = Policy {
+            keep_last,
+            keep_history: keep_history.map(|span| span.parse().unwrap()),
+            ..Policy::default()
+        };
+        let plan = PrunePlan::new(repository, cluster, &policy, now, PruneOptions::default())
+            .await
+            .unwrap();
+        assert!(plan.execute(repository, drop).await.unwrap().is_complete());
+        repository
+            .backups(cluster)
+            .await
+            .unwrap()
+            .backups
+            .iter()
+            .rev()
+            .map(|backup| backup.manifest.etcd.revision.0)
+            .collect()
+    }
+}
+
+#[tokio::test]
+async fn a_base_and_the_watch_are_the_servers_database_byte_for_byte() {
+    for version in VERSIONS.into_iter().chain(["3.7.4"]) {
+        let archive = Archive::new(version).await;
+        for (after, last) in [(360, 450), (400, 420), (440, 600)] {
+            archive.store(after, last).await;
+        }
+        assert!(
+            list_records(&archive.restore("latest").await.unwrap())
+                == list_records(&archive.last_state),
+            "{version}"
+        );
+        for answer in expected(version).final_.hashkv.iter().filter(|answer| answer.revision >= 360)
+        {
+            let restored = archive.restore(&format!("revision:{}", answer.revision)).await.unwrap();
+            assert_eq!(restored.hash_kv(None).unwrap().hash, answer.hash, "{version}");
+        }
+        assert_eq!(archive.verify().await, ["proved revisions 361 to 600"]);
+    }
+}
+
+#[tokio::test]
+async fn a_point_is_never_passed_and_the_revision_is_raised_above_all_that_was_recorded() {
+    let archive = Archive::new("3.6.14").await;
+    archive.store(360, 450).await;
+    archive.store(500, 600).await;
+    let just_before = time_of(400) - jiff::SignedDuration::from_micros(1);
+    for (point, revision, is_exact) in [
+        (format!("time:{}", time_of(400)), 400, true),
+        (format!("time:{just_before}"), 399, true),
+        (format!("time:{}", time_of(9000)), 450, false),
+        ("revision:360".to_owned(), 360, true),
+        ("revision:550".to_owned(), 450, false),
+        ("360-".to_owned(), 360, true),
+    ] {
+        let chosen = archive.choose(&point).await.unwrap();
+        assert_eq!((chosen.revision().0, chosen.is_exact), (revision, is_exact), "{point}");
+        assert_eq!(
+            (chosen.revision().saturating_add(chosen.widen_bump(7)), chosen.widen_bump(0)),
+            (Revision(607), 0)
+        );
+    }
+    for absent in ["revision:359", "mark:none", "before-delete:none", "before:none@400"] {
+        archive.choose(absent).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn segments_that_differ_are_both_named() {
+    let mut archive = Archive::new("3.6.14").await;
+    let first = archive.store(360, 450).await;
+    archive.falsify(430);
+    let second = archive.store(420, 600).await;
+    assert_eq!(
+        archive.restore("latest").await.unwrap_err().to_string(),
+        format!("segment {first} and segment {second} differ in revision 430")
+    );
+    assert_eq!(archive.verify().await, ["damaged revision 430"]);
+    assert_eq!(archive.reach("latest").await, 429);
+}
+
+#[tokio::test]
+async fn a_change_that_etcd_never_had_is_found_by_its_hash() {
+    let mut archive = Archive::new("3.6.14").await;
+    archive.falsify(480);
+    for (after, last) in [(360, 450), (450, 500), (500, 600)] {
+        archive.store(after, last).await;
+    }
+    assert!(matches!(
+        archive.restore("revision:520").await,
+        Err(HistoryError::WrongHash { revision: Revision(500), .. })
+    ));
+    assert_eq!(
+        archive.verify().await,
+        ["proved revisions 361 to 450", "damaged revisions 451 to 600"]
+    );
+    assert_eq!(archive.reach("latest").await, 450);
+    assert!(archive.access.read_status().await.unwrap().holes().next().unwrap().is_damage);
+}
+
+#[tokio::test]
+async fn damage_stops_restores_until_the_segment_is_put_back() {
+    let archive = Archive::new("3.6.14").await;
+    archive.store(360, 450).await;
+    let file = archive.file_of(archive.store(450, 500).await);
+    archive.store(500, 600).await;
+    let whole = std::fs::read(&file).unwrap();
+    std::fs::write(&file, &whole[..whole.len() / 2]).unwrap();
+    for point in ["latest", &format!("time:{}", time_of(470))] {
+        assert!(
+            archive.restore(point).await.unwrap_err().to_string().contains("beyond revision 450")
+        );
+    }
+    assert_eq!(archive.verify().await, ["damaged revisions 451 to 500"]);
+    assert_eq!(archive.reach("latest").await, 450);
+
+    std::fs::write(&file, whole).unwrap();
+    assert_eq!(archive.verify().await, ["proved revisions 361 to 600"]);
+    assert_eq!(archive.reach("latest").await, 600);
+}
+
+#[tokio::test]
+async fn compactions_are_repeated_and_what_they_hide_from_every_hash_is_not_called_proved() {
+    let archive = Archive::new("3.6.14").await;
+    archive.store(360, 400).await;
+    archive.store_compacted(400, 500, 450).await;
+    archive.store_compacted(500, 600, 490).await;
+    assert_eq!(
+        archive.verify().await,
+        [
+            "proved revisions 361 to 400",
+            "unproved revisions 401 to 450",
+            "proved revisions 451 to 600"
+        ]
+    );
+    let restored = archive.restore("latest").await.unwrap();
+    assert_eq!(restored.survey().meta.compact_revision(), Some(490));
+    assert_eq!(restored.live_keys().unwrap(), archive.last_state.live_keys().unwrap());
+    assert!(list_records(&restored).len() < list_records(&archive.last_state).len());
+}
+
+#[tokio::test]
+async fn pruning_keeps_the_span_the_marks_and_what_a_restore_holds() {
+    let (archive, now) = (Archive::new("3.6.14").await, Timestamp::now());
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    for last in (370..=600).step_by(10) {
+        archive.store(last - 10, last).await;
+        if [420, 480, 540, 580].contains(&last) {
+            assert_eq!([archive.make_base().await, archive.make_base().await], [Some(last), None]);
+        }
+    }
+    let name = "early".parse().unwrap();
+    archive.access.mark_point(&name, &"revision:375".parse().unwrap()).await.unwrap();
+    let held = archive.choose("revision:435").await.unwrap().backup.id();
+    repository
+        .hold_history(cluster, held, Mark::new(archive.timeline, Revision(435), now))
+        .await
+        .unwrap();
+
+    assert_eq!(archive.prune(0, None, now).await, [360, 420, 480, 540, 580]);
+    assert_eq!(archive.reach("revision:405").await, 405);
+    assert_eq!(archive.prune(1, Some("2d"), now).await, [360, 420, 540, 580]);
+    for (point, revision) in
+        [("mark:early", 375), ("revision:405", 380), ("revision:435", 435), ("revision:552", 552)]
+    {
+        assert_eq!(archive.reach(point).await, revision);
+    }
+    assert_eq!(archive.access.read_status().await.unwrap().holes().count(), 0);
+
+    repository.remove_mark(cluster, &name).await.unwrap();
+    assert_eq!(archive.prune(1, None, now + jiff::SignedDuration::from_hours(25)).await, [580]);
+    assert_eq!(archive.access.read_status().await.unwrap().segments, 3);
+    assert!(
+        list_records(&archive.restore("latest").await.unwrap())
+            == list_records(&archive.last_state)
+    );
+}

@@ -1,0 +1,128 @@
+//! From a capture to a running cluster: marks, deletions, leases, users and timelines.
+
+use super::{RunningCapture, read_status, run};
+use testbed::{Cluster, Etcd, Run, Security};
+
+fn restore_in_place(cluster: &mut Cluster, point: &str) -> Run {
+    cluster.kill_all();
+    cluster.set_data_aside();
+    let restored = run(cluster, &format!("restore --all-members data --at {point}")).ok();
+    cluster.start_all();
+    restored
+}
+
+#[test]
+fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
+    let mut cluster = Cluster::builder(Etcd::V3_7).members(1).start();
+    cluster.write_sample();
+    run(&cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok();
+    let lease = cluster.grant_lease(7_777);
+    cluster.etcdctl(["put", "shop/lock", "held", "--lease", &lease]);
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    let marked = run(&cluster, "history mark calm --wait 4m -w json").ok().json();
+    assert_eq!(marked["revision"], cluster.revision());
+    assert!(!capture.read_log().contains("made the base"), "the backup that was there is the base");
+    cluster.put("shop/cart", "full");
+    let (revision, keys) = (cluster.revision(), cluster.keys_at(0));
+    cluster.etcdctl(["del", "--prefix", "shop/"]);
+    cluster.put("later", "write");
+    let recorded = cluster.revision();
+    capture.wait_until_stored(&cluster, recorded);
+    run(&cluster, "history mark calm --at latest").code_is(5);
+    let plan = |point: &str| {
+        run(&cluster, &format!("restore --all-members other --dry-run -w json --at {point}"))
+            .ok()
+            .json()
+    };
+    assert_eq!(plan("mark:calm")["revision"], marked["revision"]);
+    assert_eq!(plan(&format!("before:shop/cart@{revision}"))["revision"], revision - 1);
+
+    restore_in_place(&mut cluster, "before-delete:shop/cart")
+        .stderr_has(&[&format!("restoring prod at revision {revision},")]);
+    assert!(cluster.keys_at(0) == keys);
+    assert_eq!(cluster.revision(), recorded + 1_000_000_000);
+    assert!(cluster.etcdctl(["lease", "timetolive", &lease]).stdout.contains("TTL(7777s)"));
+
+    capture.wait_for_line("timeline 2 begins: the cluster has the new id");
+    capture.wait_for_line("made the base");
+    cluster.put("after", "the restore");
+    let keys = cluster.keys_at(0);
+    capture.wait_until_stored(&cluster, cluster.revision());
+    capture.stop();
+    run(&cluster, "verify --all").ok();
+    restore_in_place(&mut cluster, "latest");
+    assert!(cluster.keys_at(0) == keys);
+}
+
+#[test]
+fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() {
+    let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    for (key, writes, reason) in [
+        ("a", 3, "1 begins: the first capture"),
+        ("b", 5, "2 begins: the cluster's"),
+        ("c", 0, "3 begins: the cluster's revision went back"),
+    ] {
+        let write = |count| (0..count).for_each(|_| cluster.put(key, "value"));
+        // The first base is empty, so that only the recorded changes can tell the first two lives apart.
+        write(if key == "a" { 0 } else { writes });
+        let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+        capture.wait_for_line(reason);
+        capture.wait_for_line("made the base");
+        write(writes);
+        run(&cluster, &format!("history mark {key} --wait 4m")).ok();
+        capture.wait_until_stored(&cluster, cluster.revision());
+        capture.stop();
+        cluster.kill_all();
+        cluster.set_data_aside();
+        cluster.start_all();
+    }
+    run(&cluster, "verify --all").ok();
+    restore_in_place(&mut cluster, "latest").stderr_has(&["this is timeline 2, but timeline 3"]);
+    assert_eq!(
+        cluster.etcdctl(["get", "", "--prefix"]).stdout,
+        "b\nvalue\n",
+        "an etcd that came up empty is not the latest"
+    );
+}
+
+#[test]
+fn new_users_bring_a_new_base_and_a_dead_token_a_new_login() {
+    const USER: &str = "--user=root:secret";
+    Etcd::for_each_release(|release| {
+        let mut cluster = Cluster::builder(release)
+            .members(1)
+            .security(Security::Plain)
+            .flag("--bcrypt-cost=4")
+            .start();
+        let capture = RunningCapture::start(&cluster, &format!("--segment-age 1s {USER}"));
+        capture.wait_for_line("made the base");
+        for line in
+            ["role add root", "user add root:secret", "user grant-role root root", "auth enable"]
+        {
+            cluster.etcdctl(line.split(' '));
+        }
+        cluster.etcdctl([USER, "put", "a", "1"]);
+        capture.wait_for_line("only a snapshot has the new users and roles");
+        cluster.kill(0);
+        cluster.start(0);
+        cluster.etcdctl([USER, "put", "b", "2"]);
+        capture.wait_until_stored(&cluster, 3);
+        assert!(!capture.read_log().contains("secret"));
+    });
+}
+
+#[test]
+fn a_hole_is_filled_from_the_log_of_a_running_member() {
+    let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    RunningCapture::start(&cluster, "--segment-age 1s").wait_until_stored(&cluster, 1);
+    let revision = cluster.write_sample();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s --fill-from data/m1");
+    capture.wait_for_line("filled in revisions 2 to");
+    capture.wait_until_stored(&cluster, revision);
+    assert_eq!(read_status(&cluster)["timelines"][0]["holes"], serde_json::json!([]));
+    run(&cluster, "verify --all").ok();
+    let foreign = testbed::fixtures::killed("3.6.14");
+    run(&cluster, &format!("history fill {}", foreign.path().display()))
+        .code_is(1)
+        .stderr_has(&["of another cluster"]);
+}
