@@ -109,7 +109,11 @@ impl Capture<'_> {
                 pause = Backoff::up_to(PAUSE_MAX);
             }
             let resuming = async {
-                pause.wait().await;
+                if ended.is_some() {
+                    pause.wait().await;
+                } else {
+                    sleep(Duration::from_secs(1)).await;
+                }
                 self.retry(CaptureActivity::Resume, async || self.find_start(ended.as_ref()).await)
                     .await
             };

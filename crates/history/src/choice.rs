@@ -178,6 +178,7 @@ impl HistoryAccess {
         let Some((stretch, revision)) = located else { return Ok(found) };
         let is_as_near = match *target {
             Target::Revision(_) => revision >= found.revision(),
+            Target::Time(time) if time <= stretch.until() => true,
             _ if is_of_timeline(stretch) => revision >= found.revision(),
             Target::Newest if found.fallen.is_some() => revision >= found.revision(),
             _ => stretch.until() >= found.backup.dated,
@@ -240,7 +241,8 @@ impl HistoryAccess {
         stretch: &Stretch<'_>,
         time: Timestamp,
     ) -> Result<Revision, HistoryError> {
-        let backed_up = stretch.bases.iter().filter(|base| base.manifest.started <= time);
+        // A snapshot may have writes from after its start.
+        let backed_up = stretch.bases.iter().filter(|base| base.manifest.finished <= time);
         let mut known = backed_up
             .map(|base| base.manifest.etcd.revision)
             .fold(stretch.revisions.after, Ord::max);
@@ -288,24 +290,20 @@ impl HistoryAccess {
         let indexes = self
             .read_indexes(timeline.start.id, RevisionRange { after: revision, last: revision })
             .await?;
-        let find_time = |wanted| {
-            indexes
-                .iter()
-                .flat_map(|index| index.dated_revisions())
-                .filter(|(revision, _)| *revision == wanted)
-                .map(|(_, time)| time)
-                .min()
-        };
-        let backed_up = stretch
+        let dated = indexes
+            .iter()
+            .flat_map(|index| index.dated_revisions())
+            .filter(|(found, _)| *found == revision);
+        let next_base = stretch
             .bases
             .iter()
-            .find(|base| base.manifest.etcd.revision >= revision)
-            .map(|base| base.manifest.started);
-        let received = find_time(revision)
-            .into_iter()
-            .chain(backed_up)
-            .min()
-            .unwrap_or_else(|| stretch.until());
+            .map(|base| &base.manifest)
+            .find(|base| base.etcd.revision >= revision);
+        let received = match dated.map(|(_, time)| time).min() {
+            // A backup may have had it before a capture caught up with it.
+            Some(time) => next_base.map_or(time, |base| time.min(base.finished)),
+            None => next_base.map_or_else(|| stretch.until(), |base| base.started),
+        };
         let idle = indexes
             .iter()
             .filter(|index| index.revisions().last == revision)

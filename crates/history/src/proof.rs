@@ -11,7 +11,7 @@ use etcd_schema::{
 };
 use repository::{
     BackupId, Manifest,
-    history::{RevisionRange, TimelineHistory, TimelineId, Verdict},
+    history::{RevisionRange, TimelineHistory, TimelineId, TimelineStatus, Verdict},
 };
 use std::fmt;
 use units::Revision;
@@ -41,7 +41,7 @@ pub enum ProofOutcome {
 pub struct ProofReport {
     /// The revisions that were looked at, the oldest first.
     pub results: Vec<(TimelineId, RevisionRange, ProofOutcome)>,
-    /// Damage that costs no revision, and verdicts that could not be noted.
+    /// Holes, damage that costs no revision, and verdicts that could not be noted.
     pub warnings: Vec<String>,
 }
 
@@ -81,6 +81,13 @@ impl HistoryAccess {
         };
         let listing = self.repository.backups(&self.cluster).await?;
         for timeline in &catalog.timelines {
+            report.warnings.extend(
+                TimelineStatus::new(timeline, &listing)
+                    .holes
+                    .iter()
+                    .filter(|hole| !(hole.is_damage && options.again))
+                    .map(ToString::to_string),
+            );
             // What was found damaged may have been put back from a copy.
             let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
             let (stretches, damaged) =

@@ -3,7 +3,7 @@
 //! ```text
 //!   bucket     what becomes of it
 //!   key        the records of the base, then one for each change
-//!   lease      the leases that keys are attached to at the end; a watch does not show the others come and go
+//!   lease      the leases that have keys at the end, and those of the base that were never seen with one
 //!   meta       as in the base, but that no raft log continues it
 //!   others     as in the base
 //! ```
@@ -12,11 +12,11 @@ use crate::{HistoryError, RevisionChanges};
 use bolt::{Bucket, Builder, Db, Mapped, Options};
 use data_dir::GUESSED_TTL_SECONDS;
 use etcd_schema::{
-    KeyValue, Lease, Meta, RecordRevision, RevisionKey, bucket,
+    KeyValue, Lease, Meta, ReadError, RecordRevision, RevisionKey, bucket,
     compaction::{Dropped, TombstoneAtRevision, dropped_by_compaction},
     lease_key, records,
 };
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use snapshot::{Fetched, Output, Snapshot};
 use std::{
     collections::BTreeMap,
@@ -40,6 +40,8 @@ pub(crate) struct RecordWriter {
     builder: Builder<Output>,
     /// The lease of each living key that has one, and its TTL if a change has told it.
     leased_keys: HashMap<Box<[u8]>, (i64, i64)>,
+    /// The leases of the base that no living key has had since. A watch does not show whether they have ended.
+    unused_leases: HashSet<i64>,
 }
 
 impl ReplayedDatabase {
@@ -73,7 +75,8 @@ impl ReplayedDatabase {
         let output = Output::of_temporary(file.try_clone().map_err(&failed)?, base.size());
         let builder =
             Builder::new(output, Options { page_size: base.page_size(), ..Options::default() })?;
-        let mut writer = RecordWriter { builder, leased_keys: HashMap::new() };
+        let mut writer =
+            RecordWriter { builder, leased_keys: HashMap::new(), unused_leases: HashSet::new() };
         let (mut append, mut guessed_leases) = (Some(append), 0);
         // Buckets come in the order of their names, so all records are known before the leases.
         for source in base.buckets() {
@@ -82,6 +85,7 @@ impl ReplayedDatabase {
             match source.name() {
                 bucket::KEY => {
                     writer.copy_records(&source, compact_to)?;
+                    writer.find_unused_leases(base).map_err(HistoryError::of_records)?;
                     append.take().map_or(Ok(()), |append| append(&mut writer))?;
                 }
                 bucket::LEASE => guessed_leases = writer.write_leases(&source)?,
@@ -142,6 +146,7 @@ impl RecordWriter {
     fn put_record(&mut self, key: &[u8], value: &[u8], lease_ttl: i64) -> Result<(), HistoryError> {
         let kv = KeyValue::parse(value).map_err(HistoryError::of_records)?;
         if kv.lease != 0 {
+            self.unused_leases.remove(&kv.lease);
             self.leased_keys.insert(kv.key.into(), (kv.lease, lease_ttl));
         } else if !self.leased_keys.is_empty() {
             self.leased_keys.remove(kv.key);
@@ -169,9 +174,20 @@ impl RecordWriter {
         Ok(())
     }
 
+    fn find_unused_leases(&mut self, base: &Db<'_>) -> Result<(), ReadError> {
+        for row in base.bucket(bucket::LEASE)?.iter().flat_map(Bucket::iter) {
+            self.unused_leases.insert(Lease::parse(row?.1)?.id);
+        }
+        for (lease, _) in self.leased_keys.values() {
+            self.unused_leases.remove(lease);
+        }
+        Ok(())
+    }
+
     /// Returns how many TTLs had to be guessed.
     fn write_leases(&mut self, of_base: &Bucket<'_>) -> Result<usize, HistoryError> {
         let mut leases: Vec<_> = std::mem::take(&mut self.leased_keys).into_values().collect();
+        leases.extend(self.unused_leases.iter().map(|id| (*id, 0)));
         leases.sort_by_key(|(id, ttl)| (lease_key(*id), std::cmp::Reverse(*ttl)));
         leases.dedup_by_key(|(id, _)| *id);
         let mut guessed = 0;

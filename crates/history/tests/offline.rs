@@ -393,3 +393,40 @@ async fn pruning_keeps_the_span_the_marks_and_what_a_restore_holds() {
             == list_records(&archive.last_state)
     );
 }
+
+#[tokio::test]
+async fn history_of_format_1_is_read_and_proved() {
+    let folder = tempfile::tempdir().unwrap();
+    testbed::Tool::new("tar")
+        .run([
+            "-xf".as_ref(),
+            fixture("history-format-1.tar.gz").as_path(),
+            "-C".as_ref(),
+            folder.path(),
+        ])
+        .ok();
+    let repository = Repository::open(Store::local(folder.path().join("repo"))).await.unwrap();
+    let access = HistoryAccess {
+        repository,
+        cluster: "prod".parse().unwrap(),
+        identities: Identities::none(),
+        spool_dir: folder.path().into(),
+    };
+    for (point, revision) in [("mark:m", 14), ("before-delete:k2", 14), ("latest", 30)] {
+        let chosen =
+            access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await.unwrap();
+        let fetched = access
+            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .await
+            .unwrap();
+        assert_eq!(
+            fetched.snapshot.walk(&mut drop).unwrap().survey().revision(),
+            Revision(revision)
+        );
+    }
+    let report = access.verify(ProofOptions { again: true, record: false }).await.unwrap();
+    assert_eq!(
+        (report.results[0].1.last, &report.results[0].2),
+        (Revision(16), &history::ProofOutcome::Proved)
+    );
+}

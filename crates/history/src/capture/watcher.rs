@@ -5,7 +5,7 @@ use super::{
     recording::{Observation, Recording, RecordingEnd},
 };
 use crate::{Change, RevisionChanges};
-use etcd_live::{Connection, Endpoint, LiveError, WatchBatch, WatchedChange};
+use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchedChange};
 use etcd_schema::MemberId;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -209,6 +209,10 @@ impl MemberWatcher<'_> {
             let newest = match recording.ask_newest(&connection).await {
                 // A running watch outlives its token, its role and its user, and is worth keeping.
                 Err(error) if error.is_denied() => self.log_in_again(connection.endpoint()).await,
+                // So it is during an election. If the member is cut off, it ends the watch itself.
+                Err(error) if matches!(error.refusal(), Some(Refusal::NoAgreement(_))) => {
+                    Err(error)
+                }
                 newest => Ok(newest?),
             };
             let Some(newest) = recording.capture.report(CaptureActivity::AskRevision, newest)

@@ -2,7 +2,8 @@
 //!
 //! With `keep-history`, every point of that span can be restored. The span ends with the last thing that was recorded, so a
 //! capture that has stopped costs no history. Without it, history reaches back to the oldest backup that other rules keep.
-//! Marks, the holds of running restores and the latest point are kept in any case.
+//! Marks, the holds of running restores and the latest point are kept in any case. So is the highest revision of a cluster that
+//! has gone back, until somebody says that it began anew.
 
 use super::{HistoryCatalog, RevisionRange, TimelineHistory, Verdict, mark::mark_path};
 use crate::{
@@ -47,8 +48,12 @@ pub(crate) fn plan_retention(
     for timeline in &catalog.timelines {
         let (id, stretches) = (timeline.start.id, timeline.stretches(listing));
         let mut needed = Vec::new();
-        let is_current = timeline.last_segment().map(|last| last.until) == end;
-        let latest = is_current
+        let keeps_latest = timeline.last_segment().is_some_and(|last| {
+            let is_given_up = listing.began_anew.iter().any(|first| first.started() > id.began);
+            Some(last.until) == end
+                || last.revisions.last == catalog.highest_revision() && !is_given_up
+        });
+        let latest = keeps_latest
             .then(|| stretches.last().map_or(Revision::UNSET, |last| last.revisions.last));
         let oldest = match cutoff {
             Some(cutoff) => find_revision_at(timeline, cutoff),
@@ -67,6 +72,13 @@ pub(crate) fn plan_retention(
                 });
             }
         }
+        // A backup whose manifest cannot be read at present may be the base of what follows it.
+        let unknown = listing
+            .unreadable
+            .iter()
+            .filter(|folder| !folder.error.is_damage())
+            .map(|folder| Revision::UNSET.saturating_add(folder.id.at_least()));
+        needed.extend(unknown.min().map(|after| RevisionRange { after, last: Revision::MAX }));
         let bases = timeline.bases(listing);
         for (name, mark) in marks.iter().filter(|(_, mark)| mark.timeline == id) {
             let nearest =

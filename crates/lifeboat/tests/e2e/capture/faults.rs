@@ -116,6 +116,8 @@ fn write_through_faults(cluster: &mut Cluster) -> BTreeMap<(i64, i64), u32> {
     capture.stop();
     assert_ne!(read_status(cluster)["timelines"][0]["holes"], serde_json::json!([]));
     writers[0].run(10);
+    // A follower may answer a write before it has logged it, but not the request after that.
+    writers[0].delete("no such key", "");
     cluster.kill_all();
     run(cluster, "history fill data/m1").ok();
     assert_eq!(

@@ -1,6 +1,7 @@
 //! From a capture to a running cluster: marks, deletions, leases, users and timelines.
 
 use super::{RunningCapture, read_status, run};
+use std::collections::BTreeSet;
 use testbed::{Cluster, Etcd, Run, Security};
 
 fn restore_in_place(cluster: &mut Cluster, point: &str) -> Run {
@@ -9,6 +10,10 @@ fn restore_in_place(cluster: &mut Cluster, point: &str) -> Run {
     let restored = run(cluster, &format!("restore --all-members data --at {point}")).ok();
     cluster.start_all();
     restored
+}
+
+fn list_leases(cluster: &Cluster) -> BTreeSet<String> {
+    cluster.etcdctl(["lease", "list"]).stdout.lines().map(str::to_owned).collect()
 }
 
 #[test]
@@ -23,6 +28,7 @@ fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
     assert_eq!(marked["revision"], cluster.revision());
     assert!(!capture.read_log().contains("made the base"), "the backup that was there is the base");
     cluster.put("shop/cart", "full");
+    let leases = list_leases(&cluster);
     let (revision, keys) = (cluster.revision(), cluster.keys_at(0));
     cluster.etcdctl(["del", "--prefix", "shop/"]);
     cluster.put("later", "write");
@@ -41,6 +47,7 @@ fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
         .stderr_has(&[&format!("restoring prod at revision {revision},")]);
     assert!(cluster.keys_at(0) == keys);
     assert_eq!(cluster.revision(), recorded + 1_000_000_000);
+    assert_eq!(list_leases(&cluster), leases);
     assert!(cluster.etcdctl(["lease", "timetolive", &lease]).stdout.contains("TTL(7777s)"));
 
     capture.wait_for_line("timeline 2 begins: the cluster has the new id");
@@ -77,6 +84,8 @@ fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() 
         cluster.start_all();
     }
     run(&cluster, "verify --all").ok();
+    run(&cluster, "history mark b --remove").ok();
+    run(&cluster, "prune --keep-last 1").ok();
     restore_in_place(&mut cluster, "latest").stderr_has(&["this is timeline 2, but timeline 3"]);
     assert_eq!(
         cluster.etcdctl(["get", "", "--prefix"]).stdout,
