@@ -27,7 +27,7 @@ use etcd_schema::{Member, MemberId};
 use exchange::{Exchange, Folders, MemberFile};
 use raft_files::{NewLog, find_starting_point};
 use restore::Room;
-use snapshot::{DigestRule, Finding, Snapshot};
+use snapshot::{Finding, Snapshot};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -103,7 +103,7 @@ pub fn repair(
     let (path, mut file) = exchange.create(&MemberFile::database())?;
     write_database(member, &database, &mut file, &path, interrupted)?;
     Snapshot::of_file(&path, &file)
-        .and_then(|built| built.verify(DigestRule::Skip, on_finding))
+        .and_then(|built| built.check_records(on_finding))
         .map_err(OfflineError::Unsound)?;
     new_log.iter().try_for_each(|log| log.write(&mut exchange))?;
     exchange.keep_old_files()?;

@@ -251,6 +251,12 @@ impl Snapshot<Fetched> {
         self.into_state(Fetched { known: Some(digests) })
     }
 
+    /// Checks every page and record of a database that was just written, and has no digest to compare.
+    pub fn check_records(&self, on_finding: &mut dyn FnMut(Finding)) -> Result<(), SnapshotError> {
+        self.prefetch()?;
+        self.survey(Depth::Records, on_finding).map(drop)
+    }
+
     fn into_state<S>(self, state: S) -> Snapshot<S> {
         let Self { path, file, mapped, temporary, .. } = self;
         Snapshot { path, file, mapped, temporary, state }
