@@ -180,8 +180,10 @@ pub async fn fetch_backup_into(
     let write = |source| FetchError::Write { dir: dir.to_owned(), source };
     let filled = file.try_clone().map_err(write)?;
     let output = Output::of_temporary(filled, manifest.db.bytes);
+    // Mostly the file stays, as the database of a member or as an export.
+    let syncing = output.sync_in_background().map_err(write)?;
     let read = codec::download(store, &path, &expected, identities, output, progress).await?;
-    read.output.finish().map_err(write)?;
+    read.output.finish().and_then(|()| syncing.finish()).map_err(write)?;
     let name = PathBuf::from(format!("{}/{path}", store.url().trim_end_matches('/')));
     let snapshot = Snapshot::of_temporary(&name, file)?;
     Ok(match known_digests(manifest, &snapshot) {

@@ -37,9 +37,9 @@ pub use seal::{Identities, Recipients, SealError, SecretString};
 use advice::{Advice, Explain, FailureKind, advise};
 use bridge::CodecThread;
 use frames::PassError;
+use ring::digest::{Context, SHA256};
 use seal::{Opener, Sealer};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::fmt;
 use std::io::{self, Read, Write};
 use stores::{ObjectWriter, Store, StoreError};
@@ -493,14 +493,14 @@ fn check_digest(
 /// Counts and digests what goes through.
 struct DigestingStream<T> {
     inner: T,
-    sha256: Sha256,
+    sha256: Context,
     bytes: u64,
     bytes_max: Option<u64>,
 }
 
 impl<T> DigestingStream<T> {
     fn new(inner: T) -> Self {
-        Self { inner, sha256: Sha256::new(), bytes: 0, bytes_max: None }
+        Self { inner, sha256: Context::new(&SHA256), bytes: 0, bytes_max: None }
     }
 
     /// Refuses what goes beyond.
@@ -510,8 +510,8 @@ impl<T> DigestingStream<T> {
 
     /// Ends the digest, and returns it with the number of bytes.
     fn finish_digest(self) -> ContentDigest {
-        let digest = self.sha256.finalize();
-        let sha256 = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = self.sha256.finish();
+        let sha256 = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         ContentDigest { bytes: self.bytes, sha256 }
     }
 

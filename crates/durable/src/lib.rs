@@ -12,8 +12,10 @@
 //! | hard links too | mounts of object stores, some shares | a look and a rename, by whoever is alone with the name |
 //! | fsync of folders | some FUSE file systems | nothing: the name is as durable as it can be |
 
+mod background;
 mod lock;
 
+pub use background::BackgroundSync;
 pub use lock::{LockOutcome, has_only_local_locks, try_lock};
 
 use rustix::{

@@ -16,11 +16,11 @@ use restore::{
     Destination, Progress, RestoreError, RestorePlan, TargetVersion, hash_restored, parse_cluster,
 };
 use serde::{Deserialize, Serialize};
-use snapshot::{DigestRule, Fetched, Finding, Snapshot, SnapshotError};
+use snapshot::{DigestHasher, DigestRule, Fetched, Finding, Sha256Digest, Snapshot, SnapshotError};
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, Write},
+    io::{self, Read, Write},
     ops::ControlFlow,
     path::{Path, PathBuf},
 };
@@ -347,32 +347,18 @@ pub(crate) fn hash_built_data(
 
 /// The SHA-256 of some bytes, in hex.
 pub(crate) fn sha256_of_bytes(bytes: &[u8]) -> String {
-    use sha2::Digest;
-    to_hex(&sha2::Sha256::digest(bytes))
-}
-
-pub(crate) fn to_hex(digest: &[u8]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256Digest::of(bytes).to_string()
 }
 
 /// The SHA-256 of a file, in hex.
 pub fn sha256_of_file(path: &Path) -> io::Result<String> {
-    use sha2::Digest;
-    let mut hasher = sha2::Sha256::new();
-    io::copy(&mut fs::File::open(path)?, &mut HashWriter(&mut hasher))?;
-    Ok(to_hex(&hasher.finalize()))
-}
-
-struct HashWriter<'a>(&'a mut sha2::Sha256);
-
-impl Write for HashWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        sha2::Digest::update(self.0, bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+    let (mut file, mut hasher) = (fs::File::open(path)?, DigestHasher::default());
+    let mut piece = vec![0; 256 << 10];
+    loop {
+        match file.read(&mut piece)? {
+            0 => return Ok(hasher.finish().to_string()),
+            bytes => hasher.update(&piece[..bytes]),
+        }
     }
 }
 

@@ -8,11 +8,11 @@
 //! * The database is compressed once for all hosts. That costs less than the encryption of ssh, and most networks are slower than both.
 //! * The host hashes the unpacked bytes, so the comparison covers exactly what etcd will read.
 
-use crate::build::{sha256_of_bytes, to_hex};
-use snapshot::Output;
+use crate::build::sha256_of_bytes;
+use snapshot::{DigestHasher, Output};
 use std::{
     fs::File,
-    io::{self, BufWriter, Read, Write},
+    io::{self, Read, Write},
     num::NonZero,
     path::Path,
     sync::mpsc::sync_channel,
@@ -31,10 +31,19 @@ const AHEAD: usize = 2;
 /// Compresses the file `from` to `to` and syncs it. Returns the SHA-256 of `from`, which must not change meanwhile.
 pub(crate) fn pack_file(from: &Path, to: &Path) -> io::Result<String> {
     let mapped = bolt::Mapped::open(&File::open(from)?)?;
-    let bytes: &[u8] = &mapped;
-    let mut out = BufWriter::new(File::create(to)?);
+    let out = File::create(to)?;
     thread::scope(|scope| {
-        let digest = scope.spawn(|| sha256_of_bytes(bytes));
+        let digest = scope.spawn(|| sha256_of_bytes(&mapped));
+        compress_bytes(&mapped, &out)?;
+        // Whoever records that the data were built relies on this file after a power cut too.
+        out.sync_all()?;
+        Ok(digest.join().expect("hashing does not panic"))
+    })
+}
+
+/// Compresses on all cores.
+pub(crate) fn compress_bytes(bytes: &[u8], mut out: &File) -> io::Result<()> {
+    thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         let packed: Vec<_> = (0..cores)
             .map(|core| {
@@ -55,9 +64,7 @@ pub(crate) fn pack_file(from: &Path, to: &Path) -> io::Result<String> {
             let Ok(frame) = turn.recv() else { break };
             out.write_all(&frame?)?;
         }
-        // Whoever records that the data were built relies on this file after a power cut too.
-        out.into_inner()?.sync_all()?;
-        Ok(digest.join().expect("hashing does not panic"))
+        Ok(())
     })
 }
 
@@ -65,8 +72,10 @@ pub(crate) fn pack_file(from: &Path, to: &Path) -> io::Result<String> {
 /// incomplete, these are the bytes before that.
 pub fn unpack_to_file(from: impl Read, to: &Path) -> io::Result<String> {
     let mut out = Output::create(std::iter::once(to))?;
+    let syncing = out.sync_in_background()?;
     let digest = unpack_blocks(from, |block| out.write_all(block))?;
     out.finish()?;
+    syncing.finish()?;
     File::open(to)?.sync_all()?;
     Ok(digest)
 }
@@ -80,9 +89,8 @@ fn unpack_blocks(
     from: impl Read,
     mut take: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<String> {
-    use sha2::{Digest, Sha256};
     let mut frames = zstd::stream::read::Decoder::new(from)?;
-    let (mut digest, mut block) = (Sha256::new(), vec![0; BLOCK_BYTES]);
+    let (mut digest, mut block) = (DigestHasher::default(), vec![0; BLOCK_BYTES]);
     loop {
         // An error may mean a broken connection or a damaged stream. Both give a wrong hash, which the sender notices.
         let len = frames.read(&mut block).unwrap_or(0);
@@ -92,7 +100,7 @@ fn unpack_blocks(
         digest.update(&block[..len]);
         take(&block[..len])?;
     }
-    Ok(to_hex(&digest.finalize()))
+    Ok(digest.finish().to_string())
 }
 
 #[cfg(test)]

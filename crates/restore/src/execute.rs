@@ -214,6 +214,7 @@ impl RestorePlan<'_> {
         if let Some(first) = paths.first() {
             let output = Output::create(paths.iter().map(PathBuf::as_path));
             let output = output.map_err(io_error("create", first))?;
+            let syncing = output.sync_in_background().map_err(io_error("fsync", first))?;
             let on_bytes = |bytes| on_progress(Progress::Built(bytes));
             patch.write(&self.source.db(), output, &on_bytes).map_err(|error| {
                 match error.kind() {
@@ -222,6 +223,7 @@ impl RestorePlan<'_> {
                 }
             })?;
             adopted.read_back(first)?;
+            syncing.finish().map_err(io_error("fsync", first))?;
         } else if on_progress(Progress::Built(patch.size())).is_break() {
             return Err(RestoreError::Interrupted);
         }
@@ -245,6 +247,7 @@ impl RestorePlan<'_> {
         }
         let output = Output::create(paths.iter().map(PathBuf::as_path));
         let output = output.map_err(io_error("create", path))?;
+        let syncing = output.sync_in_background().map_err(io_error("fsync", path))?;
         let on_bytes = |bytes| on_progress(Progress::Built(bytes));
         let database = database::build(&self.source.db(), &self.rewrite(), output, &on_bytes)
             .map_err(|error| built_at(path, error))?;
@@ -252,6 +255,7 @@ impl RestorePlan<'_> {
             return Err(RestoreError::Interrupted);
         }
         read_back(path, &database)?;
+        syncing.finish().map_err(io_error("fsync", path))?;
         Ok(database.built.size)
     }
 }

@@ -1,6 +1,14 @@
 //! The SHA-256 digest that follows the database in a snapshot.
 
-use sha2::{Digest as _, Sha256};
+use bolt::Mapped;
+use ring::digest::{Context, SHA256};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::JoinHandle,
+};
 
 /// Bytes of the digest.
 pub const DIGEST_BYTES: usize = 32;
@@ -73,8 +81,14 @@ impl Digests {
 }
 
 /// A digest in the making.
-#[derive(Clone, Default)]
-pub struct DigestHasher(Sha256);
+#[derive(Clone)]
+pub struct DigestHasher(Context);
+
+impl Default for DigestHasher {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
 
 impl DigestHasher {
     /// Takes `bytes` in.
@@ -84,7 +98,46 @@ impl DigestHasher {
 
     /// The digest of all bytes so far.
     pub fn finish(self) -> Sha256Digest {
-        Sha256Digest(self.0.finalize().into())
+        Sha256Digest(self.0.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+}
+
+/// A thread that computes the digests of a mapped snapshot.
+#[derive(Debug)]
+pub(crate) struct DigestThread {
+    thread: Option<JoinHandle<Digests>>,
+    is_wanted: Arc<AtomicBool>,
+}
+
+impl DigestThread {
+    pub(crate) fn start(file: Arc<Mapped>) -> Self {
+        const PIECE_BYTES: usize = 1 << 20;
+        let is_wanted = Arc::new(AtomicBool::new(true));
+        let goes_on = Arc::clone(&is_wanted);
+        let thread = std::thread::spawn(move || {
+            let (database, stored) = split_digest(&file);
+            let mut hasher = DigestHasher::default();
+            let pieces =
+                database.chunks(PIECE_BYTES).take_while(|_| goes_on.load(Ordering::Relaxed));
+            pieces.for_each(|piece| hasher.update(piece));
+            let database = hasher.clone().finish();
+            stored.iter().for_each(|stored| hasher.update(&stored.0));
+            Digests { database, file: hasher.finish() }
+        });
+        Self { thread: Some(thread), is_wanted }
+    }
+
+    pub(crate) fn finish(mut self) -> Digests {
+        let thread = self.thread.take().expect("only this and drop take the thread");
+        thread.join().expect("the digest thread does not panic")
+    }
+}
+
+/// The owner of a file may change it once its snapshot is dropped, so nothing may read the map after that.
+impl Drop for DigestThread {
+    fn drop(&mut self) {
+        self.is_wanted.store(false, Ordering::Relaxed);
+        drop(self.thread.take().map(JoinHandle::join));
     }
 }
 

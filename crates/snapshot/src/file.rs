@@ -16,7 +16,7 @@
 //! is proved.
 
 use crate::{
-    digest::{DigestHasher, Digests, Sha256Digest, split_digest},
+    digest::{DigestHasher, DigestThread, Digests, Sha256Digest, split_digest},
     finding::Finding,
     status::Status,
     survey::{Depth, Survey, survey},
@@ -28,9 +28,9 @@ use rustix::fs::{FlockOperation, OFlags, flock};
 use std::{
     fs::File,
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    thread::JoinHandle,
+    sync::Arc,
 };
 
 /// Nothing in the file can be believed yet.
@@ -58,20 +58,15 @@ pub struct Verified {
 #[derive(Debug)]
 enum Computation {
     Known(Digests),
-    Running(JoinHandle<io::Result<Digests>>),
+    Running(DigestThread),
 }
 
 impl Computation {
-    fn finish(self, path: &Path) -> Result<Digests, SnapshotError> {
-        let computed = match self {
-            Self::Known(digests) => Ok(digests),
-            Self::Running(thread) => thread.join().expect("the digest thread does not panic"),
-        };
-        computed.map_err(|source| SnapshotError::Io {
-            action: "read",
-            path: path.to_owned(),
-            source,
-        })
+    fn finish(self) -> Digests {
+        match self {
+            Self::Known(digests) => digests,
+            Self::Running(thread) => thread.finish(),
+        }
     }
 }
 
@@ -98,7 +93,7 @@ impl Surveyed for Verified {
 pub struct Snapshot<S> {
     path: PathBuf,
     file: File,
-    mapped: Mapped,
+    mapped: Arc<Mapped>,
     /// Whether the file is there for this snapshot alone, and gone with it.
     temporary: bool,
     state: S,
@@ -218,7 +213,7 @@ impl Snapshot<Fetched> {
             let why = if kind.is_dir() { "it is a folder" } else { "it is not a regular file" };
             return Err(error("open", io::Error::other(why)));
         }
-        let mapped = Mapped::open(file).map_err(|e| error("map", e))?;
+        let mapped = Arc::new(Mapped::open(file).map_err(|e| error("map", e))?);
         let file = file.try_clone().map_err(|e| error("open", e))?;
         let state = Fetched { known: None };
         Ok(Self { path: path.to_owned(), file, mapped, temporary: false, state })
@@ -296,7 +291,7 @@ impl Snapshot<Fetched> {
         match self.survey(Depth::Records, on_finding) {
             Ok(survey) => self.into_state(Walked { survey, digests }).prove(rule, on_finding),
             Err(SnapshotError::Damaged { path, findings }) => {
-                let computed = digests.finish(&path)?.database;
+                let computed = digests.finish().database;
                 let finding = rule.finding(self.stored_digest(), computed);
                 let findings = findings + u64::from(finding.is_some());
                 finding.into_iter().for_each(on_finding);
@@ -310,9 +305,7 @@ impl Snapshot<Fetched> {
         if let Some(known) = self.state.known {
             return Computation::Known(known);
         }
-        let (file, database, end) =
-            (self.file.try_clone(), self.database().len(), self.mapped.len());
-        Computation::Running(std::thread::spawn(move || digests_of(&file?, database, end)))
+        Computation::Running(DigestThread::start(Arc::clone(&self.mapped)))
     }
 
     fn survey(
@@ -340,29 +333,6 @@ impl Snapshot<Fetched> {
     }
 }
 
-/// The digests of the first `database` bytes, and of all to `end`.
-fn digests_of(file: &File, database: usize, end: usize) -> io::Result<Digests> {
-    let mut hasher = DigestHasher::default();
-    hash_range(&mut hasher, file, 0, database)?;
-    let of_database = hasher.clone().finish();
-    hash_range(&mut hasher, file, database, end)?;
-    Ok(Digests { database: of_database, file: hasher.finish() })
-}
-
-/// Reads in large pieces: it shares no page of the map with the walk.
-fn hash_range(hasher: &mut DigestHasher, file: &File, from: usize, end: usize) -> io::Result<()> {
-    const PIECE_BYTES: usize = 1 << 20;
-    let mut piece = vec![0; PIECE_BYTES.min(end - from)];
-    let mut offset = from;
-    while offset < end {
-        let piece = &mut piece[..PIECE_BYTES.min(end - offset)];
-        file.read_exact_at(piece, offset as u64)?;
-        hasher.update(piece);
-        offset += piece.len();
-    }
-    Ok(())
-}
-
 impl DigestRule {
     fn finding(self, stored: Option<Sha256Digest>, computed: Sha256Digest) -> Option<Finding> {
         match (self, stored) {
@@ -384,7 +354,7 @@ impl Snapshot<Walked> {
     ) -> Result<Snapshot<Verified>, SnapshotError> {
         let stored = self.stored_digest();
         let Self { path, file, mapped, temporary, state: Walked { survey, digests } } = self;
-        let digests = digests.finish(&path)?;
+        let digests = digests.finish();
         match rule.finding(stored, digests.database) {
             None => {
                 let state = Verified { survey, digests };
@@ -460,9 +430,9 @@ impl<S> Snapshot<S> {
 
     /// The digests of the database as they are once its digest follows it; reads all of it.
     pub fn digests_with_trailer(&self) -> Result<Digests, SnapshotError> {
+        self.mapped.prefetch().map_err(|e| self.io_error("read", e))?;
         let mut hasher = DigestHasher::default();
-        hash_range(&mut hasher, &self.file, 0, self.database().len())
-            .map_err(|e| self.io_error("read", e))?;
+        hasher.update(self.database());
         Ok(Digests::with_trailer(hasher))
     }
 

@@ -1,29 +1,26 @@
 //! A database on its way to the disk: the `db` of every member at once, or the file that a backup is unpacked to.
 //!
 //! ```text
-//!   builder, codec ──▶ blocks of 1 MiB ──┬──▶ thread: O_DIRECT ──▶ m1/member/snap/db
-//!                                        ├──▶ thread: O_DIRECT ──▶ m2/member/snap/db
+//!   builder, codec ──▶ blocks of 2 MiB ──┬──▶ thread: page cache ──▶ m1/member/snap/db
+//!                                        ├──▶ thread: O_DIRECT   ──▶ m2/member/snap/db
 //!                                        └──▶ …
 //!   tail and metas, by ordinary writes, when all blocks are there
 //! ```
 //!
-//! * What is built once is not read again to be copied, and does not pass through the page cache: on
-//!   two cores, copying gigabytes there costs more time than the disk needs to take them. Nor are there
-//!   gigabytes that the kernel writes out later, while the next file waits for the same disk.
+//! * The first file is read next, by a walk or by etcd, so it goes through the page cache.
+//! * The others become clones of it where the file system has those, as XFS and Btrfs do. Elsewhere they pass the page cache by,
+//!   which takes no time of a processor. A file system that knows no O_DIRECT gets ordinary writes.
 //! * Memory is [`BLOCKS_MAX`] blocks, however many members there are. A slow disk holds the builder up.
-//! * A file system that knows no O_DIRECT gets ordinary writes. So does a temporary file that is not large: it may be
-//!   gone before the kernel has written any of it.
-//! * Nothing is synced here; whoever puts the files in place does that.
+//! * Whoever puts the files in place syncs them. [`Output::sync_in_background`] leaves little of that for the end.
 
-use rustix::fs::{Advice, OFlags, fadvise};
+use durable::BackgroundSync;
+use memmap2::MmapMut;
+use rustix::fs::{FallocateFlags, OFlags, fallocate, ioctl_ficlone};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Seek, SeekFrom, Write},
-    os::{
-        fd::AsRawFd,
-        unix::fs::{FileExt, OpenOptionsExt},
-    },
-    path::{Path, PathBuf},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::Path,
     sync::{
         Arc,
         mpsc::{SyncSender, sync_channel},
@@ -31,16 +28,10 @@ use std::{
     thread::JoinHandle,
 };
 
-/// Large enough that a disk writes at full speed.
-const BLOCK_BYTES: usize = 1 << 20;
+/// The size of a huge page.
+const BLOCK_BYTES: usize = 2 << 20;
 /// Blocks being filled or on their way to a disk.
 const BLOCKS_MAX: usize = 8;
-/// What O_DIRECT wants of addresses, offsets and lengths, on any disk in use.
-const ALIGN_BYTES: usize = 4096;
-const _: () = assert!(BLOCK_BYTES.is_multiple_of(ALIGN_BYTES));
-
-/// A temporary file of less does not pass the page cache by.
-const TEMPORARY_BYTES_MIN: u64 = 256 << 20;
 
 /// One member's file and the thread that writes it.
 struct Lane {
@@ -52,6 +43,8 @@ struct Lane {
 /// Several files that get the same bytes, as one that can be written and sought.
 pub struct Output {
     files: Vec<Arc<File>>,
+    /// Files that stay empty until they become clones of the first.
+    clones: Vec<File>,
     state: State,
     offset: u64,
 }
@@ -69,7 +62,7 @@ enum State {
 /// Blocks on their way to every file.
 struct Stream {
     lanes: Vec<Lane>,
-    /// The block being filled, then those that are on their way or free again, newest first.
+    /// The block being filled, then those that are on their way or free again.
     blocks: Vec<Arc<Block>>,
     /// Bytes in the block being filled.
     filled: usize,
@@ -78,15 +71,30 @@ struct Stream {
 impl Output {
     /// Creates the files, which must not exist. The first is kept at hand for reading back.
     pub fn create<'p>(paths: impl Iterator<Item = &'p Path>) -> io::Result<Self> {
-        let lanes = paths.enumerate().map(|(number, path)| Lane::create(path, number == 0));
-        Ok(Self::of_lanes(lanes.collect::<io::Result<_>>()?))
+        let (mut lanes, mut clones) = (Vec::<Lane>::new(), Vec::new());
+        for path in paths {
+            let mut options = OpenOptions::new();
+            let file = options.read(true).write(true).create_new(true).mode(0o600).open(path)?;
+            match lanes.first() {
+                None => lanes.push(Lane::start(file, None)),
+                // Both are still empty, so this only asks whether the file system can.
+                Some(first) if ioctl_ficlone(&file, &first.file).is_ok() => clones.push(file),
+                Some(_) => lanes.push(Lane::start(file, open_direct(path))),
+            }
+        }
+        Ok(Self { clones, ..Self::of_lanes(lanes) })
     }
 
     /// Fills a temporary file that is open, empty, and to be read back; it will have about `bytes`.
     pub fn of_temporary(file: File, bytes: u64) -> Self {
-        let is_large = bytes >= TEMPORARY_BYTES_MIN;
-        let direct = is_large.then(|| open_direct(&open_path(&file))).flatten();
-        Self::of_lanes(vec![Lane::start(Arc::new(file), direct, true)])
+        // Writes to reserved room cost less. If there is none, they will say so.
+        let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes);
+        Self::of_lanes(vec![Lane::start(file, None)])
+    }
+
+    /// Has the files synced while they are written, for a caller that will sync them at their end.
+    pub fn sync_in_background(&self) -> io::Result<BackgroundSync> {
+        BackgroundSync::start(self.files.iter().map(Arc::as_ref))
     }
 
     /// Waits until all bytes are in the files.
@@ -96,8 +104,8 @@ impl Output {
 
     fn of_lanes(lanes: Vec<Lane>) -> Self {
         let files = lanes.iter().map(|lane| Arc::clone(&lane.file)).collect();
-        let stream = Stream { lanes, blocks: vec![Arc::new(Block::new())], filled: 0 };
-        Self { files, state: State::Streaming(stream), offset: 0 }
+        let stream = Stream { lanes, blocks: Vec::new(), filled: 0 };
+        Self { files, clones: Vec::new(), state: State::Streaming(stream), offset: 0 }
     }
 
     fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -117,9 +125,11 @@ impl Output {
     fn drain(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.state, State::Failed) {
             State::Streaming(stream) => {
-                let (rest, filled) = stream.finish()?;
-                let (rest, at) = (&rest.bytes()[..filled], self.offset - filled as u64);
-                self.files.iter().try_for_each(|file| file.write_all_at(rest, at))?;
+                stream.finish(self.offset)?;
+                for clone in self.clones.drain(..) {
+                    clone_file(&self.files[0], &clone)?;
+                    self.files.push(Arc::new(clone));
+                }
                 self.state = State::Finishing;
             }
             drained => self.state = drained,
@@ -131,6 +141,9 @@ impl Output {
 impl Stream {
     /// Takes what fits into the block being filled. `offset` is where `bytes` go.
     fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        if self.filled == 0 {
+            self.next_block()?;
+        }
         let taken = bytes.len().min(BLOCK_BYTES - self.filled);
         let block =
             Arc::get_mut(&mut self.blocks[0]).expect("the block being filled is ours alone");
@@ -140,30 +153,35 @@ impl Stream {
             let at = offset + taken as u64 - BLOCK_BYTES as u64;
             self.lanes.iter_mut().try_for_each(|lane| lane.send(at, &self.blocks[0]))?;
             self.filled = 0;
-            self.next_block();
         }
         Ok(taken)
     }
 
-    /// Puts a block that nobody writes any more in front. The oldest is the first to be free.
-    fn next_block(&mut self) {
-        if self.blocks.len() < BLOCKS_MAX {
-            self.blocks.insert(0, Arc::new(Block::new()));
-            return;
+    /// Puts a block in front that no lane writes any more. The queues limit how many there can be.
+    fn next_block(&mut self) -> io::Result<()> {
+        match self.blocks.iter_mut().position(|block| Arc::get_mut(block).is_some()) {
+            Some(free) => self.blocks.swap(0, free),
+            None => self.blocks.insert(0, Arc::new(Block::new()?)),
         }
-        self.blocks.rotate_right(1);
-        if Arc::get_mut(&mut self.blocks[0]).is_none() {
-            // The queues hold fewer blocks than there are, so this is one that a lane writes right
-            // now: a fresh one takes its place.
-            self.blocks[0] = Arc::new(Block::new());
-        }
+        Ok(())
     }
 
-    /// Waits for every lane. Returns the block that was being filled, and how far it was.
-    fn finish(mut self) -> io::Result<(Arc<Block>, usize)> {
-        self.lanes.iter_mut().try_for_each(Lane::finish)?;
-        Ok((self.blocks.swap_remove(0), self.filled))
+    /// Waits for every lane, and writes the block that was being filled, which ends at `end`.
+    fn finish(mut self, end: u64) -> io::Result<()> {
+        let rest = self.blocks.first().map_or(&[][..], |block| &block.bytes()[..self.filled]);
+        self.lanes.iter_mut().try_for_each(|lane| {
+            lane.finish()?;
+            lane.file.write_all_at(rest, end - rest.len() as u64)
+        })
     }
+}
+
+/// Gives an empty file the contents of another. A file system may refuse a clone at any time, and they are copied then.
+fn clone_file(mut from: &File, mut to: &File) -> io::Result<()> {
+    ioctl_ficlone(to, from).or_else(|_| {
+        from.rewind()?;
+        io::copy(&mut from, &mut to).map(drop)
+    })
 }
 
 impl Write for Output {
@@ -204,16 +222,11 @@ impl Drop for Lane {
 }
 
 impl Lane {
-    fn create(path: &Path, read_back: bool) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create_new(true).mode(0o600).open(path)?;
-        Ok(Self::start(Arc::new(file), open_direct(path), read_back))
-    }
-
-    fn start(file: Arc<File>, direct: Option<File>, read_back: bool) -> Self {
-        // With the block that is being filled and the one being written, fewer than BLOCKS_MAX.
-        let (queue, blocks) = sync_channel::<(u64, Arc<Block>)>(BLOCKS_MAX - 3);
-        let mut writer = LaneWriter { file: Arc::clone(&file), direct, read_back };
+    fn start(file: File, direct: Option<File>) -> Self {
+        let file = Arc::new(file);
+        // One more block is being filled, and one is being written.
+        let (queue, blocks) = sync_channel::<(u64, Arc<Block>)>(BLOCKS_MAX - 2);
+        let mut writer = LaneWriter { file: Arc::clone(&file), direct };
         let thread = std::thread::spawn(move || {
             blocks.iter().try_for_each(|(at, block)| writer.write(at, block.bytes()))
         });
@@ -243,16 +256,10 @@ fn open_direct(path: &Path) -> Option<File> {
     options.write(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok()
 }
 
-/// What leads to an open file, also to one without a name.
-fn open_path(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
-}
-
 struct LaneWriter {
     file: Arc<File>,
-    /// `None` once the file system has refused O_DIRECT.
+    /// `None` for the first file, and once the file system has refused O_DIRECT.
     direct: Option<File>,
-    read_back: bool,
 }
 
 impl LaneWriter {
@@ -264,36 +271,29 @@ impl LaneWriter {
                 {
                     self.direct = None;
                 }
-                written => return written.map(|()| self.read_ahead(at, bytes.len())),
+                written => return written,
             }
         }
         self.file.write_all_at(bytes, at)
     }
-
-    /// Asks for what was just written to be read into the page cache, for the walk that will read it
-    /// back from the disk.
-    fn read_ahead(&self, at: u64, len: usize) {
-        if self.read_back {
-            // Only advice: without it the walk reads by itself.
-            let _ =
-                fadvise(&self.file, at, std::num::NonZeroU64::new(len as u64), Advice::WillNeed);
-        }
-    }
 }
 
-/// Bytes at an address that O_DIRECT can take.
+/// Bytes in one huge page, if the kernel has one to give. O_DIRECT hands a disk each page as a piece of its own, and a virtual disk
+/// took five times as long for pieces of 4 KiB.
 struct Block {
     /// A block and the room to align it in.
-    room: Vec<u8>,
+    room: MmapMut,
     start: usize,
 }
 
 impl Block {
-    fn new() -> Self {
-        let room = vec![0; BLOCK_BYTES + ALIGN_BYTES];
-        let start = room.as_ptr().align_offset(ALIGN_BYTES);
-        assert!(start < ALIGN_BYTES, "a vector of bytes can be aligned, not {start}");
-        Self { room, start }
+    fn new() -> io::Result<Self> {
+        let room = MmapMut::map_anon(2 * BLOCK_BYTES)?;
+        let address = room.as_ptr().addr();
+        let start = address.next_multiple_of(BLOCK_BYTES) - address;
+        // Ordinary pages work too.
+        let _ = room.advise_range(memmap2::Advice::HugePage, start, BLOCK_BYTES);
+        Ok(Self { room, start })
     }
 
     fn bytes(&self) -> &[u8] {
@@ -308,6 +308,8 @@ impl Block {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::path::PathBuf;
+
     /// Writes `len` bytes in odd pieces to two files, then the head again, as the builder does.
     fn write(dir: &Path, len: usize) -> (Vec<PathBuf>, Vec<u8>) {
         let paths = vec![dir.join("a"), dir.join("b")];
@@ -325,7 +327,7 @@ mod tests {
 
     #[test]
     fn every_file_gets_all_bytes_whatever_their_number() {
-        for len in [100, BLOCK_BYTES, BLOCK_BYTES + 512, 40 * BLOCK_BYTES + 4096] {
+        for len in [100, BLOCK_BYTES, BLOCK_BYTES + 512, 20 * BLOCK_BYTES + 4096] {
             let dir = tempfile::tempdir().unwrap();
             let (paths, expected) = write(dir.path(), len);
             for path in paths {
@@ -335,8 +337,8 @@ mod tests {
     }
 
     #[test]
-    fn a_temporary_file_gets_all_bytes_past_the_page_cache_or_through_it() {
-        for bytes in [0, TEMPORARY_BYTES_MIN] {
+    fn a_temporary_file_gets_all_bytes_however_many_were_expected() {
+        for bytes in [0, 50 << 20] {
             let file = tempfile::tempfile().unwrap();
             let expected: Vec<u8> = (0..251).cycle().take(20 * BLOCK_BYTES + 32).collect();
             let mut output = Output::of_temporary(file.try_clone().unwrap(), bytes);
@@ -355,14 +357,29 @@ mod tests {
         assert!(std::fs::read(&paths[1]).unwrap() == expected);
     }
 
+    #[test]
+    fn a_clone_that_is_refused_becomes_a_copy() {
+        let [first, clone] = [(); 2].map(|()| tempfile::tempfile_in("/dev/shm").unwrap());
+        let mut output = Output::of_temporary(first, 0);
+        output.clones.push(clone.try_clone().unwrap());
+        let mut expected = vec![7; BLOCK_BYTES + 100];
+        output.write_all(&expected).unwrap();
+        output.rewind().unwrap();
+        output.write_all(b"head").unwrap();
+        expected[..4].copy_from_slice(b"head");
+        let mut found = vec![0; expected.len()];
+        clone.read_exact_at(&mut found, 0).unwrap();
+        assert!(found == expected);
+    }
+
     /// A disk that is full for the second file only: /dev/full takes no byte.
     #[test]
     fn a_write_that_fails_is_told_and_every_later_one_fails_too() {
         let dir = tempfile::tempdir().unwrap();
         let mut output = Output::create(std::iter::once(dir.path().join("a").as_path())).unwrap();
-        let full = Arc::new(OpenOptions::new().write(true).open("/dev/full").unwrap());
+        let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
         if let State::Streaming(stream) = &mut output.state {
-            stream.lanes.push(Lane::start(full, None, false));
+            stream.lanes.push(Lane::start(full, None));
         }
         let block = vec![0; BLOCK_BYTES];
         let failed = (0..100).find_map(|_| output.write_all(&block).err()).unwrap();

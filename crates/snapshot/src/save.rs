@@ -21,19 +21,26 @@ use crate::{
     part_file::{Existing, PartFile, PartFileError},
 };
 use advice::{Advice, Explain, FailureKind, advise};
+use durable::BackgroundSync;
 use etcd_live::{Candidate, Endpoint, LiveError, SnapshotPart, SnapshotStream};
 use std::{
     fs::File,
-    io::{self, Seek, SeekFrom, Write},
+    io::{self, IoSlice, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
     sync::Arc,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// Blobs between the stream and the disk.
-const QUEUE_BLOBS: usize = 256;
+/// How many bytes are written at once. etcd sends blobs of 32 KiB, and to wake the writer for each costs more than to write it.
+const BATCH_BYTES: usize = 512 << 10;
 
-/// Bytes of those blobs: etcd's have 32 KiB each, but a server may send larger ones.
+/// The most blobs in a batch, however small they are.
+const BATCH_BLOBS_MAX: usize = 64;
+
+/// Batches between the stream and the disk.
+const QUEUE_BATCHES: usize = 16;
+
+/// Bytes of those batches, as a server may send blobs of any size.
 const QUEUE_BYTES: u32 = 8 << 20;
 
 /// Findings between the walk and those who watch.
@@ -244,11 +251,12 @@ async fn save_watched(
         if let Some(progress) = &progress {
             progress.begins(stream.total().saturating_add(DIGEST_BYTES as u64));
         }
-        let out = Watched::new(file.try_clone().map_err(write)?, progress.clone());
-        let fetched = fetch(stream, out, path, on_event).await?;
         // What only serves as a spool need not outlive the machine.
         let durable = progress.is_none();
-        prove(fetched, path, file.try_clone().map_err(write)?, durable, on_event).await
+        let syncing = durable.then(|| BackgroundSync::start([file])).transpose().map_err(write)?;
+        let out = Watched::new(file.try_clone().map_err(write)?, progress.clone());
+        let fetched = fetch(stream, out, path, on_event).await?;
+        prove(fetched, path, file.try_clone().map_err(write)?, syncing, on_event).await
     };
     let on_failure = |error: &SaveError, next: &Candidate| {
         on_event(SaveEvent::FailedOver { error, next: next.connection.endpoint() });
@@ -297,20 +305,22 @@ impl Watched {
     fn new(file: File, progress: Option<Arc<dyn Progress>>) -> Self {
         Self { file, written: 0, progress }
     }
-}
 
-impl Write for Watched {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(bytes)?;
-        self.written += written as u64;
+    /// Writes all pieces, by one system call if it can.
+    fn write_pieces(&mut self, mut pieces: &mut [IoSlice<'_>]) -> io::Result<()> {
+        while pieces.iter().any(|piece| !piece.is_empty()) {
+            let written = match self.file.write_vectored(pieces) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                written => written?,
+            };
+            IoSlice::advance_slices(&mut pieces, written);
+            self.written += written as u64;
+        }
         if let Some(progress) = &self.progress {
             progress.written(self.written);
         }
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        Ok(())
     }
 }
 
@@ -334,13 +344,13 @@ fn check_space(path: &Path, file: &File, total: u64) -> Result<(), SaveError> {
 /// Reads a stream to its end and writes it, digest included.
 async fn fetch(
     mut stream: SnapshotStream,
-    out: impl Write + Send + 'static,
+    out: Watched,
     path: &Path,
     on_event: &(dyn Fn(SaveEvent<'_>) + Sync),
 ) -> Result<FetchedFrom, SaveError> {
     let endpoint = stream.endpoint().clone();
     on_event(SaveEvent::Fetching { endpoint: &endpoint, total: stream.total() });
-    let (queue, blobs) = mpsc::channel(QUEUE_BLOBS);
+    let (queue, blobs) = mpsc::channel(QUEUE_BATCHES);
     let writer = tokio::task::spawn_blocking(move || write_all(blobs, out));
     let received = receive(&mut stream, queue, on_event).await;
     let written = writer.await.expect("the writer does not panic");
@@ -353,8 +363,8 @@ async fn fetch(
     Ok(FetchedFrom { endpoint, digests: computed })
 }
 
-/// A piece of the snapshot and its share of the queue's bytes.
-type Queued = (SnapshotPart, OwnedSemaphorePermit);
+/// Pieces of the snapshot and their share of the queue's bytes.
+type Queued = (Vec<SnapshotPart>, OwnedSemaphorePermit);
 
 /// Moves blobs from the stream to the queue. Returns the digest that was sent.
 async fn receive(
@@ -364,44 +374,64 @@ async fn receive(
 ) -> Result<Sha256Digest, LiveError> {
     let room = Arc::new(Semaphore::new(QUEUE_BYTES as usize));
     let mut announced = Sha256Digest([0; DIGEST_BYTES]);
-    while let Some(part) = stream.next().await? {
-        if let SnapshotPart::Digest(digest) = part {
-            announced = Sha256Digest(digest);
+    loop {
+        let batch = receive_batch(stream, on_event).await?;
+        match batch.last() {
+            None => break,
+            Some(SnapshotPart::Digest(digest)) => announced = Sha256Digest(*digest),
+            Some(SnapshotPart::Data(_)) => {}
         }
-        let share = Arc::clone(&room).acquire_many_owned(share_of(&part)).await;
+        let share = Arc::clone(&room).acquire_many_owned(share_of(&batch)).await;
         let share = share.expect("nobody closes the semaphore");
-        if queue.send((part, share)).await.is_err() {
+        if queue.send((batch, share)).await.is_err() {
             break;
         }
-        on_event(SaveEvent::Received(stream.received()));
     }
     Ok(announced)
 }
 
-/// How many of the queue's bytes a piece takes. One that is larger than the queue waits until the
+/// The next pieces of a stream, which are none after its end.
+async fn receive_batch(
+    stream: &mut SnapshotStream,
+    on_event: &(dyn Fn(SaveEvent<'_>) + Sync),
+) -> Result<Vec<SnapshotPart>, LiveError> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while bytes < BATCH_BYTES && batch.len() < BATCH_BLOBS_MAX {
+        let Some(part) = stream.next().await? else { break };
+        bytes += bytes_of(&part).len();
+        batch.push(part);
+        on_event(SaveEvent::Received(stream.received()));
+    }
+    Ok(batch)
+}
+
+fn bytes_of(part: &SnapshotPart) -> &[u8] {
+    match part {
+        SnapshotPart::Data(blob) => blob,
+        SnapshotPart::Digest(digest) => digest,
+    }
+}
+
+/// How many of the queue's bytes a batch takes. One that is larger than the queue waits until the
 /// queue is empty.
-fn share_of(part: &SnapshotPart) -> u32 {
-    let bytes = match part {
-        SnapshotPart::Data(blob) => blob.len(),
-        SnapshotPart::Digest(digest) => digest.len(),
-    };
+fn share_of(batch: &[SnapshotPart]) -> u32 {
+    let bytes: usize = batch.iter().map(|part| bytes_of(part).len()).sum();
     u32::try_from(bytes).unwrap_or(QUEUE_BYTES).min(QUEUE_BYTES)
 }
 
 /// Writes what comes through the queue. Returns the digest of the database, and of the file if what
 /// follows the database is its digest.
-fn write_all(mut queue: mpsc::Receiver<Queued>, mut out: impl Write) -> io::Result<Digests> {
+fn write_all(mut queue: mpsc::Receiver<Queued>, mut out: Watched) -> io::Result<Digests> {
     let mut hasher = DigestHasher::default();
-    while let Some((part, _share)) = queue.blocking_recv() {
-        match part {
-            SnapshotPart::Data(blob) => {
-                hasher.update(&blob);
-                out.write_all(&blob)?;
+    while let Some((batch, _share)) = queue.blocking_recv() {
+        for part in &batch {
+            if let SnapshotPart::Data(blob) = part {
+                hasher.update(blob);
             }
-            SnapshotPart::Digest(digest) => out.write_all(&digest)?,
         }
+        let mut pieces: Vec<_> = batch.iter().map(bytes_of).map(IoSlice::new).collect();
+        out.write_pieces(&mut pieces)?;
     }
-    out.flush()?;
     Ok(Digests::with_trailer(hasher))
 }
 
@@ -410,7 +440,7 @@ async fn prove(
     fetched: FetchedFrom,
     path: &Path,
     file: File,
-    durable: bool,
+    syncing: Option<BackgroundSync>,
     on_event: &(dyn Fn(SaveEvent<'_>) + Sync),
 ) -> Result<Saved, SaveError> {
     on_event(SaveEvent::Verifying);
@@ -419,7 +449,7 @@ async fn prove(
     let proving = tokio::task::spawn_blocking(move || {
         // Nobody listens any more when the save was given up.
         let on_finding = &mut |finding| drop(queue.blocking_send(finding));
-        walk_and_sync(fetched, &path, &file, durable, on_finding)
+        walk_and_sync(fetched, &path, &file, syncing, on_finding)
     });
     while let Some(finding) = findings.recv().await {
         on_event(SaveEvent::Found(&finding));
@@ -432,12 +462,14 @@ fn walk_and_sync(
     fetched: FetchedFrom,
     path: &Path,
     file: &File,
-    durable: bool,
+    syncing: Option<BackgroundSync>,
     on_finding: &mut dyn FnMut(Finding),
 ) -> Result<Saved, SaveError> {
     let FetchedFrom { endpoint, digests } = fetched;
     std::thread::scope(|scope| {
-        let sync = scope.spawn(|| if durable { file.sync_all() } else { Ok(()) });
+        let sync = scope.spawn(|| {
+            syncing.map_or(Ok(()), |syncing| syncing.finish().and_then(|()| file.sync_all()))
+        });
         let proved = Snapshot::of_file(path, file)
             .and_then(|snapshot| snapshot.verify_known(digests, on_finding));
         sync.join()
@@ -520,7 +552,7 @@ mod tests {
 
     #[test]
     fn a_blob_takes_its_bytes_of_the_queue_and_never_more_than_all() {
-        assert_eq!(share_of(&SnapshotPart::Data(vec![0; 32 << 10])), 32 << 10);
-        assert_eq!(share_of(&SnapshotPart::Data(vec![0; 9 << 20])), QUEUE_BYTES);
+        assert_eq!(share_of(&[SnapshotPart::Data(vec![0; 32 << 10])]), 32 << 10);
+        assert_eq!(share_of(&[SnapshotPart::Data(vec![0; 9 << 20])]), QUEUE_BYTES);
     }
 }
