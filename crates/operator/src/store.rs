@@ -373,7 +373,7 @@ async fn list_backups(
 ) -> Result<Listing, RepositoryError> {
     match known {
         Some(known) => repository.backups_again(known).await,
-        None => repository.backups(cluster).await,
+        None => repository.backups_by_index(cluster).await,
     }
 }
 

@@ -11,12 +11,13 @@ use crate::{
     checks::{DAMAGED, last_verified},
     keep::Pins,
     layout::backups_folder,
-    manifest::{MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
+    manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
 };
 use futures::stream::{self, StreamExt};
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
@@ -25,6 +26,7 @@ use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use window::SearchWindow;
 
 mod find;
+mod index;
 pub mod order;
 mod window;
 
@@ -214,35 +216,47 @@ impl Listing {
     pub fn stored_bytes(&self) -> u64 {
         self.backups.iter().map(ListedBackup::stored_bytes).fold(0, u64::saturating_add)
     }
+}
 
-    /// Manifests by place, so that the next listing need not read them: they never change.
-    fn into_known(self) -> Known {
-        let known = self.backups.into_iter().map(|b| ((b.manifest.id, b.generation), b.manifest));
-        known.collect()
+/// A manifest that need not be read again, as long as the store lists it with this ETag.
+#[derive(Serialize, Deserialize)]
+struct KnownManifest {
+    etag: Option<String>,
+    manifest: Manifest,
+}
+
+impl KnownManifest {
+    fn of(backup: &ListedBackup) -> Self {
+        let listed = backup.objects.iter().find(|object| {
+            manifest_generation(object_name_of(&object.path)) == Some(backup.generation)
+        });
+        Self {
+            etag: listed.and_then(|object| object.etag.clone()),
+            manifest: backup.manifest.clone(),
+        }
     }
 }
 
-type Known = HashMap<(BackupId, u32), Manifest>;
-
 impl Repository {
-    /// Lists the backups of a cluster.
+    /// Lists the backups of a cluster, and reads the manifest of each.
     pub async fn backups(&self, cluster: &ClusterName) -> Result<Listing, RepositoryError> {
-        self.backups_in_parallel(cluster, REQUESTS_PARALLEL).await
+        self.list_backups(cluster, Vec::new(), &[], None).await
     }
 
-    /// The same, with so many manifests read at once.
-    pub async fn backups_in_parallel(
+    /// Lists the backups of a cluster in order to show or count them. Only manifests that the index lacks are read.
+    pub async fn backups_by_index(
         &self,
         cluster: &ClusterName,
-        parallel: usize,
     ) -> Result<Listing, RepositoryError> {
-        self.list_backups(cluster, Known::new(), parallel, None).await
+        let indexed = self.read_index(cluster).await;
+        let page_ends = index::guess_page_ends(cluster, &indexed);
+        self.list_backups(cluster, indexed, &page_ends, None).await
     }
 
     /// Lists again, and reads only manifests that are new since `before`.
     pub async fn backups_again(&self, before: Listing) -> Result<Listing, RepositoryError> {
-        let cluster = before.cluster.clone();
-        self.list_backups(&cluster, before.into_known(), REQUESTS_PARALLEL, None).await
+        let known = before.backups.into_iter().map(|backup| KnownManifest::of(&backup)).collect();
+        self.list_backups(&before.cluster, known, &[], None).await
     }
 
     /// Lists as many backups as [`Listing::find`] needs for this target. Names tell which those are, so in most repositories a
@@ -254,19 +268,21 @@ impl Repository {
         now: Timestamp,
     ) -> Result<Listing, RepositoryError> {
         let window = SearchWindow::new(target, now);
-        self.list_backups(cluster, Known::new(), REQUESTS_PARALLEL, Some(window)).await
+        self.list_backups(cluster, Vec::new(), &[], Some(window)).await
     }
 
     async fn list_backups(
         &self,
         cluster: &ClusterName,
-        known: Known,
-        parallel: usize,
+        known: Vec<KnownManifest>,
+        page_ends: &[String],
         window: Option<SearchWindow<'_>>,
     ) -> Result<Listing, RepositoryError> {
         let prefix = backups_folder(cluster);
         let (entries, checks, began_anew) = futures::try_join!(
-            async { self.store().list(&prefix).await.map_err(RepositoryError::from) },
+            async {
+                self.store().list_by_pages(&prefix, page_ends).await.map_err(RepositoryError::from)
+            },
             self.read_checks(cluster),
             self.began_anew(cluster),
         )?;
@@ -274,7 +290,11 @@ impl Repository {
 
         let mut unread = into_folders(&prefix, entries);
         let (mut backups, mut orphans, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
-        let known = &known;
+        let mut known: HashMap<_, _> = known
+            .into_iter()
+            .filter(|known| known.manifest.format == FORMAT && known.manifest.cluster == *cluster)
+            .map(|known| (known.manifest.id, known))
+            .collect();
         for round in 0.. {
             let ids: Vec<_> = unread.keys().copied().collect();
             let ids = match &window {
@@ -287,8 +307,8 @@ impl Repository {
             let chosen: Vec<_> = ids.iter().filter_map(|id| unread.remove_entry(id)).collect();
             let read = chosen
                 .into_iter()
-                .map(|(id, objects)| async move { self.read_folder(id, objects, known).await });
-            let mut folders = stream::iter(read).buffer_unordered(parallel.max(1));
+                .map(|(id, objects)| self.read_folder(id, objects, known.remove(&id)));
+            let mut folders = stream::iter(read).buffer_unordered(REQUESTS_PARALLEL);
             while let Some(folder) = folders.next().await {
                 match folder? {
                     FolderContent::Backup(backup) => backups.push(*backup),
@@ -316,20 +336,21 @@ impl Repository {
         &self,
         id: BackupId,
         objects: Vec<StoredObject>,
-        known: &Known,
+        mut known: Option<KnownManifest>,
     ) -> Result<FolderContent, RepositoryError> {
         let mut manifests: Vec<_> = objects
             .iter()
-            .filter_map(|entry| {
-                Some((manifest_generation(object_name_of(&entry.path))?, &entry.path))
-            })
+            .filter_map(|entry| Some((manifest_generation(object_name_of(&entry.path))?, entry)))
             .collect();
-        manifests.sort();
+        manifests.sort_by_key(|(generation, _)| *generation);
         let (mut is_abandoned, mut is_gone) = (false, false);
-        for (generation, path) in manifests.into_iter().rev() {
-            let manifest = match known.get(&(id, generation)) {
-                Some(manifest) => Ok(Some(manifest.clone())),
-                None => self.read_manifest(id, generation, path).await,
+        for (generation, listed) in manifests.into_iter().rev() {
+            let unchanged = known.take_if(|known| {
+                known.manifest.generation == generation && known.etag == listed.etag
+            });
+            let manifest = match unchanged {
+                Some(known) => Ok(Some(known.manifest)),
+                None => self.read_manifest(id, generation, &listed.path).await,
             };
             match manifest {
                 Ok(Some(manifest)) => {

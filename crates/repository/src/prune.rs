@@ -244,13 +244,15 @@ impl PrunePlan {
             .fold(total_bytes(&self.old_history), u64::saturating_add)
     }
 
-    /// Decides anew, then deletes what both say. One folder that fails does not keep the others.
+    /// Decides anew, then deletes what both say. One folder that fails does not keep the others. As all manifests were
+    /// just read, the index of them is brought up to date too.
     pub async fn execute(
         self,
         repository: &Repository,
         progress: impl Fn(PruneProgress),
     ) -> Result<PruneReport, PruneError> {
         if self.is_empty() {
+            repository.update_index(&self.listing.cluster, &self.listing.backups, self.now).await;
             return Ok(PruneReport::default());
         }
         let Self { backups, orphans, old_history, policy, options, now, listing, .. } = self;
@@ -271,6 +273,11 @@ impl PrunePlan {
             let noted =
                 create_json(repository.store(), path, &serde_json::json!({"format": FORMAT})).await;
             report.failed.extend(noted.err().filter(|error| !error.is_exists()).map(Into::into));
+        }
+        if report.failed.is_empty() {
+            let Listing { cluster, mut backups, .. } = again.listing;
+            backups.retain(|backup| report.removed.binary_search(&backup.id()).is_err());
+            repository.update_index(&cluster, &backups, now).await;
         }
         Ok(report)
     }

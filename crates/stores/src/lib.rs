@@ -99,6 +99,15 @@ pub trait StoreBackend: Send + Sync + 'static {
             Ok(entries)
         })
     }
+    /// As [`list`](Self::list), for a caller that knows where the pages of a long list will end: `page_ends` are sorted paths,
+    /// which need not exist. Most buckets are asked for several pages at once then.
+    fn list_by_pages<'a>(
+        &'a self,
+        prefix: &'a str,
+        _page_ends: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+        self.list(prefix)
+    }
     /// Names of the folders directly below `prefix`, sorted, without the `/`. Some stores still
     /// name one whose last object is gone.
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>>;
@@ -187,6 +196,8 @@ pub struct StoredObject {
     pub path: String,
     /// Its size in bytes.
     pub bytes: u64,
+    /// What changes whenever its bytes do. Files have none.
+    pub etag: Option<String>,
 }
 
 impl Store {

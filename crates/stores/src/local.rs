@@ -196,7 +196,9 @@ impl StoreBackend for FolderStore {
                     let path = format!("{folder}{name}");
                     match kind {
                         ChildKind::Folder => folders.push(path + "/"),
-                        ChildKind::Object { bytes } => entries.push(StoredObject { path, bytes }),
+                        ChildKind::Object { bytes } => {
+                            entries.push(StoredObject { path, bytes, etag: None });
+                        }
                     }
                 }
             }

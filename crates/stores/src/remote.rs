@@ -5,12 +5,14 @@
 //! | [`create`] | small objects, and that none is overwritten |
 //! | [`upload`] | large objects, in parts |
 //! | [`read`] | both of them, back |
+//! | [`list`] | which objects there are |
 //! | [`delete`] | deletions, unless the object is locked |
 //! | [`headers`] | what a store says of locks and old versions |
 
 mod create;
 mod delete;
 mod headers;
+mod list;
 mod read;
 mod upload;
 
@@ -29,7 +31,7 @@ use futures::{
     future::{BoxFuture, Either, select},
     stream::{BoxStream, StreamExt},
 };
-use opendal::{EntryMode, Operator, options::ListOptions};
+use opendal::{Operator, options::ListOptions};
 use read::stream_pieces;
 use std::{
     pin::pin,
@@ -177,27 +179,25 @@ impl StoreBackend for BucketStore {
         prefix: &'a str,
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.unless_silent(self.shared.at(StoreOperation::List, prefix), async move {
-            let can_skip = self.shared.connection.lists_from_key && !after.is_empty();
-            let start_after = can_skip.then(|| after.to_owned());
-            let options = ListOptions { recursive: true, start_after, ..ListOptions::default() };
-            let mut entries: Vec<StoredObject> = Vec::new();
-            for entry in self.shared.entries(prefix, options).await? {
-                if entry.metadata().mode() == EntryMode::FILE && entry.path() != PROBE {
-                    let bytes = entry.metadata().content_length();
-                    entries.push(StoredObject { path: entry.path().to_owned(), bytes });
-                }
-            }
-            entries.retain(|entry| entry.path.as_str() > after);
-            entries.sort_by(|a, b| a.path.cmp(&b.path));
-            Ok(entries)
-        })
+        let at = self.shared.at(StoreOperation::List, prefix);
+        self.unless_silent(at, self.shared.list_after(prefix, after))
+    }
+
+    fn list_by_pages<'a>(
+        &'a self,
+        prefix: &'a str,
+        page_ends: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+        let at = self.shared.at(StoreOperation::List, prefix);
+        self.unless_silent(at, self.shared.list_by_pages(prefix, page_ends))
     }
 
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
         self.unless_silent(self.shared.at(StoreOperation::List, prefix), async move {
             let mut names = Vec::new();
-            for entry in self.shared.entries(prefix, ListOptions::default()).await? {
+            check_prefix(prefix)?;
+            let failed = |e| classify_error(self.shared.at(StoreOperation::List, prefix), &e);
+            for entry in self.shared.operator().list(prefix).await.map_err(failed)? {
                 let name =
                     entry.path().strip_prefix(prefix).and_then(|name| name.strip_suffix('/'));
                 names.extend(name.filter(|name| !name.is_empty()).map(str::to_owned));
@@ -267,16 +267,6 @@ impl BucketState {
         check_path(&at.path)?;
         let found = self.operator().stat(&at.path).await.map_err(|e| classify_error(at, &e))?;
         Ok(found.content_length())
-    }
-
-    async fn entries(
-        &self,
-        prefix: &str,
-        options: ListOptions,
-    ) -> Result<Vec<opendal::Entry>, StoreError> {
-        check_prefix(prefix)?;
-        let listed = self.operator().list_options(prefix, options).await;
-        listed.map_err(|e| classify_error(self.at(StoreOperation::List, prefix), &e))
     }
 
     async fn read_label(&self, at: StoreRequest, name: &str) -> Result<Option<String>, StoreError> {

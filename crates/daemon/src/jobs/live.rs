@@ -132,7 +132,7 @@ impl LiveJobs {
         let claim = lease::read_current_claim(&place.store, cluster)
             .await
             .map_err(|e| Failure::from(&e))?;
-        let listing = repository.backups(cluster).await.map_err(|e| Failure::from(&e))?;
+        let listing = repository.backups_by_index(cluster).await.map_err(|e| Failure::from(&e))?;
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
         let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
         let sound = checks.iter().filter(|check| {

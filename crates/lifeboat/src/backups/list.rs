@@ -97,7 +97,7 @@ impl ListArgs {
             #[cfg(feature = "operator")]
             let are_all = clusters.len() == repository.clusters().await?.len();
             for cluster in clusters {
-                let mut listing = repository.backups(&cluster).await?;
+                let mut listing = repository.backups_by_index(&cluster).await?;
                 let fell = listing.fallen_revision(Timestamp::now());
                 fallen.extend(fell.map(|fell| (cluster, fell)));
                 listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));

@@ -41,7 +41,7 @@ pub(crate) fn plan_retention(
         catalog.marks.iter().partition(|(_, mark)| mark.has_expired(now));
     let mut unneeded: Vec<_> = expired
         .iter()
-        .map(|(name, _)| StoredObject { path: mark_path(cluster, name), bytes: 0 })
+        .map(|(name, _)| StoredObject { path: mark_path(cluster, name), bytes: 0, etag: None })
         .collect();
     let mut notes = Vec::new();
 
@@ -105,6 +105,7 @@ pub(crate) fn plan_retention(
         unneeded.extend(segments.iter().map(|segment| StoredObject {
             path: segment.name.path(cluster),
             bytes: segment.bytes,
+            etag: None,
         }));
         let kept = RevisionRange::join(kept.iter().map(|segment| segment.name.revisions));
         let gone = RevisionRange::join(segments.iter().map(|segment| segment.name.revisions));
@@ -122,6 +123,7 @@ pub(crate) fn plan_retention(
         unneeded.extend(verdicts.map(|(verdict, range)| StoredObject {
             path: verdict.path(cluster, id, *range),
             bytes: 0,
+            etag: None,
         }));
     }
     OldHistory { objects: unneeded, notes }

@@ -114,7 +114,7 @@ impl<'a> Sweep<'a> {
         let doors = generations.into_iter().map(|generation| {
             let path = backup_folder(self.cluster, orphan.id) + &manifest_name(generation);
             let listed = orphan.objects.iter().find(|entry| entry.path == path);
-            listed.cloned().unwrap_or(StoredObject { path, bytes: 0 })
+            listed.cloned().unwrap_or(StoredObject { path, bytes: 0, etag: None })
         });
         self.delete_in_order(&doors.collect::<Vec<_>>(), report).await
     }

@@ -119,6 +119,7 @@ impl StoreBackend for Door {
             let entry = |(path, bytes): (&String, &Bytes)| StoredObject {
                 path: path.clone(),
                 bytes: bytes.len() as u64,
+                etag: None,
             };
             Ok(below.map(entry).collect())
         })
