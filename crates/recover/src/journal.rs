@@ -26,8 +26,10 @@ use std::{
 };
 
 mod find;
+mod times;
 
 pub use find::{FindRunError, KnownRun};
+pub use times::StepTime;
 
 /// Why the journal of a run cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -45,7 +45,7 @@ pub use facts::{EtcdDirectory, HostFacts, RivalManifest};
 pub use guard::{ClusterInUse, refuse_cluster_in_use};
 pub use journal::{
     ClusterLock, FindRunError, Journal, JournalError, JournalLine, JournalLineKind, KnownRun,
-    RunState, RunStore,
+    RunState, RunStore, StepTime,
 };
 pub use lineage::DataLineage;
 pub use plan::{

@@ -30,6 +30,7 @@ mod event;
 mod fleet;
 mod hashing;
 mod ownership;
+mod program;
 mod replace;
 mod rollback;
 mod send;

@@ -65,8 +65,16 @@ pub(crate) struct RunArgs {
     patience: PatienceArgs,
 }
 
-/// A run that is about to be carried out. The backup is missing if it has to be found again.
-type PreparedRun = (RecoveryPlan, Journal, Option<BackupSource>);
+/// A run that is about to be carried out.
+type PreparedRun = (RecoveryPlan, Journal, Option<NewRun>);
+
+/// What a run has at hand if this process has planned it.
+struct NewRun {
+    /// The backup, unless the data come from a member.
+    source: Option<BackupSource>,
+    /// The open connections to the hosts, which have the program already.
+    fleet: Fleet,
+}
 
 impl RunArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
@@ -79,7 +87,7 @@ impl RunArgs {
         let lock = runs.lock_cluster(&spec.cluster)?;
         let next = NextCommands::for_cluster(&self.cluster);
         let interrupt = Interrupt::watch()?;
-        let (plan, journal, source) = match runs.newest_run(&spec.cluster)? {
+        let (plan, journal, new) = match runs.newest_run(&spec.cluster)? {
             Some((plan, RunState::Unfinished)) if plan.replace.is_some() => {
                 return Err(next.refuse_unfinished_run(&plan));
             }
@@ -90,7 +98,7 @@ impl RunArgs {
             _ => self.begin_run(context, spec, &runs, &interrupt)?,
         };
         lock.name_run(&plan.run);
-        let executed = self.execute_run(context, &plan, &journal, source, &interrupt);
+        let executed = self.execute_run(context, &plan, &journal, new, &interrupt);
         executed.map_err(|failure| explain_broken_run(context, failure, &plan, &journal, &next))?;
         stderr_line!("{} is back after {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
         Ok(())
@@ -124,11 +132,12 @@ impl RunArgs {
         runs: &RunStore,
         interrupt: &Interrupt,
     ) -> Result<PreparedRun, Failure> {
+        let begun = Instant::now();
         let (program, agent) = self.program.read_program()?;
         let source = self.backup.find_backup_if_needed(context, &spec)?;
         let view = ProgressView::new(&spec);
+        let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
         let mut survey = unless_interrupted(context, interrupt, async {
-            let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
             let run = RecoveryPlan::new_run_id(Timestamp::now())?;
             let mut survey =
                 ClusterSurvey::take(run, &spec, &fleet, &agent, Some(&program)).await?;
@@ -141,9 +150,11 @@ impl RunArgs {
         plan.by = Some(runs.current_holder()?);
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         check_plan(&plan, &self.cluster)?;
+        let surveyed_in = begun.elapsed();
         confirm_by_name(&plan, "begin", self.yes, interrupt)?;
         let journal = runs.begin_run(&plan)?;
-        Ok((plan, journal, source))
+        journal.record_preparation("survey", surveyed_in);
+        Ok((plan, journal, Some(NewRun { source, fleet })))
     }
 
     /// Continues a run that was interrupted.
@@ -243,19 +254,24 @@ impl RunArgs {
         context: &CommandContext,
         plan: &RecoveryPlan,
         journal: &Journal,
-        source: Option<BackupSource>,
+        new: Option<NewRun>,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
         let view = ProgressView::new(&plan.spec);
-        let (program, _) = self.program.read_program()?;
-        let fleet = Fleet::new(&plan.spec, view.watcher())?;
+        let is_new = new.is_some();
+        let (source, fleet) = match new {
+            Some(NewRun { source, fleet }) => (source, fleet.with_watcher(view.watcher())),
+            None => (None, Fleet::new(&plan.spec, view.watcher())?),
+        };
         let fleet = fleet.with_patience(self.patience.duration());
         let fleet = fleet.with_variables(read_variables(plan));
         let run = RecoveryRun { plan, journal, fleet: &fleet };
-        let needs_data = unless_interrupted(context, interrupt, async {
-            run.fleet.push_agent(&plan.agent, &program).await?;
-            Ok(run.needs_data().await?)
-        })?;
+        let needs_data = is_new
+            || unless_interrupted(context, interrupt, async {
+                let (program, _) = self.program.read_program()?;
+                run.fleet.push_agent(&plan.agent, &program).await?;
+                Ok(run.needs_data().await?)
+            })?;
         let mut built = match BuiltData::load_reusable(journal, needs_data) {
             Some(built) => built,
             None => self.build_data(context, plan, journal, source, interrupt)?,
@@ -303,6 +319,7 @@ impl RunArgs {
             (None, Some(source)) => source,
             (None, None) => self.backup.find_planned_backup(context, plan)?,
         };
+        let begun = Instant::now();
         let (snapshot, rule) =
             self.backup.fetch_backup(context, &source, journal.folder(), interrupt)?;
         let bar = ByteProgress::new("building", 0);
@@ -323,6 +340,7 @@ impl RunArgs {
         let built =
             build_member_data(plan, snapshot, rule, &folder, &mut on_finding, &on_progress)?;
         built.store(journal)?;
+        journal.record_preparation("build", begun.elapsed());
         stderr_line!("{}", describe_built_data(&built));
         Ok(built)
     }

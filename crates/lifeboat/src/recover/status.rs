@@ -6,7 +6,9 @@ use crate::{
     output::{self, Format},
     report::{Exit, Failure, help},
 };
-use recover::{Fleet, RecoveryRun, RunElsewhere, RunError, RunState, describe_membership};
+use recover::{
+    Fleet, RecoveryRun, RunElsewhere, RunError, RunState, StepTime, describe_membership,
+};
 use serde::Serialize;
 use std::{io::IsTerminal, time::Duration};
 
@@ -24,6 +26,7 @@ struct StatusJson {
     cluster: String,
     state: &'static str,
     hosts: Vec<HostJson>,
+    steps: Vec<StepTime>,
 }
 
 #[derive(Serialize)]
@@ -108,8 +111,12 @@ impl StatusArgs {
             cluster: plan.spec.cluster.to_string(),
             state,
             hosts,
+            steps: journal.step_times()?,
         };
         output::print_result(&json.render(context.format))?;
+        if context.format != Format::Json && !json.steps.is_empty() {
+            stderr_line!("{}", describe_longest_steps(json.steps));
+        }
         let Some((_, help)) = unknown.first() else { return Ok(()) };
         let labels: Vec<_> = unknown.iter().map(|(label, _)| label.as_str()).collect();
         Err(Failure::new(
@@ -118,6 +125,13 @@ impl StatusArgs {
             help,
         ))
     }
+}
+
+fn describe_longest_steps(mut steps: Vec<StepTime>) -> String {
+    let total: f64 = steps.iter().map(|time| time.seconds).sum();
+    steps.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
+    let longest = steps.iter().take(3).map(|time| format!("{} {:.1} s", time.step, time.seconds));
+    format!("longest steps: {}, of {total:.1} s in all", longest.collect::<Vec<_>>().join(", "))
 }
 
 impl StatusJson {

@@ -23,6 +23,7 @@ mod wal_dir;
 mod whole;
 
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -135,14 +136,18 @@ impl Scene {
     }
 
     /// The binary for the hosts: a build for debugging is much larger than the one for users, so what only
-    /// a debugger needs is left out.
+    /// a debugger needs is left out. All tests share one copy, which has the time of the build that it was made of.
     fn agent(&self) -> PathBuf {
-        let file = self.hosts.folder().join("lifeboat");
-        if !file.exists() {
-            let mut strip = Command::new("strip");
-            Run::of(strip.arg("-o").arg(&file).arg(env!("CARGO_BIN_EXE_lifeboat"))).ok();
+        let built = PathBuf::from(env!("CARGO_BIN_EXE_lifeboat"));
+        let stripped = built.with_file_name("lifeboat-stripped");
+        let lock = File::create(stripped.with_extension("lock")).unwrap();
+        lock.lock().unwrap();
+        let built_at = built.metadata().unwrap().modified().unwrap();
+        if stripped.metadata().and_then(|found| found.modified()).ok() != Some(built_at) {
+            Run::of(Command::new("strip").arg("-o").arg(&stripped).arg(&built)).ok();
+            File::open(&stripped).unwrap().set_modified(built_at).unwrap();
         }
-        file
+        stripped
     }
 
     /// Writes a value that the backup does not have.

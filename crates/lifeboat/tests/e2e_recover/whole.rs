@@ -56,8 +56,16 @@ fn all_members_of_3_4_are_lost_and_one_command_brings_them_back() {
     let scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_4));
     let hash = scene.cluster.client().common_hashkv(scene.revision);
     scene.lose_all_members();
+    // The program arrives with a zstd that works, with one that fails, and without any.
+    std::fs::copy("/usr/bin/zstd", scene.hosts[0].path("/usr/bin/zstd")).unwrap();
+    scene.hosts[0].write_script(
+        "/usr/local/bin/zstd",
+        "#!/bin/sh\n/usr/bin/zstd \"$@\" | tee /root/unpacked\n",
+    );
+    scene.hosts[1].write_script("/usr/local/bin/zstd", "#!/bin/sh\nhead -c 1000; exit 1\n");
 
     let run = Run::of(&mut scene.recover("run", ["--bump-revision", "0"])).ok();
+    scene.hosts[0].ssh("cmp /root/unpacked /var/lib/lifeboat/bin/* && rm /root/unpacked");
     assert!(run.stdout.contains(&hash.hash.to_string()), "{run}\n{hash:?}");
     scene.assert_serves_backup();
     assert_eq!(scene.cluster.client().common_hashkv(scene.revision).hash, hash.hash);
@@ -93,6 +101,10 @@ fn members_of_3_5_come_back_by_sudo_from_a_repository_and_a_rollback_undoes_it()
     assert_owner_kept(&scene);
     let status = Run::of(&mut scene.recover("status", ["-w", "json"])).ok().json();
     assert_eq!(status["state"], "finished", "{status}");
+    let steps: Vec<_> =
+        status["steps"].as_array().unwrap().iter().map(|time| &time["step"]).collect();
+    assert_eq!(steps[..4], ["survey", "build", "lock", "send"], "{status}");
+    Run::of(&mut scene.recover("status", [""; 0])).ok().stderr_has(&["longest steps: "]);
 
     // What is given up is told, and asked for.
     let unconfirmed = || {

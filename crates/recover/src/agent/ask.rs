@@ -12,7 +12,7 @@ use units::Revision;
 use userfile::Secret;
 
 /// How long to wait before the member is asked again.
-const RETRY_WAIT: Duration = Duration::from_millis(200);
+const RETRY_WAIT: Duration = Duration::from_millis(50);
 /// Members that have just started may have to elect a leader first.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// A busy member takes its time to accept a connection, and all members are busy at their start.

@@ -1,22 +1,20 @@
-//! The hosts of a cluster: connects to them, inspects them, copies `lifeboat` there, and asks their members.
+//! The hosts of a cluster: connects to them, inspects them, and asks their members.
 
 use super::{
     RunError, RunWatcher,
     concurrent::{retry_unless, run_all},
     retry_patiently, run_all_or_fail,
-    send::{AS_IT_IS, receive_command, send_file},
 };
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
     facts::{self, HostFacts},
     plan::AgentProgram,
-    shell::{ALREADY_DONE, ScriptFrame, quote, quote_path},
+    shell::{ScriptFrame, quote, quote_path},
     spec::{ClusterSpec, ResolvedHost},
     ssh::{HostError, RemoteHost, SshConnections},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     time::{Duration, SystemTime},
 };
 
@@ -56,6 +54,11 @@ impl Fleet {
             variables: Vec::new(),
             _connections: connections,
         })
+    }
+
+    /// Reports to another watcher from now on.
+    pub fn with_watcher(self, watcher: RunWatcher) -> Self {
+        Self { watcher, ..self }
     }
 
     /// Sets the variables for hosts that fetch the backup by themselves. They are sent over ssh's standard input, and exist only
@@ -166,33 +169,6 @@ impl Fleet {
             }
         }
         (found, failures)
-    }
-
-    /// Copies the program to every host that does not have it yet.
-    pub async fn push_agent(&self, agent: &AgentProgram, program: &Path) -> Result<(), RunError> {
-        let parts = self.hosts.iter().zip(&self.remotes).map(|(host, remote)| {
-            let (remote, program) = (remote.clone(), program.to_owned());
-            let to = quote_path(&agent.path_on(host));
-            let sha256 = agent.sha256.clone();
-            let watcher = self.watcher.clone();
-            async move {
-                // The program computes its own hash, as that is much faster than `sha256sum` on most hosts. A damaged one fails to
-                // run, or prints another hash.
-                let look = format!(
-                    "set -u\nif [ -x {to} ] && [ \"$({to} recover digest {to} 2>/dev/null)\" = {} ]; then echo {ALREADY_DONE}; fi\n",
-                    quote(&sha256)
-                );
-                let there = retry_patiently(&remote, &watcher, || remote.run_script(&look)).await?;
-                if there.contains(ALREADY_DONE) {
-                    return Ok(());
-                }
-                let proved = "chmod 755 \"$part\"\n\"$part\" --version >/dev/null";
-                let receive = receive_command(AS_IT_IS, &to, &sha256, proved);
-                send_file(&remote, &receive, &program, &sha256, &|_| {}, &watcher).await
-            }
-        });
-        run_all_or_fail("put lifeboat on the hosts", parts.collect()).await?;
-        Ok(())
     }
 
     /// Asks the members on the hosts for which `question` returns a question.

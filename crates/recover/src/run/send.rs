@@ -12,7 +12,7 @@ use std::path::Path;
 const SENDS_MAX: u32 = 2;
 
 /// Commands that write standard input to `$part` and its SHA-256 to `$sum`, with tools that every host has.
-pub(super) const AS_IT_IS: &str = "rm -f \"$part.fifo\" \"$part.sum\"
+const AS_IT_IS: &str = "rm -f \"$part.fifo\" \"$part.sum\"
 mkfifo \"$part.fifo\"
 sha256sum <\"$part.fifo\" >\"$part.sum\" &
 hash=$!
