@@ -72,6 +72,21 @@ impl Ports {
     }
 }
 
+/// SeaweedFS makes a socket for each gRPC port in `/tmp`, whatever `TMPDIR` says, and leaves it there when it is killed.
+impl Drop for Ports {
+    fn drop(&mut self) {
+        for (part, port) in [
+            ("master", &self.master_grpc),
+            ("volume", &self.volume_grpc),
+            ("filer", &self.filer_grpc),
+            ("s3", &self.s3_grpc),
+        ] {
+            let _ =
+                std::fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", port.number));
+        }
+    }
+}
+
 impl S3 {
     /// A server without TLS.
     #[track_caller]
@@ -130,7 +145,6 @@ impl S3 {
         let folder = self.folder.path();
         let mut command = Command::new(from_environment("LIFEBOAT_WEED"));
         command.args(["-logtostderr=true", "server"]).args(self.ports.flags());
-        // Its other sockets, named by their port, go to the folder for temporary files.
         command.args(self.settings()).env("TMPDIR", folder).current_dir(folder);
         let log = folder.join("log");
         self.server = Some(Server::start("SeaweedFS", &mut command, &log, || self.is_ready()));

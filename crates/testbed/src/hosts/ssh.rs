@@ -8,7 +8,7 @@ use super::machine::Host;
 use crate::command::Run;
 
 /// What the client does with every host. The key exchange that ssh prefers, sntrup761, takes a core 20 ms a connection, which
-/// was an eighth of all that the tests of `recover` computed.
+/// was an eighth of all that the tests of `recover` computed. Processors have instructions for AES, but none for its preferred cipher.
 const FOR_ALL: &str = "\
 Host *
   User root
@@ -17,6 +17,7 @@ Host *
   StrictHostKeyChecking yes
   BatchMode yes
   KexAlgorithms curve25519-sha256
+  Ciphers aes128-gcm@openssh.com
   ConnectTimeout 10
   ServerAliveInterval 5
   ServerAliveCountMax 3
