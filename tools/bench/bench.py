@@ -17,6 +17,7 @@ from collections.abc import Generator
 from pathlib import Path
 
 import hosts
+import limits
 import s3
 from measure import SAMPLE_SECONDS, median, run
 
@@ -32,6 +33,9 @@ CLIENT_PORT, PEER_PORT = 19479, 19480
 CLUSTER = [f"m{n}=http://127.0.0.1:{29000 + n}" for n in (1, 2, 3)]
 BACKUPS, BACKUPS_SMOKE = 5_000, 100
 SMOKE = "--smoke" in sys.argv
+PAGE = ROOT / "docs/performance.md"
+# etcd advises against larger databases. They are measured for our heap alone.
+ETCD_BYTES_MAX = 8 << 30
 
 
 # --- data: a database of real life's kind, made once and kept
@@ -42,6 +46,7 @@ class Data:
 
     def __init__(self, size):
         self.size = size
+        self.is_huge = parse_size(size) > ETCD_BYTES_MAX
         values = int(parse_size(size) / FILE_BYTES_PER_VALUE_BYTE)
         loader = (ROOT / "crates/testbed/src/load.rs").read_bytes() + f"{values} {etcd_version()}".encode()
         self.folder = CACHE / f"{size}-{hashlib.sha256(loader).hexdigest()[:12]}"
@@ -53,12 +58,17 @@ class Data:
         say(f"making the database of {self.size}, once")
         for outdated in CACHE.glob(f"{self.size}-*"):
             shutil.rmtree(outdated)
+        needed, free = 2.3 * parse_size(self.size), shutil.disk_usage(CACHE).free
+        if free < needed:
+            raise SystemExit(f"{self.size} needs {needed / 1e9:.0f} GB in {CACHE}, but {free / 1e9:.0f} GB are free")
         self.folder.mkdir(parents=True)
-        with Server(self.folder / "data") as server:
+        with Server(self.folder / "data", quota=max(ETCD_BYTES_MAX, 2 * parse_size(self.size))) as server:
             subprocess.run(
                 [TESTBED, "load", "--endpoint", server.endpoint, "--bytes", str(values)], check=True, stdout=sys.stderr
             )
             subprocess.run(etcdctl("snapshot", "save", str(self.snapshot)), check=True, stdout=sys.stderr)
+        if self.is_huge:
+            shutil.rmtree(self.folder / "data")
 
 
 class Server:
@@ -66,7 +76,7 @@ class Server:
 
     endpoint = f"http://127.0.0.1:{CLIENT_PORT}"
 
-    def __init__(self, data_dir):
+    def __init__(self, data_dir, quota: int = ETCD_BYTES_MAX):
         self.command = [
             str(ETCD / "etcd"),
             "--name=bench",
@@ -76,7 +86,7 @@ class Server:
             f"--listen-peer-urls=http://127.0.0.1:{PEER_PORT}",
             f"--initial-advertise-peer-urls=http://127.0.0.1:{PEER_PORT}",
             f"--initial-cluster=bench=http://127.0.0.1:{PEER_PORT}",
-            f"--quota-backend-bytes={8 << 30}",
+            f"--quota-backend-bytes={quota}",
         ]
         self.log = Path(data_dir).parent / "etcd.log"
 
@@ -112,12 +122,12 @@ class Case:
 
     `around` are the servers that run meanwhile, begun in this order; `before` makes each run start from the same.
     Without `theirs`, nothing is compared, and `seconds` is what our time may be. If the work is done `elsewhere`, by
-    processes that are not theirs, CPU and memory are not told.
+    processes that are not theirs, CPU and memory are not told. The time of `limit` is shown beside both.
     """
 
     def __init__(
         self, name, title, theirs, ours, target=None, seconds=None, heap=None, cold=False, around=(), before=None,
-        elsewhere=False,
+        elsewhere=False, limit: limits.Limit | None = None,
     ):  # fmt: skip
         self.name = name
         self.title = title
@@ -130,6 +140,7 @@ class Case:
         self.around = around
         self.before = before
         self.elsewhere = elsewhere
+        self.limit = limit
 
     def wanted(self):
         """The targets, in words."""
@@ -142,7 +153,19 @@ class Case:
 
 
 def cases(data, work, options):
+    if data.is_huge:
+        return heap_cases(data, work)
     return local_cases(data, work) + store_cases(data, work, options) + recover_cases(data, work) + repair_cases(data, work)
+
+
+def heap_cases(data: Data, work: str) -> list[Case]:
+    """The heap must not grow with the database."""
+    file = str(data.snapshot)
+    restore = [LIFEBOAT, "snapshot", "restore", file, f"--data-dir={work}/ours/m1"]
+    return [
+        Case("verify", "verify", None, [[LIFEBOAT, "snapshot", "verify", file]], heap=64, limit=limits.hashing(data.snapshot)),
+        Case("restore", "restore of one member", None, [restore], heap=64, limit=limits.writing(data.snapshot, f"{work}/theirs")),
+    ]
 
 
 def local_cases(data, work):
@@ -151,6 +174,7 @@ def local_cases(data, work):
     etcdutl = str(ETCD / "etcdutl")
     status = [etcdutl, "snapshot", "status", file]
     our_status = [LIFEBOAT, "snapshot", "status", file]
+    read, write = limits.reading(data.snapshot), limits.writing(data.snapshot, f"{work}/theirs")
     one = ["--name=m1", "--initial-cluster=" + CLUSTER[0], "--initial-advertise-peer-urls=" + url(0)]
 
     def their_restore(n):
@@ -164,24 +188,24 @@ def local_cases(data, work):
             "save", "save, and verify",
             [etcdctl("snapshot", "save", f"{work}/theirs/saved.db")],
             [[LIFEBOAT, f"--endpoints={Server.endpoint}", "snapshot", "save", f"{work}/ours/saved.db"]],
-            target=0.8, around=[lambda: Server(data.folder / "data")],
+            target=0.7, limit=write, around=[lambda: Server(data.folder / "data")],
         ),
-        Case("status-warm", "status, file in the page cache", [status], [our_status], target=0.35),
-        Case("status-cold", "status, file not in the page cache", [status], [our_status], target=0.2, cold=True),
+        Case("status-warm", "status, file in the page cache", [status], [our_status], target=0.35, limit=read),
+        Case("status-cold", "status, file not in the page cache", [status], [our_status], target=0.2, limit=read, cold=True),
         Case("verify", "verify (against their status, which reads no digest)", [status],
-             [[LIFEBOAT, "snapshot", "verify", file]]),
+             [[LIFEBOAT, "snapshot", "verify", file]], limit=limits.hashing(data.snapshot)),
         Case(
             "restore", "restore of one member",
             [[etcdutl, "snapshot", "restore", file, f"--data-dir={work}/theirs/m1", *one]],
             [[LIFEBOAT, "snapshot", "restore", file, f"--data-dir={work}/ours/m1", *one]],
-            target=0.5,
+            target=0.6, limit=write,
         ),
         Case(
             "restore-three", "restore of three members",
             [their_restore(n) for n in range(3)],
             [[LIFEBOAT, "snapshot", "restore", file, f"--all-members={work}/ours/all",
               "--initial-cluster=" + ",".join(CLUSTER)]],
-            target=0.4,
+            target=0.4, limit=limits.writing(data.snapshot, f"{work}/theirs", 3),
         ),
     ]  # fmt: skip
 
@@ -226,11 +250,16 @@ def store_cases(data, work, options):
             store.fill(f"{work}/many", "lifeboat/bench/snapshots")
             yield
 
+    @contextlib.contextmanager
+    def indexed() -> Generator[None, None, None]:
+        run([LIFEBOAT, "prune", *repository, f"--keep-last={BACKUPS + 1}"])
+        yield
+
     found = [
         Case(
             f"backup{suffix}", f"live member to verified, compressed object in S3{tell}",
             their_backup(*threads), [[LIFEBOAT, *live]],
-            target=target, heap=128, around=[etcd, lambda: store], before=store.empty,
+            target=target, heap=128, around=[etcd, lambda: store], before=store.empty, limit=limits.compressing(data.snapshot),
         )
         for suffix, threads, tell, target in [("", [], "", 0.6), ("-threads", ["-T0"], " (their zstd on all cores)", None)]
     ]  # fmt: skip
@@ -243,15 +272,17 @@ def store_cases(data, work, options):
                 [str(ETCD / "etcdutl"), "snapshot", "restore", f"{theirs}/saved.db", f"--data-dir={theirs}/m1", *one],
             ],
             [[LIFEBOAT, "restore", *repository, f"--data-dir={ours}/m1", "--bump-revision=0", *one]],
-            target=0.5, around=[stored],
+            target=0.5, around=[stored], limit=limits.writing(data.snapshot, theirs),
         )
     )  # fmt: skip
     if data.size == options.sizes[0]:
         count = BACKUPS_SMOKE if SMOKE else BACKUPS
-        found.append(
-            Case("list", f"list of {count:,} backups in S3", None, [[LIFEBOAT, "list", *repository]],
-                 seconds=2, cold=True, around=[many])
-        )  # fmt: skip
+        names = limits.Limit("names", [store.rclone("size", "--fast-list", store.there("lifeboat"))])
+        title, listing = f"list of {count:,} backups in S3", [[LIFEBOAT, "list", *repository]]
+        found += [
+            Case("list", title, None, listing, seconds=1, cold=True, around=[many, indexed], limit=names),
+            Case("list-unpruned", f"{title}, without an index", None, listing, cold=True, around=[many], limit=names),
+        ]
     return found
 
 
@@ -270,9 +301,9 @@ def repair_cases(data: Data, work: str) -> list[Case]:
 
     theirs = [str(ROOT / "tools/bench/etcd-replay.sh"), Server.endpoint, *Server(f"{work}/ours/data").command]
     title = f"database rebuilt from a log of {log_bytes / 1e6:,.0f} MB"
-    return [
-        Case("repair", title, [theirs], [[LIFEBOAT, "repair", f"{work}/ours/data"]], seconds=4, heap=64, around=[written], before=copy_log)
-    ]
+    ours = [LIFEBOAT, "repair", f"{work}/ours/data"]
+    read = limits.Limit("read", [["sh", "-c", 'cat "$0"/member/wal/*.wal >/dev/null', log]])
+    return [Case("repair", title, [theirs], [ours], seconds=4, heap=64, around=[written], before=copy_log, limit=read)]
 
 
 def recover_cases(data, work):
@@ -298,10 +329,11 @@ def recover_cases(data, work):
         Case(
             name, f"cluster dead to all of three members healthy, over ssh{tell}", [dead.by_hand(how, snapshot)], [ours],
             target=target, around=[lambda: dead, stored], before=before, elsewhere=True,
+            limit=limits.writing(data.snapshot, f"{work}/theirs", 3),
         )
         for name, how, tell, target in [
-            ("recover", "one", "", 0.4),
-            ("recover-all", "all", " (theirs on all hosts at once)", None),
+            ("recover", "one", "", 0.5),
+            ("recover-all", "all", " (theirs on all hosts at once)", 0.8),
         ]
     ]  # fmt: skip
 
@@ -343,7 +375,22 @@ def measure(case, data, work, runs):
             ours.append(once(case.ours, case, data, work))
             compared = f"{theirs[-1].wall:.2f} s, " if theirs else ""
             say(f"{data.size} {case.name} {number + 1}/{runs}: {compared}ours {ours[-1].wall:.2f} s")
-    return theirs, ours
+        limit = measure_limit(case, data, work, runs)
+    return theirs, ours, limit
+
+
+# Many rows share a limit, which is measured once.
+LIMIT_SECONDS: dict[str, float] = {}
+
+
+def measure_limit(case: Case, data: Data, work: str, runs: int) -> str:
+    """Returns the cell of the table."""
+    if case.limit is None:
+        return ""
+    key = repr((case.limit, case.cold))
+    if key not in LIMIT_SECONDS:
+        LIMIT_SECONDS[key] = median([once(case.limit.commands, case, data, work) for _ in range(runs)]).wall
+    return f"{case.limit.title} {LIMIT_SECONDS[key]:.2f}"
 
 
 def once(commands, case, data, work):
@@ -383,7 +430,6 @@ def can_drop_caches():
 def bench(options):
     """Returns the rows of the table."""
     rows = []
-    CACHE.mkdir(parents=True, exist_ok=True)
     for size in options.sizes:
         data = Data(size)
         with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as work:
@@ -397,7 +443,8 @@ def bench(options):
 
 
 class Row:
-    def __init__(self, data, case, theirs, ours):
+    def __init__(self, data, case, theirs, ours, limit: str = ""):
+        self.limit = limit
         self.data = data
         self.case = case
         self.samples = [samples for samples in (theirs, ours) if samples]
@@ -411,9 +458,10 @@ class Row:
 
     def cells(self):
         pair = lambda name, digits: " → ".join(f"{getattr(m, name):.{digits}f}" for m in self.medians)
+        runs = len(self.samples[0])
         times = [
-            self.data.size, self.case.title, self.ratio(), self.case.wanted(), pair("wall", 2),
-            " / ".join(map(spread, self.samples)),
+            self.data.size, self.case.title, self.ratio(), self.case.wanted(), pair("wall", 2), self.limit,
+            str(runs), " / ".join(map(spread, self.samples)) if runs > 1 else "",
         ]  # fmt: skip
         return times + (["", "", ""] if self.case.elsewhere else [pair("cpu", 2), pair("rss", 0), pair("heap", 0)])
 
@@ -423,30 +471,44 @@ def spread(samples):
     return f"{min(walls):.2f}–{max(walls):.2f}"
 
 
-HEADINGS = ["data", "what", "ratio", "wanted", "time, s", "least–most, s", "CPU, s", "peak RSS, MiB", "heap, MiB"]
+HEADINGS = ["data", "what", "ratio", "wanted", "time, s", "limit, s", "runs", "least–most, s", "CPU, s", "peak RSS, MiB", "heap, MiB"]
 
 
 def table(rows):
-    lines = [HEADINGS, ["---"] * len(HEADINGS), *(row.cells() for row in rows)]
-    return "\n".join("| " + " | ".join(line) + " |" for line in lines)
+    return format_table([row.cells() for row in rows])
 
 
-def page(rows, options):
-    sizes = {row.data.size: row.data.snapshot.stat().st_size / 1e6 for row in rows}
-    files = ", ".join(f"{size}: a snapshot of {megabytes:,.0f} MB" for size, megabytes in sizes.items())
+def format_table(rows: list[list[str]]) -> str:
+    return "\n".join("| " + " | ".join(line) + " |" for line in [HEADINGS, ["---"] * len(HEADINGS), *rows])
+
+
+def renew_rows(rows: list[Row]) -> list[list[str]]:
+    """The rows of the page, with those that were just measured in their places. Rows of another machine are dropped."""
+    text = PAGE.read_text() if PAGE.exists() else ""
+    lines = [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")]
+    earlier = lines[2:] if machine() in text and lines[:1] == [HEADINGS] else []
+    by_title = {tuple(cells[:2]): cells for cells in [*earlier, *(row.cells() for row in rows)]}
+    return sorted(by_title.values(), key=lambda cells: parse_size(cells[0]))
+
+
+def page(rows: list[Row], disk: str) -> str:
     how = "all caches dropped" if can_drop_caches() else "the file's pages dropped with posix_fadvise"
     return f"""# Performance
 
-Lifeboat beside etcd's own tools: the same files on the same machine, their run and ours in turn, medians of
-{options.runs} runs. Each pair reads *theirs → ours*; the ratio is our time by theirs. Made by `./bench`, which writes this
-page; the loader in `crates/testbed` makes the data.
+Lifeboat beside etcd's own tools: the same files on the same machine, their run and ours in turn, medians of the runs. Each pair
+reads *theirs → ours*; the ratio is our time by theirs. `./bench` writes this page, and renews only the rows that it has run:
+`./bench --sizes 100M --only restore`. The rows of 10 GB need `--sizes 10G` and 25 GB of disk.
 
-{table(rows)}
+{format_table(renew_rows(rows))}
 
 - **Machine**: {machine()}.
+- **Disk**: {disk}.
+- **Limit**: the time of a stock command for one part of the work that no tool can avoid. *Read* is `dd` or `cat` to `/dev/null`,
+  *write* is `dd conv=fsync` of the snapshot, *hash* is `openssl dgst -sha256`, *compress* is `zstd -1`, and *names* is `rclone size`,
+  which lists the objects and reads none. `dd` syncs only at its end, so it can be beaten.
 - **Tools**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
-- **Data**: {files}. Values of 1 to 3 KiB; 3 of 10 puts overwrite a key, and
-  there are deletes.
+- **Data**: a snapshot of about that size, made by the loader in `crates/testbed`. Values of 1 to 3 KiB; 3 of 10 puts overwrite a key,
+  and there are deletes.
 - **Save**: from one running member on loopback, without TLS. etcdctl checks nothing after the stream has ended; lifeboat
   compares the digest, walks the tree, and computes hash and counts before the file gets its name.
 - **S3**: SeaweedFS {s3.version()} on the same machine, its own work among the times of both. *Theirs* is `etcdctl snapshot
@@ -462,7 +524,8 @@ page; the loader in `crates/testbed` makes the data.
   backup's, and writes, reads and removes a key.
 - **Rebuilt from a log**: updates of 1 KiB to 20,000 keys, as Kubernetes writes them, with compactions. *Theirs* is etcd itself,
   started without its database, until it is healthy; its memory is not in the columns. *Ours* is `lifeboat repair`.
-- **List**: {BACKUPS:,} backups of one cluster, their manifests read by a new process, the machine's page cache dropped.
+- **List**: {BACKUPS:,} backups of one cluster, listed by a new process, the machine's page cache dropped. `prune` writes the
+  [index](repository-format.md#the-index); without it, each manifest is read.
 - **Not in the page cache**: {how} before each run.
 - **CPU** is user and system time. **Peak RSS** counts mapped files, which the kernel takes back when it needs the
   memory; **heap** is anonymous memory alone (`RssAnon`). Both are read every {SAMPLE_SECONDS * 1000:.0f} ms.
@@ -472,11 +535,7 @@ page; the loader in `crates/testbed` makes the data.
 def machine():
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = int(re.findall(r"MemTotal:\s*(\d+)", Path("/proc/meminfo").read_text())[0]) / (1 << 20)
-    disk = subprocess.run(["df", "--output=fstype", CACHE], capture_output=True, text=True, check=True).stdout.split()[-1]
-    return (
-        f"{os.cpu_count()} cores ({cpu[1] if cpu else platform.machine()}), {memory:.0f} GiB of memory, "
-        f"{disk}, Linux {platform.release()}"
-    )
+    return f"{os.cpu_count()} cores ({cpu[1] if cpu else platform.machine()}), {memory:.0f} GiB of memory, Linux {platform.release()}"
 
 
 def etcd_version():
@@ -513,10 +572,13 @@ def main():
     if SMOKE:
         options.sizes, options.runs, options.no_write = ["8M"], 1, True
     os.environ.update(s3.ENVIRONMENT)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    disk = limits.describe_disk(CACHE)
+    say(f"disk: {disk}")
     rows = bench(options)
     print(table(rows))
     if not options.no_write:
-        (ROOT / "docs/performance.md").write_text(page(rows, options))
+        PAGE.write_text(page(rows, disk))
         say("wrote docs/performance.md")
 
 

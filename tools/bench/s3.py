@@ -46,7 +46,6 @@ class Store:
         }
         (self.folder / "identities.json").write_text(json.dumps({"identities": [identity]}))
         self.log = open(self.folder / "log", "ab")
-        # Its sockets, which are named by ports, go to the folder for temporary files.
         environment = os.environ | {"TMPDIR": str(self.folder)}
         self.process = subprocess.Popen(
             self.command(), stdout=self.log, stderr=self.log, cwd=self.folder, env=environment
@@ -92,7 +91,7 @@ class Store:
     def has_bucket(self):
         """Makes it if it is not there, and an object in it: the volumes come a moment after the port."""
         self.bucket("PUT")
-        return self.bucket("PUT", "ready")
+        return self.bucket("PUT", "ready", "an empty object needs no volume")
 
     def answers(self):
         try:
@@ -109,6 +108,9 @@ class Store:
         self.process.wait()
         self.log.close()
         shutil.rmtree(self.folder, ignore_errors=True)
+        # It makes these in /tmp, whatever TMPDIR says.
+        for part, port in self.ports.items():
+            Path(f"/tmp/seaweedfs-{part}-grpc-{port + 1}.sock").unlink(missing_ok=True)
 
     def there(self, path=""):
         """A place in the bucket, as rclone calls it."""
@@ -129,11 +131,13 @@ class Store:
         self.until(lambda: self.bucket("DELETE"), "delete the bucket")
         self.until(self.has_bucket, "make the bucket anew")
 
-    def bucket(self, method, path=""):
-        """A signed request without a body; whether it succeeds."""
+    def bucket(self, method, path="", body: str = ""):
+        """A signed request; whether it succeeds."""
         signed = ["--aws-sigv4", f"aws:amz:{REGION}:s3", "--user", f"{KEY}:{SECRET}"]
         url = f"{self.endpoint}/{BUCKET}/{path}".rstrip("/")
         request = ["curl", "--silent", "--fail", "--output", "/dev/null", *signed, "--request", method, url]
+        if body:
+            request += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--data-binary", body]
         return subprocess.run(request, capture_output=True, check=False).returncode == 0
 
     def fill(self, folder, prefix):
