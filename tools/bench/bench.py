@@ -58,7 +58,7 @@ class Data:
         say(f"making the database of {self.size}, once")
         for outdated in CACHE.glob(f"{self.size}-*"):
             shutil.rmtree(outdated)
-        needed, free = 2.3 * parse_size(self.size), shutil.disk_usage(CACHE).free
+        needed, free = (2.2 if self.is_huge else 3) * parse_size(self.size), shutil.disk_usage(CACHE).free
         if free < needed:
             raise SystemExit(f"{self.size} needs {needed / 1e9:.0f} GB in {CACHE}, but {free / 1e9:.0f} GB are free")
         self.folder.mkdir(parents=True)
@@ -66,9 +66,18 @@ class Data:
             subprocess.run(
                 [TESTBED, "load", "--endpoint", server.endpoint, "--bytes", str(values)], check=True, stdout=sys.stderr
             )
-            subprocess.run(etcdctl("snapshot", "save", str(self.snapshot)), check=True, stdout=sys.stderr)
+            if not self.is_huge:
+                subprocess.run(etcdctl("snapshot", "save", str(self.snapshot)), check=True, stdout=sys.stderr)
         if self.is_huge:
-            shutil.rmtree(self.folder / "data")
+            self.take_database()
+
+    def take_database(self) -> None:
+        """Makes the snapshot of the stopped server's own file, which needs no room for a copy."""
+        database = self.folder / "data/member/snap/db"
+        with database.open("r+b") as file:
+            file.write(hashlib.file_digest(file, "sha256").digest())
+        database.rename(self.snapshot)
+        shutil.rmtree(self.folder / "data")
 
 
 class Server:
