@@ -72,7 +72,7 @@ type PreparedRun = (RecoveryPlan, Journal, Option<NewRun>);
 struct NewRun {
     /// The backup, unless the data come from a member.
     source: Option<BackupSource>,
-    /// The open connections to the hosts, which have the program already.
+    /// The open connections to the hosts.
     fleet: Fleet,
 }
 
@@ -266,12 +266,11 @@ impl RunArgs {
         let fleet = fleet.with_patience(self.patience.duration());
         let fleet = fleet.with_variables(read_variables(plan));
         let run = RecoveryRun { plan, journal, fleet: &fleet };
-        let needs_data = is_new
-            || unless_interrupted(context, interrupt, async {
-                let (program, _) = self.program.read_program()?;
-                run.fleet.push_agent(&plan.agent, &program).await?;
-                Ok(run.needs_data().await?)
-            })?;
+        let needs_data = unless_interrupted(context, interrupt, async {
+            let (program, _) = self.program.read_program()?;
+            run.fleet.push_agent(&plan.agent, &program).await?;
+            Ok(is_new || run.needs_data().await?)
+        })?;
         let mut built = match BuiltData::load_reusable(journal, needs_data) {
             Some(built) => built,
             None => self.build_data(context, plan, journal, source, interrupt)?,
