@@ -26,7 +26,8 @@ type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
 enum Decoded {
     Block(SegmentName, BlockIndex, BlockContent),
     Damage(SegmentName, String),
-    Failure(HistoryError),
+    /// No key opens the block. While history is encrypted anew, another segment has it for other keys.
+    Unopened(RevisionRange, HistoryError),
 }
 
 /// The revisions that were asked for, on a thread that may block.
@@ -162,7 +163,7 @@ fn decode_segments(
                 Err(error) if error.is_damage() => {
                     Decoded::Damage(name, etcd_live::one_line(&error))
                 }
-                Err(error) => Decoded::Failure(error.into()),
+                Err(error) => Decoded::Unopened(block.index.revisions(), error.into()),
             };
             to_reader.blocking_send(decoded).ok()?;
         }
@@ -182,7 +183,7 @@ impl ChangeReader {
         let RevisionRange { after, last } = self.revisions;
         let (mut summary, mut seen, mut damage) =
             (ReadSummary::default(), SeenRevisions::default(), Vec::new());
-        let mut missing = self.revisions;
+        let (mut missing, mut unopened) = (self.revisions, None);
         while let Some(decoded) = self.decoded.blocking_recv() {
             let (name, index, content) = match decoded {
                 Decoded::Block(name, index, content) => (name, index, content),
@@ -190,9 +191,17 @@ impl ChangeReader {
                     damage.push((name.revisions, why));
                     continue;
                 }
-                Decoded::Failure(error) => return Err(error),
+                Decoded::Unopened(revisions, error) => {
+                    if revisions.after <= missing.after && missing.after < revisions.last {
+                        unopened = Some(error);
+                    }
+                    continue;
+                }
             };
             if index.after > missing.after {
+                if unopened.is_some() && name.revisions.after <= missing.after {
+                    continue;
+                }
                 missing.last = index.after;
                 break;
             }
@@ -205,6 +214,7 @@ impl ChangeReader {
                 } else if revision <= last {
                     visit(revision, changes)?;
                     seen.add(revision, changes, name);
+                    unopened = None;
                     (missing.after, summary.auth_changed) = (revision, index.auth.changed);
                 }
             }
@@ -217,7 +227,7 @@ impl ChangeReader {
             let cause =
                 damage.into_iter().find(|(revisions, _)| revisions.reaches(missing.first()));
             let why = cause.map_or_else(|| format!("no segment has {missing}"), |(_, why)| why);
-            return Err(HistoryError::Unreadable { missing, why });
+            return Err(unopened.unwrap_or(HistoryError::Unreadable { missing, why }));
         }
         Ok(ReadSummary { damage: damage.into_iter().map(|(_, why)| why).collect(), ..summary })
     }

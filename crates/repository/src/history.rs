@@ -12,10 +12,13 @@
 
 mod block;
 mod catalog;
+mod copy;
 mod mark;
 mod merge;
 mod range;
+mod rekey;
 mod retention;
+mod rewrite;
 mod segment_name;
 mod status;
 mod timeline;
@@ -25,10 +28,13 @@ mod tests;
 
 pub use block::{AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, read_blocks};
 pub use catalog::{HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict};
+pub use copy::{CopiedHistory, HistoryCopy};
 pub use mark::Mark;
 pub use merge::SEGMENT_BYTES_MAX;
 pub use range::RevisionRange;
+pub use rekey::{HistoryRekey, RekeyedHistory};
 pub(crate) use retention::{OldHistory, plan_retention};
+pub use rewrite::RewriteError;
 pub use segment_name::SegmentName;
 pub use status::{DatedRevision, HistoryStatus, Hole, StretchStatus, TimelineStatus};
 pub(crate) use timeline::GUARD_PIN;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+#[path = "copy/history.rs"]
+mod history;
 mod listing_common;
 
 use codec::{Encoding, Identities, Recipients};

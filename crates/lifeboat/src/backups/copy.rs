@@ -1,9 +1,10 @@
-//! `copy`: backups into a second repository.
+//! `copy`: backups and history into a second repository.
 
 use super::{
     args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs},
     encoding::{EncodingArgs, usage},
     events::tell_new_repository,
+    history::rewritten::report_copied,
     list::unreadable_failure,
 };
 use crate::{
@@ -16,20 +17,24 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
     copy::{CopyError, CopyOptions, CopyOutcome, CopyReport, CopyStorage, copy},
+    history::HistoryCopy,
     lease::{Holder, SystemClock, Terms},
     listing::{Listing, Target},
 };
 use serde::Serialize;
 use std::{sync::Arc, time::Duration};
 
-/// How long a backup that runs into the destination is waited for.
-const COPY_PATIENCE: Duration = Duration::from_secs(300);
+/// How long a backup that runs into the repository is waited for.
+pub(super) const WRITER_PATIENCE: Duration = Duration::from_secs(300);
 
-/// Copy backups into another repository
+/// Copy backups and history into another repository
 ///
 /// Every byte is proved on the way. What is there already is skipped, so a copy
 /// that was cut goes on when it is run again. Stored bytes are copied as they
 /// are, unless --recipient asks for other keys.
+///
+/// History goes along, from the oldest backup that the destination has, unless
+/// backups are named.
 ///
 /// Examples:
 ///   lifeboat copy --repo /var/backups/etcd --to s3://archive/etcd --all
@@ -52,6 +57,10 @@ pub(crate) struct CopyArgs {
     /// Read every copy back before it counts
     #[arg(long)]
     read_back: bool,
+
+    /// Copy the backups alone
+    #[arg(long)]
+    no_history: bool,
 
     /// Copy pins too
     #[arg(long)]
@@ -96,16 +105,30 @@ impl CopyArgs {
                 if self.targets.is_empty() {
                     failure = failure.or(unreadable_failure(&listing));
                 }
-                let report = tokio::select! {
-                    biased;
-                    () = interrupt.wait() => {
-                        let message = "interrupted; the backups that were copied whole stay";
-                        let help = "run again to copy the rest";
-                        return Err(Failure::new(Exit::Interrupted, message, help));
+                let report =
+                    unless_interrupted(&interrupt, copy(&from, &to, &cluster, &ids, &options))
+                        .await??;
+                let mut failed = tell(context.format, &cluster, &report)?;
+                if self.targets.is_empty()
+                    && !self.no_history
+                    && failed.as_ref().is_none_or(|failed| failed.exit != Exit::Unreachable)
+                {
+                    let until = self.filter.until.map_or(Timestamp::MAX, |until| until.0);
+                    let history = HistoryCopy {
+                        from: &from,
+                        to: &to,
+                        cluster: &cluster,
+                        until,
+                        options: &options,
+                    };
+                    match unless_interrupted(&interrupt, copy_history(context.format, &history))
+                        .await?
+                    {
+                        Err(later) if failure.is_some() || failed.is_some() => later.warn(),
+                        copied => failed = failed.or(copied.err()),
                     }
-                    report = copy(&from, &to, &cluster, &ids, &options) => report?,
-                };
-                failure = failure.or(tell(context.format, &cluster, &report)?);
+                }
+                failure = failure.or(failed);
             }
             failure.map_or(Ok(()), Err)
         })
@@ -136,7 +159,7 @@ impl CopyArgs {
             pins: self.pins,
             bandwidth,
             holder: Holder::this_process(),
-            terms: Terms { patience: COPY_PATIENCE, ..Terms::default() },
+            terms: Terms { patience: WRITER_PATIENCE, ..Terms::default() },
             clock: Arc::new(SystemClock::default()),
             progress: Arc::new(|_| {}),
         })
@@ -150,6 +173,24 @@ impl CopyArgs {
         let now = Timestamp::now();
         self.targets.iter().map(|target| Ok(listing.find(target, now)?.backup.id())).collect()
     }
+}
+
+async fn unless_interrupted<T>(
+    interrupt: &Interrupt,
+    work: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        biased;
+        () = interrupt.wait() => {
+            let message = "interrupted; the backups that were copied whole stay";
+            Err(Failure::new(Exit::Interrupted, message, "run again to copy the rest"))
+        }
+        done = work => Ok(done),
+    }
+}
+
+async fn copy_history(format: Format, history: &HistoryCopy<'_>) -> Result<(), Failure> {
+    history.run().await?.map_or(Ok(()), |copied| report_copied(format, history.cluster, &copied))
 }
 
 /// What became of one backup, for machines.

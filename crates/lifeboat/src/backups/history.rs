@@ -5,6 +5,7 @@ mod capture;
 mod fill;
 mod mark;
 pub(super) mod proof;
+pub(super) mod rewritten;
 mod status;
 
 use super::{

@@ -1,29 +1,35 @@
-//! `rekey`: old backups for new keys.
+//! `rekey`: old backups and history for new keys.
 
 use super::{
     args::{IdentityArgs, RepositoryArgs, one_cluster},
+    copy::WRITER_PATIENCE,
     encoding::{EncodingArgs, usage},
+    history::rewritten::report_rekeyed,
 };
 use crate::{
     context::CommandContext,
     output::{self, Format},
     report::Failure,
 };
+use codec::{Encoding, Identities};
 use jiff::Timestamp;
-use repository::{BackupId, ClusterName, Repository, listing::Target, rekey::rekey};
+use repository::{
+    BackupId, ClusterName, Repository, history::HistoryRekey, lease::Terms, listing::Target,
+    rekey::rekey,
+};
 use serde::Serialize;
 
-/// Encrypt backups to other recipients, and to nobody else
+/// Encrypt backups and history to other recipients, and to nobody else
 ///
 /// Each is decrypted and encrypted anew on the way; then what the old keys could read is deleted. A stop at any instant
-/// leaves every backup readable by the old or by the new keys; run again to finish.
+/// leaves every backup, with the history after it, readable by the old or by the new keys; run again to finish.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RekeyArgs {
     /// Backups: names or beginnings of them; `newest`
     #[arg(value_name = "BACKUP", required_unless_present = "all")]
     targets: Vec<Target>,
 
-    /// All backups of the cluster
+    /// All backups of the cluster, and its history
     #[arg(long, conflicts_with = "targets")]
     all: bool,
 
@@ -73,8 +79,8 @@ impl DoneJson<'_> {
 
 impl RekeyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let recipients = self.encoding.recipients()?;
-        if recipients.is_empty() {
+        let encoding = self.encoding.read()?;
+        if !encoding.is_encrypted() {
             return Err(usage(
                 "there are no recipients to encrypt to",
                 "give the new public keys with --recipient",
@@ -93,27 +99,60 @@ impl RekeyArgs {
                 }
             };
             let manifests = listing.backups.iter().filter(|b| ids.contains(&b.id())).map(|b| &b.manifest);
-            let identities = place.identities_of(&self.identities, manifests)?;
-            let mut rows = Vec::new();
-            for id in ids {
-                let bandwidth = self.encoding.bandwidth();
-                let rekeyed = rekey(repository.store(), &cluster, id, &identities, &recipients, bandwidth, |_| {}).await?;
-                let result = if rekeyed.is_rewritten { "rekeyed" } else { "present" };
-                let locked = rekeyed.locked.clone();
-                let done = DoneJson { cluster: &cluster, name: id, result, locked };
-                match context.format {
-                    Format::Simple => output::print_result(&done.line())?,
-                    Format::Json => output::print_result(&output::to_json_line(&done))?,
-                    Format::Table | Format::Fields => rows.push(done.row()),
+            let has_history = repository.history(&cluster).await?.next_number > 1;
+            if !(has_history && self.all) {
+                if has_history {
+                    info_line!("note: the history of {cluster} keeps its keys; --all encrypts that anew too");
                 }
-                for locked in rekeyed.locked {
-                    stderr_line!("warning: {locked} is locked by the store and stays: the old keys still open it");
-                }
+                let identities = place.identities_of(&self.identities, manifests)?;
+                return rekey_backups(context, &repository, &cluster, ids, &identities, &encoding).await;
             }
-            if !rows.is_empty() {
-                output::print_result(&output::render_rows(context.format, &HEADERS, &rows))?;
-            }
-            Ok(())
+            let identities = place.configured_identities(&self.identities)?;
+            let history = HistoryRekey::begin(&repository, &cluster, &identities, &encoding).await?;
+            rekey_backups(context, &repository, &cluster, ids, &identities, &encoding).await?;
+            let rekeyed = history.finish(Terms { patience: WRITER_PATIENCE, ..Terms::default() }).await?;
+            report_rekeyed(context.format, &cluster, &rekeyed)
         })
     }
+}
+
+async fn rekey_backups(
+    context: &CommandContext,
+    repository: &Repository,
+    cluster: &ClusterName,
+    ids: Vec<BackupId>,
+    identities: &Identities,
+    encoding: &Encoding,
+) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    for id in ids {
+        let bandwidth = encoding.bandwidth.as_ref();
+        let rekeyed = rekey(
+            repository.store(),
+            cluster,
+            id,
+            identities,
+            &encoding.recipients,
+            bandwidth,
+            |_| {},
+        )
+        .await?;
+        let result = if rekeyed.is_rewritten { "rekeyed" } else { "present" };
+        let locked = rekeyed.locked.clone();
+        let done = DoneJson { cluster, name: id, result, locked };
+        match context.format {
+            Format::Simple => output::print_result(&done.line())?,
+            Format::Json => output::print_result(&output::to_json_line(&done))?,
+            Format::Table | Format::Fields => rows.push(done.row()),
+        }
+        for locked in rekeyed.locked {
+            stderr_line!(
+                "warning: {locked} is locked by the store and stays: the old keys still open it"
+            );
+        }
+    }
+    if !rows.is_empty() {
+        output::print_result(&output::render_rows(context.format, &HEADERS, &rows))?;
+    }
+    Ok(())
 }

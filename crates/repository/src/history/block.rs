@@ -5,7 +5,7 @@
 
 use super::{RevisionRange, TimelineId};
 use bytes::{Buf, BufMut, Bytes};
-use codec::{CodecError, Encoding, Identities, decode_block, encode_block};
+use codec::{CodecError, Encoding, Identities, Recipients, decode_block, encode_block};
 use crc32c::crc32c;
 use jiff::Timestamp;
 use units::Revision;
@@ -68,6 +68,7 @@ pub struct Block {
     pub index: BlockIndex,
     /// Whether its content takes a key.
     pub is_encrypted: bool,
+    recipients_sum: u32,
     content_bytes: usize,
     payload: Bytes,
     whole: Bytes,
@@ -117,7 +118,7 @@ impl Block {
         head.put_u32(index.fingerprint);
         head.put_u32(index.auth.fingerprint);
         head.put_i64(index.auth.changed.as_microsecond());
-        head.put_u32(u32::from(encoding.is_encrypted()));
+        head.put_u32(sum_recipients(&encoding.recipients));
         head.put_u32(narrow(content.len())?);
         head.put_u32(narrow(index.times.len())?);
         index.times.iter().for_each(|time| head.put_i64(time.as_microsecond()));
@@ -145,6 +146,16 @@ impl Block {
             self.content_bytes,
             self.is_encrypted.then_some(identities),
         )
+    }
+
+    /// Whether these recipients can read its content, and no others.
+    pub(super) fn is_sealed_for(&self, recipients: &Recipients) -> bool {
+        self.content_bytes == 0 || self.recipients_sum == sum_recipients(recipients)
+    }
+
+    /// Whether both are the same but for their keys, as far as that can be told without any.
+    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
+        (&self.index, self.content_bytes) == (&other.index, other.content_bytes)
     }
 
     /// The block as it is stored.
@@ -184,13 +195,26 @@ impl Block {
         let after = Revision(body.try_get_i64().ok().filter(|after| *after >= 0)?);
         let (until, fingerprint) = (time(body)?, number(body)?);
         let auth = AuthState { fingerprint: number(body)?, changed: time(body)? };
-        let is_encrypted = number(body)? == 1;
+        let recipients_sum = number(body)?;
         let content_bytes =
             Some(number(body)? as usize).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?;
         let times = (0..number(body)?).map(|_| time(body)).collect::<Option<_>>()?;
         let index = BlockIndex { timeline, after, times, until, fingerprint, auth };
-        Some(Self { index, is_encrypted, content_bytes, payload: whole.slice_ref(body), whole })
+        Some(Self {
+            index,
+            is_encrypted: recipients_sum != 0,
+            recipients_sum,
+            content_bytes,
+            payload: whole.slice_ref(body),
+            whole,
+        })
     }
+}
+
+/// age does not show whom it has encrypted to, and rekeying must know which blocks are done. It is 0 only for nobody.
+fn sum_recipients(recipients: &Recipients) -> u32 {
+    let keys = std::collections::BTreeSet::from_iter(recipients.keys());
+    if keys.is_empty() { 0 } else { crc32c(String::from_iter(keys).as_bytes()).max(1) }
 }
 
 /// The bytes before the checksum at their end, if that is right.

@@ -26,7 +26,7 @@ impl Repository {
         now: Timestamp,
     ) -> Result<(), RepositoryError> {
         let remaining = self.delete_merged_parts(cluster, &timeline.segments).await?;
-        'groups: for group in group_segments(remaining, now) {
+        'groups: for group in group_segments(&remaining, now) {
             let mut blocks = Vec::new();
             for segment in &group {
                 let Some(more) = self.read_if_sound(cluster, segment).await? else {
@@ -72,7 +72,7 @@ impl Repository {
         Ok(remaining.into_iter().collect())
     }
 
-    async fn read_if_sound(
+    pub(super) async fn read_if_sound(
         &self,
         cluster: &ClusterName,
         segment: &ListedSegment,
@@ -92,7 +92,10 @@ fn may_hold(whole: &ListedSegment, part: &ListedSegment) -> bool {
 }
 
 /// Groups of several segments that begin in one window of the past, leave no gap, and are small enough together.
-fn group_segments(mut segments: Vec<ListedSegment>, now: Timestamp) -> Vec<Vec<ListedSegment>> {
+fn group_segments(segments: &[ListedSegment], now: Timestamp) -> Vec<Vec<ListedSegment>> {
+    // While history is encrypted anew, a segment has a twin. Merged, their changes would be there twice for good.
+    let alike = segments.chunk_by(|one, next| one.name.span() == next.name.span());
+    let mut segments: Vec<_> = alike.filter(|alike| alike.len() == 1).flatten().copied().collect();
     let find_window = |segment: &ListedSegment| {
         let mut windows =
             WINDOWS.iter().map(|length| (length, segment.name.from.as_second() / length));
