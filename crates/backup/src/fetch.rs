@@ -10,6 +10,10 @@
 //! directories to be made: nothing of it is left, however the process ends. What comes back is still to be
 //! proved, but for digests that are known already: they are not computed twice.
 
+mod chain;
+
+pub use chain::{ChainFile, drop_excluded, list_chain};
+
 use crate::{
     event::{Event, Watcher},
     import::{self, ImportError, LeftOut},
@@ -27,7 +31,7 @@ use std::{
     io::{self, Seek, Write},
     path::{Path, PathBuf},
 };
-use stores::{Store, StoreError};
+use stores::{Store, StoreError, StoredObject};
 
 /// Where a snapshot is.
 #[derive(Clone, Debug)]
@@ -208,9 +212,26 @@ async fn fetch_object(
     watcher: &Watcher,
 ) -> Result<Snapshot<Fetched>, FetchError> {
     let (path, bytes) = find_object(store, path, watcher).await?;
+    let file = download_object(store, &path, bytes, dir, watcher).await?;
+    let write = |source| FetchError::Write { dir: dir.to_owned(), source };
+    let name = PathBuf::from(format!("{}/{path}", store.url().trim_end_matches('/')));
+    if import::is_wrapped_file(&file).map_err(write)? {
+        return unwrap(name, file, identities, dir).await;
+    }
+    Ok(Snapshot::of_temporary(&name, &file)?)
+}
+
+/// Copies an object into a nameless file in `dir`, if so many bytes are free there.
+async fn download_object(
+    store: &Store,
+    path: &str,
+    bytes: u64,
+    dir: &Path,
+    watcher: &Watcher,
+) -> Result<File, FetchError> {
     let mut file = room::create_temporary(dir, bytes)?;
     let write = |source| FetchError::Write { dir: dir.to_owned(), source };
-    let mut pieces = store.reader(&path).await?;
+    let mut pieces = store.reader(path).await?;
     let mut received = 0;
     while let Some(piece) = pieces.next().await {
         let piece = piece?;
@@ -219,11 +240,30 @@ async fn fetch_object(
         watcher.tell(Event::Received(received));
     }
     file.rewind().map_err(write)?;
-    let name = PathBuf::from(format!("{}/{path}", store.url().trim_end_matches('/')));
-    if import::is_wrapped_file(&file).map_err(write)? {
-        return unwrap(name, file, identities, dir).await;
+    Ok(file)
+}
+
+/// The size of the object, unless the path is none.
+async fn size_object(store: &Store, path: &str) -> Result<Option<u64>, StoreError> {
+    let path = path.trim_matches('/');
+    if path.is_empty() {
+        return Ok(None);
     }
-    Ok(Snapshot::of_temporary(&name, &file)?)
+    match store.size(path).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        size => size.map(Some),
+    }
+}
+
+/// The folder in which the backups of a prefix lie, and all objects below the prefix.
+async fn list_prefix(store: &Store, path: &str) -> Result<(String, Vec<StoredObject>), StoreError> {
+    let path = path.trim_matches('/');
+    let folder = if path.is_empty() { String::new() } else { format!("{path}/") };
+    let entries = store.list(&folder).await?;
+    // etcd-backup-restore puts a folder of that name under the prefix that it was given.
+    let v2 = format!("{folder}v2/");
+    let folder = if entries.iter().any(|e| e.path.starts_with(&v2)) { v2 } else { folder };
+    Ok((folder, entries))
 }
 
 /// The object itself, or the one to take of those below it; and its size.
@@ -232,19 +272,10 @@ pub async fn find_object(
     path: &str,
     watcher: &Watcher,
 ) -> Result<(String, u64), FetchError> {
-    let path = path.trim_matches('/');
-    if !path.is_empty() {
-        match store.size(path).await {
-            Ok(bytes) => return Ok((path.to_owned(), bytes)),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-        }
+    if let Some(bytes) = size_object(store, path).await? {
+        return Ok((path.trim_matches('/').to_owned(), bytes));
     }
-    let folder = if path.is_empty() { String::new() } else { format!("{path}/") };
-    let entries = store.list(&folder).await?;
-    // etcd-backup-restore puts a folder of that name under the prefix that it was given.
-    let v2 = format!("{folder}v2/");
-    let folder = if entries.iter().any(|e| e.path.starts_with(&v2)) { v2 } else { folder };
+    let (folder, entries) = list_prefix(store, path).await?;
     let below = |entry: &str| entry.strip_prefix(&folder).map(str::to_owned);
     let names = entries.iter().filter_map(|entry| below(&entry.path)).collect();
     let picked = pick_not_excluded(store, &folder, names, watcher).await?;

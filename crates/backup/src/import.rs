@@ -15,8 +15,9 @@ mod layers;
 mod lzw;
 mod names;
 
+pub(crate) use layers::decompress;
 pub use layers::{Layer, LayerError};
-pub(crate) use names::ETCDBR_EXCLUDE;
+pub(crate) use names::{ETCDBR_EXCLUDE, EtcdbrName};
 pub use names::{LeftOut, PickedFile};
 
 use advice::{Advice, Explain, advise};
@@ -93,6 +94,14 @@ pub fn find_backup_file(path: &Path) -> Result<(PathBuf, Vec<LeftOut>), ImportEr
     if !fs::metadata(path).map_err(io_error)?.is_dir() {
         return Ok((path.to_owned(), Vec::new()));
     }
+    let (folder, names) = list_folder(path)?;
+    let PickedFile { name, left } = pick_backup_file(&folder.display().to_string(), names)?;
+    Ok((folder.join(name), left))
+}
+
+/// The folder in which the backups of a folder lie, and the names of the files that count there.
+pub(crate) fn list_folder(path: &Path) -> Result<(PathBuf, Vec<String>), ImportError> {
+    let io_error = |source| ImportError::Io { path: path.to_owned(), source };
     if path.join("member/snap/db").exists() {
         return Err(ImportError::DataDir { path: path.to_owned() });
     }
@@ -114,8 +123,7 @@ pub fn find_backup_file(path: &Path) -> Result<(PathBuf, Vec<LeftOut>), ImportEr
             names.extend(inner.into_iter().filter(|inner| folder.join(inner).is_file()));
         }
     }
-    let PickedFile { name, left } = pick_backup_file(&folder.display().to_string(), names)?;
-    Ok((folder.join(name), left))
+    Ok((folder.to_owned(), names))
 }
 
 /// Which of the files in one place is the backup. The names are paths from there.

@@ -69,6 +69,41 @@ pub struct ChangePage {
     pub warnings: Vec<String>,
 }
 
+impl ChangePage {
+    /// Takes in the next change, without a time, if it fits the query. The oldest revisions make room for it.
+    pub fn add_change(
+        &mut self,
+        query: &ChangeQuery,
+        revision: Revision,
+        kv: &KeyValue<'_>,
+        is_delete: bool,
+    ) {
+        self.newest = revision;
+        // The marker that a restore leaves has no key.
+        if kv.key.is_empty() || !kv.key.starts_with(&query.prefix) || revision >= query.before {
+            return;
+        }
+        let changes = &mut self.changes;
+        changes.push_front(ListedChange {
+            revision,
+            written: TimeBounds::default(),
+            is_delete,
+            key: kv.key.to_vec(),
+            size: kv.value.len(),
+            lease: kv.lease,
+            value: (query.with_values && !is_delete).then(|| kv.value.to_vec()),
+        });
+        let Some(last_wanted) =
+            changes.get(query.limit.saturating_sub(1)).map(|last| last.revision)
+        else {
+            return;
+        };
+        while changes.pop_back_if(|oldest| oldest.revision < last_wanted).is_some() {
+            self.has_more = true;
+        }
+    }
+}
+
 /// Gathers a page from changes that come in the order of their revisions.
 struct PageBuilder<'q> {
     query: &'q ChangeQuery,
@@ -83,33 +118,12 @@ impl<'q> PageBuilder<'q> {
 
     fn add(&mut self, change: &Change<'_>, entry: Option<&EntryRef<'_>>) {
         self.clock.observe(change, entry);
-        let (Change { id, kv }, revision) = (change, Revision(change.revision()));
-        self.page.newest = revision;
-        // The marker that a restore leaves has no key.
-        if kv.key.is_empty()
-            || !kv.key.starts_with(&self.query.prefix)
-            || revision >= self.query.before
-        {
-            return;
-        }
-        let changes = &mut self.page.changes;
-        changes.push_front(ListedChange {
-            revision,
-            written: TimeBounds::default(),
-            is_delete: id.tombstone,
-            key: kv.key.to_vec(),
-            size: kv.value.len(),
-            lease: kv.lease,
-            value: (self.query.with_values && !id.tombstone).then(|| kv.value.to_vec()),
-        });
-        let Some(last_wanted) =
-            changes.get(self.query.limit.saturating_sub(1)).map(|last| last.revision)
-        else {
-            return;
-        };
-        while changes.pop_back_if(|oldest| oldest.revision < last_wanted).is_some() {
-            self.page.has_more = true;
-        }
+        self.page.add_change(
+            self.query,
+            Revision(change.revision()),
+            &change.kv,
+            change.id.tombstone,
+        );
     }
 
     fn read_history(mut self, history: &Applied<'_>) -> Result<ChangePage, ApplyError> {

@@ -33,6 +33,8 @@ pub enum HistoryError {
     #[error("the records cannot be read")]
     Records(#[from] etcd_schema::HashKvError),
     #[error(transparent)]
+    Chain(#[from] crate::ChainError),
+    #[error(transparent)]
     Repository(#[from] repository::RepositoryError),
     #[error(transparent)]
     Find(#[from] repository::listing::FindError),
@@ -105,6 +107,7 @@ impl HistoryError {
                 advise!("free space there and check its rights", "use another folder" => SpoolDir),
             ),
             Self::Records(_) => (FailureKind::Damaged, advise!("restore an earlier point")),
+            Self::Chain(error) => ask(error),
             Self::Repository(error) => ask(error),
             Self::Find(error) => ask(error),
             Self::Fetch(error) => ask(error),

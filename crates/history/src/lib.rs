@@ -13,6 +13,8 @@
 
 mod base;
 pub mod capture;
+mod chain;
+mod changes;
 mod choice;
 mod content;
 mod error;
@@ -25,6 +27,7 @@ mod reader;
 mod replay;
 mod state;
 
+pub use chain::{ChainAccess, ChainError, ChainPoint};
 pub use choice::{ChosenPoint, ReplayPlan};
 pub use content::{BlockContent, BlockDraft, Change, Checkpoint, RevisionChanges};
 pub use error::HistoryError;

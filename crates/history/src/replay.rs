@@ -139,7 +139,7 @@ fn finish_point(
 }
 
 /// The checksum of the records of a snapshot's last revision, unless a compaction may have taken some of them.
-fn sum_last_revision(snapshot: &Snapshot<Verified>) -> Option<u32> {
+pub(crate) fn sum_last_revision(snapshot: &Snapshot<Verified>) -> Option<u32> {
     let Revision(main) = snapshot.survey().revision();
     let records = snapshot
         .db()

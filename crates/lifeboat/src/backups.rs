@@ -14,6 +14,7 @@ mod prune;
 mod rekey;
 mod restore;
 mod show;
+mod source;
 mod verify;
 
 pub(crate) use args::{IdentityArgs, RepositoryArgs, one_cluster, place, setting};

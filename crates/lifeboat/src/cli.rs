@@ -371,6 +371,7 @@ mod tests {
             "endpoint hashkv",
             "cluster-health",
             "backup",
+            "history capture",
             "recover plan",
             "recover replace",
         ];
@@ -443,6 +444,6 @@ mod tests {
                 assert!(line.chars().count() <= 80, "{path}: {line}");
             }
         }
-        assert_eq!(with_examples, 14);
+        assert_eq!(with_examples, 15);
     }
 }

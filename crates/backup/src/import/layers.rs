@@ -239,6 +239,23 @@ pub(super) fn unwrap(
     Unwrapping { output, bytes_max, layers: vec![Layer::Zip] }.stream(Box::new(entry))
 }
 
+/// Writes what a file of any content has under one layer of gzip, zlib or LZW, or else the file itself.
+pub(crate) fn decompress(
+    mut input: File,
+    output: &mut dyn Write,
+    bytes_max: u64,
+) -> Result<(), LayerError> {
+    let head = head_of(&mut input).map_err(LayerError::Read)?;
+    let kind = kind_of(&head);
+    let mut whole: Box<dyn Read> = Box::new(Cursor::new(head).chain(input));
+    let mut layers = Vec::new();
+    if let HeadKind::Wrapped(layer @ (Layer::Gzip | Layer::Zlib | Layer::Lzw)) = kind {
+        whole = unwrapped(layer, whole).map_err(LayerError::Read)?;
+        layers.push(layer);
+    }
+    Unwrapping { output, bytes_max, layers }.copy(whole)
+}
+
 /// Where in the archive its only file is.
 fn only_file(archive: &mut zip::ZipArchive<BufReader<File>>) -> Result<usize, LayerError> {
     let mut files = Vec::new();

@@ -79,7 +79,7 @@ impl fmt::Display for LeftOut {
             }
             Self::Incremental { files, last_revision } => write!(
                 f,
-                "{files} incremental snapshots after it, up to revision {last_revision}, are not applied"
+                "{files} incremental snapshots after it, up to revision {last_revision}, are not applied; `lifeboat export FILE --from FOLDER` makes one snapshot of all"
             ),
             Self::Excluded { name } => {
                 write!(
@@ -125,15 +125,15 @@ pub(super) fn pick_by_name(names: &[String]) -> Result<PickedFile, NoPick> {
 
 /// A name of etcd-backup-restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct EtcdbrName {
-    last: u64,
-    unix: u64,
-    first: u64,
-    full: bool,
+pub(crate) struct EtcdbrName {
+    pub(crate) last: u64,
+    pub(crate) unix: u64,
+    pub(crate) first: u64,
+    pub(crate) full: bool,
 }
 
 impl EtcdbrName {
-    fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         let mut parts = name.split('-');
         let full = match parts.next()? {
             "Full" => true,

@@ -1,10 +1,11 @@
-//! `export`: a backup as a plain snapshot file.
+//! `export`: a backup, a point of history, or what another tool has stored, as a plain snapshot file.
 
 use super::{
-    args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
+    args::{IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
     encoding::usage,
     events::Show,
-    list::{warn_fallen, warn_unreadable},
+    list::warn_fallen,
+    source::fetch_source,
 };
 use crate::{
     commands::findings::print_finding,
@@ -13,17 +14,18 @@ use crate::{
     output::{self, Format},
     report::{Exit, Failure},
 };
-use backup::fetch::{From as FetchFrom, fetch, fetch_backup_into};
+use backup::fetch::fetch_backup_into;
+use history::{ChosenPoint, HistoryAccess, RestorePoint};
 use jiff::Timestamp;
-use repository::{ClusterName, Manifest, Repository, listing::Target};
+use repository::{ClusterName, Repository};
 use restore::Room;
-use snapshot::{DigestRule, Existing, PartFile};
+use snapshot::{DigestRule, Existing, Fetched, PartFile, Snapshot, Verified};
 use std::{
     io::{self, IsTerminal, Seek, Write},
     path::{Path, PathBuf},
 };
 
-/// Write a backup as a plain snapshot file, which etcd's own tools read
+/// Write a backup or a point of history as a plain snapshot file
 ///
 /// The backup is decrypted, decompressed and proved; only then the file gets its
 /// name. To stdout goes only what was proved, from a copy in the spool folder.
@@ -31,6 +33,7 @@ use std::{
 /// Examples:
 ///   lifeboat export snapshot.db --repo s3://backups/etcd --identity identity.txt
 ///   lifeboat export - --at revision:1325029 | ssh m1 'cat > snapshot.db'
+///   lifeboat export snapshot.db --from s3://backups/etcdbr/v2
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ExportArgs {
@@ -38,9 +41,13 @@ pub(crate) struct ExportArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Which backup: `newest`, `revision:N` (the newest that is not above it), `time:2026-11-22T16:00Z`, or a name
-    #[arg(long, value_name = "POINT", default_value = "newest")]
-    at: Target,
+    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
+    #[arg(long, value_name = "POINT", default_value = "latest")]
+    at: RestorePoint,
+
+    /// File, folder or URL that another tool has written, instead of a repository; deltas of etcd-backup-restore are applied
+    #[arg(long, value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
+    from: Option<String>,
 
     /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
@@ -50,7 +57,7 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     force: bool,
 
-    /// Where a snapshot for stdout is proved [default: the system's folder for temporary files] [env: LIFEBOAT_SPOOL_DIR]
+    /// Where history is replayed, and a snapshot for stdout is proved [default: the system's folder for temporary files] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
@@ -62,125 +69,212 @@ pub(crate) struct ExportArgs {
 }
 
 #[derive(serde::Serialize)]
-struct ExportedJson<'a> {
+struct ExportedJson {
     path: String,
-    cluster: &'a ClusterName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<ClusterName>,
+    /// The backup that it is or begins with, or what another tool has stored.
     name: String,
     revision: units::Revision,
     bytes: u64,
-    sha256: &'a str,
+    sha256: String,
+}
+
+/// A snapshot that is still to be proved.
+struct FetchedExport {
+    snapshot: Snapshot<Fetched>,
+    cluster: Option<ClusterName>,
+    name: String,
+    /// Whether it was decoded right into the file that is to be written.
+    is_in_place: bool,
 }
 
 impl ExportArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let to_stdout = self.file == Path::new("-");
-        if to_stdout && io::stdout().is_terminal() {
+        if self.is_for_stdout() && io::stdout().is_terminal() {
             return Err(usage(
                 "a snapshot is not written to a terminal",
                 "name a file, or redirect stdout",
             ));
         }
-        let place = self.repository.place()?;
-        let manifest = context.block_on(self.find_backup(&place))?;
-        let report = self.render_report(context.format, &manifest);
-        if to_stdout {
-            self.write_stdout(context, &place, manifest)?;
-            info_line!("{}", report.trim_end());
-            return Ok(());
+        let spool = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
+        // A passphrase is asked for before signals are watched.
+        match &self.from {
+            Some(source) => {
+                let identities = self.identities.read()?;
+                self.write_snapshot(context, async |_| {
+                    let (snapshot, _) =
+                        fetch_source(source, &self.at, DigestRule::Required, &identities, spool)
+                            .await?;
+                    let name = snapshot.path().display().to_string();
+                    Ok(FetchedExport { snapshot, cluster: None, name, is_in_place: false })
+                })
+            }
+            None => {
+                let (access, chosen) = context.block_on(self.choose_point(spool))?;
+                self.write_snapshot(context, async |part| {
+                    self.fetch_point(&access, &chosen, part).await
+                })
+            }
         }
-        self.write_file(context, &place, &manifest)?;
-        output::print_result(&report)
     }
 
-    async fn find_backup(&self, place: &ChosenRepository) -> Result<Manifest, Failure> {
+    fn is_for_stdout(&self) -> bool {
+        self.file == Path::new("-")
+    }
+
+    async fn choose_point(
+        &self,
+        spool_dir: PathBuf,
+    ) -> Result<(HistoryAccess, ChosenPoint), Failure> {
+        let (place, now) = (self.repository.place()?, Timestamp::now());
         let repository = Repository::open(place.store.clone()).await?;
         let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-        let listing = repository.backups_near(&cluster, &self.at, Timestamp::now()).await?;
-        warn_unreadable(&listing);
-        let found = listing.find(&self.at, Timestamp::now())?;
-        warn_fallen(found.fallen.as_ref());
-        for (id, unfit) in &found.skipped {
+        let identities = place.identities_to_find(&self.identities, &self.at)?;
+        let mut access = HistoryAccess { repository, cluster, identities, spool_dir };
+        let chosen = access
+            .choose_point(&self.at, now, &|warning| stderr_line!("warning: {warning}"))
+            .await?;
+        warn_fallen(chosen.fallen.as_ref());
+        for (id, unfit) in &chosen.skipped {
             stderr_line!("warning: passed over {id}: {unfit}");
         }
-        Ok(found.backup.manifest.clone())
-    }
-
-    fn write_file(
-        &self,
-        context: &CommandContext,
-        place: &ChosenRepository,
-        manifest: &Manifest,
-    ) -> Result<(), Failure> {
-        let identities = place.identities(&self.identities, manifest)?;
-        let interrupt = Interrupt::watch()?;
-        let existing = if self.force { Existing::Replace } else { Existing::Keep };
-        let part = PartFile::create(&self.file, existing)?;
-        let room = Room::of(&[(self.file.clone(), manifest.db.bytes)])?.remove(0);
-        room.check()?;
-        let snapshot = context.block_on(async {
-            let watcher = Show::reading(manifest.db.bytes).watcher();
-            let fetching = fetch_backup_into(
-                &place.store,
-                manifest,
-                &identities,
-                part.file(),
-                &room.path,
-                &watcher,
+        if let Some(replay) = &chosen.replay {
+            let nearest =
+                if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
+            info_line!(
+                "taking {}{nearest}: {}",
+                replay.describe(&self.at, now),
+                replay.describe_way(&chosen.backup.manifest)
             );
-            tokio::select! {
-                biased;
-                () = interrupt.wait() => Err(Failure::interrupted()),
-                fetched = fetching => Ok(fetched?),
-            }
-        })?;
-        snapshot.verify(DigestRule::Required, &mut |finding| print_finding(&finding))?;
-        if interrupt.is_requested() {
-            return Err(Failure::interrupted());
         }
-        Ok(part.commit()?)
+        if chosen.may_need_key() && access.identities.is_empty() {
+            access.identities = place.configured_identities(&self.identities)?;
+        }
+        Ok((access, chosen))
     }
 
-    /// The copy in the spool has no name, so a signal may end the process at any time.
-    fn write_stdout(
+    async fn fetch_point(
         &self,
-        context: &CommandContext,
-        place: &ChosenRepository,
-        manifest: Manifest,
-    ) -> Result<(), Failure> {
-        let identities = place.identities(&self.identities, &manifest)?;
-        let spool = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
-        let snapshot = context.block_on(async {
-            let watcher = Show::reading(manifest.db.bytes).watcher();
-            let from =
-                FetchFrom::Backup { store: place.store.clone(), manifest: Box::new(manifest) };
-            Ok(fetch(&from, &identities, &spool, &watcher).await?)
-        })?;
-        let snapshot =
-            snapshot.verify(DigestRule::Required, &mut |finding| print_finding(&finding))?;
-        let (mut file, mut stdout) = (snapshot.try_clone_file()?, io::stdout().lock());
-        file.rewind()?;
-        io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).map_err(|error| {
-            let help = "see to where stdout leads; what has arrived there is incomplete";
-            Failure::caused(Exit::Failed, "cannot write the snapshot to stdout", &error, help)
+        access: &HistoryAccess,
+        chosen: &ChosenPoint,
+        part: Option<&PartFile>,
+    ) -> Result<FetchedExport, Failure> {
+        let manifest = &chosen.backup.manifest;
+        let room = part.map(|_| self.check_room(chosen.estimate_bytes())).transpose()?;
+        let in_place = part.zip(room).filter(|_| chosen.revision() == manifest.etcd.revision);
+        let watcher = Show::reading(manifest.db.bytes).watcher();
+        let snapshot = match &in_place {
+            Some((part, room)) => {
+                fetch_backup_into(
+                    access.repository.store(),
+                    manifest,
+                    &access.identities,
+                    part.file(),
+                    &room.path,
+                    &watcher,
+                )
+                .await?
+            }
+            None => {
+                let point = access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await?;
+                drop(watcher);
+                point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+                point.snapshot
+            }
+        };
+        Ok(FetchedExport {
+            snapshot,
+            cluster: Some(manifest.cluster.clone()),
+            name: manifest.id.to_string(),
+            is_in_place: in_place.is_some(),
         })
     }
 
-    fn render_report(&self, format: Format, manifest: &Manifest) -> String {
+    fn check_room(&self, bytes: u64) -> Result<Room, Failure> {
+        let room = Room::of(&[(self.file.clone(), bytes)])?.remove(0);
+        room.check()?;
+        Ok(room)
+    }
+
+    fn write_snapshot(
+        &self,
+        context: &CommandContext,
+        fetch: impl AsyncFnOnce(Option<&PartFile>) -> Result<FetchedExport, Failure>,
+    ) -> Result<(), Failure> {
+        if self.is_for_stdout() {
+            // The copy in the spool has no name, so a signal may end the process at any time.
+            let (snapshot, report) =
+                self.prove_snapshot(context.format, context.block_on(fetch(None))?)?;
+            let help = "see to where stdout leads; what has arrived there is incomplete";
+            copy_snapshot(&snapshot, io::stdout().lock(), "stdout", help)?;
+            info_line!("{}", report.trim_end());
+            return Ok(());
+        }
+        let interrupt = Interrupt::watch()?;
+        let part = PartFile::create(
+            &self.file,
+            if self.force { Existing::Replace } else { Existing::Keep },
+        )?;
+        let fetched = context.block_on(interrupt.cut_short(fetch(Some(&part))))?;
+        let is_in_place = fetched.is_in_place;
+        let (snapshot, report) = self.prove_snapshot(context.format, fetched)?;
+        if !is_in_place {
+            self.check_room(snapshot.file_bytes())?;
+            copy_snapshot(
+                &snapshot,
+                part.file(),
+                &self.file.to_string_lossy(),
+                "free space there, and check the disk",
+            )?;
+        }
+        if interrupt.is_requested() {
+            return Err(Failure::interrupted());
+        }
+        part.commit()?;
+        output::print_result(&report)
+    }
+
+    /// Returns the snapshot, and what to print when it is written.
+    fn prove_snapshot(
+        &self,
+        format: Format,
+        fetched: FetchedExport,
+    ) -> Result<(Snapshot<Verified>, String), Failure> {
+        let snapshot = fetched
+            .snapshot
+            .verify(DigestRule::Required, &mut |finding| print_finding(&finding))?;
         let exported = ExportedJson {
             path: self.file.display().to_string(),
-            cluster: &manifest.cluster,
-            name: manifest.id.to_string(),
-            revision: manifest.etcd.revision,
-            bytes: manifest.db.bytes,
-            sha256: &manifest.db.sha256,
+            cluster: fetched.cluster,
+            name: fetched.name,
+            revision: snapshot.survey().revision(),
+            bytes: snapshot.file_bytes(),
+            sha256: snapshot.digests().file.to_string(),
         };
         let ExportedJson { path, cluster, name, revision, bytes, .. } = &exported;
-        match format {
+        let of_cluster =
+            cluster.as_ref().map(|cluster| format!(" of {cluster}")).unwrap_or_default();
+        let report = match format {
             Format::Json => output::to_json_line(&exported),
             _ => format!(
-                "exported {name} of {cluster} to {path}: revision {revision}, {}\n",
+                "exported {name}{of_cluster} to {path}: revision {revision}, {}\n",
                 output::humanize_bytes(*bytes)
             ),
-        }
+        };
+        Ok((snapshot, report))
     }
+}
+
+fn copy_snapshot(
+    snapshot: &Snapshot<Verified>,
+    mut to: impl Write,
+    place: &str,
+    help: &str,
+) -> Result<(), Failure> {
+    let mut file = snapshot.try_clone_file()?;
+    file.rewind()?;
+    io::copy(&mut file, &mut to).and_then(|_| to.flush()).map_err(|error| {
+        Failure::caused(Exit::Failed, format!("cannot write the snapshot to {place}"), &error, help)
+    })
 }

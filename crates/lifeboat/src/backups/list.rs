@@ -10,7 +10,8 @@ use jiff::Timestamp;
 #[cfg(feature = "operator")]
 use operator::store::{BackupsInStore, show_once};
 use repository::{
-    BackupId, ClusterName, Manifest,
+    BackupId, ClusterName, Manifest, Repository,
+    history::HistoryStatus,
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, UnfitReason},
 };
 use serde::Serialize;
@@ -98,6 +99,7 @@ impl ListArgs {
             let are_all = clusters.len() == repository.clusters().await?.len();
             for cluster in clusters {
                 let mut listing = repository.backups_by_index(&cluster).await?;
+                note_history(&repository, &listing).await;
                 let fell = listing.fallen_revision(Timestamp::now());
                 fallen.extend(fell.map(|fell| (cluster, fell)));
                 listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));
@@ -152,6 +154,32 @@ async fn show_in_kubernetes(store: &str, backups: &BackupsInStore<'_>) -> Result
         synced.removed
     );
     Ok(())
+}
+
+/// Says on stderr how far history reaches. The backups are listed even if it cannot be read.
+async fn note_history(repository: &Repository, listing: &Listing) {
+    let cluster = &listing.cluster;
+    let catalog = match repository.history(cluster).await {
+        Ok(catalog) => catalog,
+        Err(error) => {
+            return stderr_line!(
+                "warning: cannot list the history of {cluster}: {}",
+                etcd_live::one_line(&error)
+            );
+        }
+    };
+    catalog.unreadable.iter().for_each(|error| stderr_line!("warning: {error}"));
+    let status = HistoryStatus::new(&catalog, listing);
+    match status.earliest.zip(status.latest) {
+        Some((earliest, latest)) => info_line!(
+            "note: the history of {cluster} reaches from {earliest} to {latest}; see `lifeboat history status`"
+        ),
+        None if status.segments > 0 => {
+            stderr_line!("warning: the history of {cluster} has no sound backup to go on from");
+        }
+        None => {}
+    }
+    status.holes().for_each(|hole| stderr_line!("warning: {cluster}: {hole}"));
 }
 
 /// What is there besides backups, on stderr.

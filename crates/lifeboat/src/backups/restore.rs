@@ -4,10 +4,10 @@ mod from_member;
 mod plan;
 
 use super::{
-    args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, place},
-    encoding::usage,
+    args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster},
     events::Show,
     show::plural,
+    source::fetch_source,
 };
 use crate::{
     context::CommandContext,
@@ -16,7 +16,7 @@ use crate::{
     restore_args::{NewClusterArgs, PlannedCluster},
 };
 use backup::{
-    fetch::{FetchError, From as FetchFrom, fetch, fetch_include},
+    fetch::{FetchError, fetch_include},
     include::check_absent_or_empty,
 };
 use codec::{CodecError, Identities};
@@ -37,7 +37,8 @@ use std::path::PathBuf;
 /// From a repository: the newest backup that is verified and all history after it,
 /// or the point that --at names.
 /// Or from a file, a folder or a URL that another tool has written:
-/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore.
+/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore
+/// (with its deltas, to their end or to the point that --at names).
 /// Or from the data directory of a stopped member, at any revision in its log.
 ///
 /// It is decrypted, decompressed and proved on the way; nothing is put in place
@@ -59,13 +60,13 @@ use std::path::PathBuf;
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
     /// File, folder or URL of a snapshot, instead of a repository
-    #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "at", "cluster"])]
+    #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     source: Option<String>,
 
     /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
     ///
     /// Where no history has that revision or time, the nearest backup before it is taken. A backup that is named is restored
-    /// without the history after it. Points that name a key need history, or --from-data-dir.
+    /// without the history after it. Points that name a key need history, deltas of etcd-backup-restore, or --from-data-dir.
     #[arg(long, value_name = "POINT", default_value = "latest")]
     at: RestorePoint,
 
@@ -258,18 +259,13 @@ impl RestoreArgs {
         let planned = self.new_cluster.plan_cluster()?;
         self.new_cluster.check_feasible(&planned, self.bump())?;
         let interrupt = Interrupt::watch()?;
-        let from = match source.contains("://") && !source.starts_with("file://") {
-            true => object(source)?,
-            false => {
-                FetchFrom::File(PathBuf::from(source.strip_prefix("file://").unwrap_or(source)))
-            }
-        };
         let identities = self.identities.read()?;
-        let snapshot = context.block_on(interrupt.cut_short(async {
-            Ok(fetch(&from, &identities, &self.spool()?, &Show::reading(0).watcher()).await?)
-        }))?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
-        self.new_cluster.restore(context, planned, snapshot, rule, self.bump(), &interrupt)
+        let fetching = fetch_source(source, &self.at, rule, &identities, self.spool()?);
+        let (snapshot, left_out) = context.block_on(interrupt.cut_short(fetching))?;
+        // Clients have seen the revisions that are left out, too.
+        let bump = self.new_cluster.given_bump().unwrap_or(self.bump().saturating_add(left_out));
+        self.new_cluster.restore(context, planned, snapshot, rule, bump, &interrupt)
     }
 
     fn unpack_include(
@@ -332,17 +328,4 @@ fn no_files_kept(with_files: Option<BackupId>) -> String {
             "no files were kept with this backup, nor with any other of this cluster".to_owned()
         }
     }
-}
-
-/// The store and the path in it that a URL of an object means.
-fn object(url: &str) -> Result<FetchFrom, Failure> {
-    let (base, query) =
-        url.split_once('?').map_or((url, None), |(base, query)| (base, Some(query)));
-    let wrong = || usage(format!("{url} names no object"), "give s3://BUCKET/PATH/OF/THE/SNAPSHOT");
-    let (scheme, rest) = base.split_once("://").ok_or_else(wrong)?;
-    let (bucket, path) =
-        rest.split_once('/').filter(|(_, path)| !path.is_empty()).ok_or_else(wrong)?;
-    let query = query.map(|query| format!("?{query}")).unwrap_or_default();
-    let ChosenRepository { store, .. } = place(&format!("{scheme}://{bucket}{query}"))?;
-    Ok(FetchFrom::Object { store, path: path.to_owned() })
 }

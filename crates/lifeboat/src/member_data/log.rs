@@ -2,6 +2,7 @@ use super::{
     BaseArgs, BaseRepositoryArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson,
 };
 use crate::{
+    backups::one_cluster,
     context::CommandContext,
     control_characters::escape_bytes,
     output::{self, Format},
@@ -12,6 +13,8 @@ use data_dir::{
     ChangePage, ChangeQuery, ListedChange, StoppedMember, list_changes, list_changes_of_snapshot,
     read_new_changes,
 };
+use history::HistoryAccess;
+use repository::Repository;
 use std::{
     ffi::OsString,
     io::{self, Write},
@@ -33,18 +36,20 @@ const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LE
 /// its write-ahead log covers, whatever etcd has compacted. Where etcd has purged
 /// the beginning of the log, it needs a backup to go on from: --base or --repo.
 /// Of a snapshot file, or of a backup in a repository: the history that is in it.
+/// Of `history`: all that a capture has recorded in a repository, with its times.
 ///
-/// The log has no clock. Times come from the leases of Kubernetes and from the
-/// files, and are never given more exactly than they are known.
+/// A member's log has no clock. Times come from the leases of Kubernetes and from
+/// the files, and are never given more exactly than they are known.
 ///
 /// Examples:
 ///   lifeboat log /var/lib/etcd /registry/namespaces/
 ///   lifeboat log /var/lib/etcd --follow --value
+///   lifeboat log history /registry/namespaces/ --repo s3://backups/etcd
 ///   lifeboat log newest --repo s3://backups/etcd -w json
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct LogArgs {
-    /// A data directory or a snapshot file; with --repo also the name of a backup, or `newest`
+    /// A data directory or a snapshot file; with --repo also the name of a backup, `newest`, or `history`
     #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
     source: PathBuf,
 
@@ -59,6 +64,10 @@ pub(crate) struct LogArgs {
     /// Only revisions below this one: the next page
     #[arg(long, value_name = "REVISION", conflicts_with = "follow", value_parser = clap::value_parser!(i64).range(1..))]
     before: Option<i64>,
+
+    /// Which timeline of `history` [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    timeline: Option<u32>,
 
     /// Show the values too, which may be secrets
     #[arg(long)]
@@ -106,6 +115,18 @@ impl LogArgs {
             limit: self.limit.get(),
             with_values: self.value,
         };
+        if self.source.as_os_str() == "history"
+            && (self.repository.repository.is_given() || !self.source.exists())
+        {
+            return self.print_page(context, &context.block_on(self.read_history(&query))?, "");
+        }
+        if self.timeline.is_some() {
+            return Err(Failure::new(
+                Exit::Usage,
+                "only `history` has timelines",
+                "leave --timeline out",
+            ));
+        }
         if !self.source.is_dir() {
             return self.print_page(
                 context,
@@ -125,6 +146,27 @@ impl LogArgs {
                 "an older backup that the log continues gives more: --base FILE, or --repo URL",
             ),
         }
+    }
+
+    async fn read_history(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
+        if self.follow {
+            return Err(Failure::new(
+                Exit::Usage,
+                "history cannot be followed",
+                "give the data directory of a running member",
+            ));
+        }
+        let place = self.repository.repository.place()?;
+        let repository = Repository::open(place.store.clone()).await?;
+        let access = HistoryAccess {
+            cluster: one_cluster(&repository, self.repository.cluster.as_ref()).await?,
+            repository,
+            identities: place.configured_identities(&self.repository.identities)?,
+            spool_dir: std::env::temp_dir(),
+        };
+        let page = access.list_changes(self.timeline, query).await?;
+        page.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+        Ok(page)
     }
 
     fn read_backup(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
@@ -231,7 +273,11 @@ impl LogArgs {
 fn list_cells(change: &ListedChange) -> [String; HEADERS.len()] {
     [
         change.revision.to_string(),
-        change.written.to_string(),
+        match change.written.latest {
+            // With all its digits, a recorded time names this very revision for `--at time:`.
+            Some(recorded) if change.written.earliest == Some(recorded) => format!("{recorded:.6}"),
+            _ => change.written.to_string(),
+        },
         name_change(change).to_owned(),
         escape_bytes(&change.key),
         if change.is_delete { "-".to_owned() } else { change.size.to_string() },

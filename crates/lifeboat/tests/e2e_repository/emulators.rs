@@ -94,8 +94,25 @@ fn a_backup_lives_in_fake_gcs_server() {
         gcs.send("POST", &path, &[], std::fs::read(fixture(file)).unwrap());
     }
     let path = format!("storage/v1/b/backups/o/v2%2F{}", OF_ETCDBR[1].0);
-    gcs.send("PATCH", &path, &[], r#"{"metadata": {"x-etcd-snapshot-exclude": "true"}}"#);
+    let excluded = r#"{"metadata": {"x-etcd-snapshot-exclude": "true"}}"#;
+    gcs.send("PATCH", &path, &[], excluded);
     assert_excluded_is_passed_over(&gcs);
+
+    let delta = "v2%2FIncr-361-400-1";
+    gcs.send(
+        "POST",
+        &format!("upload/storage/v1/b/backups/o?uploadType=media&name={delta}"),
+        &[],
+        "rot",
+    );
+    let export = || {
+        observed(
+            lifeboat().command(["export", "-", "--from", &gcs.url("backups/v2")]).envs(gcs.env()),
+        )
+    };
+    export().code_is(3).stderr_has(&["reaches revision 360"]);
+    gcs.send("PATCH", &format!("storage/v1/b/backups/o/{delta}"), &[], excluded);
+    export().ok().stderr_has(&["Incr-361-400-1 is marked", "taking revision 360"]);
 }
 
 #[test]

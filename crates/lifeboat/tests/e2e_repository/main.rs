@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod ahead;
+mod chains;
 mod configured;
 mod emulators;
 mod failing_stores;
@@ -18,6 +19,7 @@ mod keys;
 mod killed;
 mod newest;
 mod poor_stores;
+mod recorded;
 mod round_trip;
 mod secrets;
 mod stock_tools;
