@@ -194,6 +194,7 @@ fn stored_objects(corpus: &Corpus) {
         .add("AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX", "here")
         .expect("it is a key");
     let sealed = Encoding { recipients: identities.recipients(), ..Encoding::default() };
+    segments(corpus, &sealed);
     for (name, content) in [("empty", &[] as &[u8]), ("text", &text), ("noise", &noise)] {
         for (kind, encoding) in [("plain", &Encoding::default()), ("age", &sealed)] {
             let mut stored = Vec::new();
@@ -204,5 +205,28 @@ fn stored_objects(corpus: &Corpus) {
         let skipped = [b"\x50\x2A\x4D\x18\x02\0\0\0ab", &streamed[..], &streamed[..]].concat();
         corpus.put("frames", &format!("streamed-{name}"), &streamed);
         corpus.put("frames", &format!("skipped-{name}"), &skipped);
+    }
+}
+
+/// Blocks of history with a put, a deletion and a checkpoint, and one in which nothing has happened.
+fn segments(corpus: &Corpus, sealed: &codec::Encoding) {
+    use repository::history::{AuthState, Block, BlockIndex, TimelineId};
+
+    let content = b"\x0a\x0c\x0a\x0a\x0a\x06\x0a\x01k\x2a\x01v\x18\x3c\x0a\x09\x0a\x07\x0a\x03\x0a\x01k\x10\x01\x12\x04\x08\x02\x18\x07";
+    let time = jiff::Timestamp::constant(1_800_000_000, 0);
+    let idle = BlockIndex {
+        timeline: TimelineId { number: 1, began: time },
+        after: Default::default(),
+        times: Vec::new(),
+        until: time,
+        fingerprint: 7,
+        auth: AuthState::default(),
+    };
+    let busy = BlockIndex { times: vec![time; 2], ..idle.clone() };
+    for (name, encoding) in [("plain", &codec::Encoding::default()), ("age", sealed)] {
+        let blocks = [(&idle, &[][..]), (&busy, content)].map(|(index, content)| {
+            Block::seal(index, content, encoding).expect("memory does not fail")
+        });
+        corpus.put("segment", name, &[&Block::concat(&blocks)[..], content].concat());
     }
 }
