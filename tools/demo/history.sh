@@ -1,0 +1,60 @@
+# shellcheck shell=bash disable=SC2154,SC2164 # a part of ./demo, which sets what is used here, and errexit
+# The story of ./demo history: a namespace is deleted, and comes back as it was one revision before.
+
+# shellcheck source=tools/demo/solo.sh
+. tools/demo/solo.sh
+export LIFEBOAT_REPO=$folder/repository LIFEBOAT_CLUSTER=demo LIFEBOAT_SPOOL_DIR=$folder
+namespace=/registry/namespaces/shop
+
+# until_recorded: waits until the repository has all that etcd has.
+until_recorded() {
+  local revision
+  revision=$(etcdctl get / -w json | grep -o '"revision":[0-9]*')
+  for _ in $(seq 900); do
+    if [[ $(lifeboat history status -w json 2>status.log) = *"\"latest\":{$revision,"* ]]; then return; fi
+    sleep 0.2
+  done
+  echo "the capture does not reach $revision" >&2
+  return 1
+}
+
+# Every key with its value and its revisions.
+dump_keys() { etcdctl get / --prefix -w fields | sed -n '/^"Key"/,$p'; }
+show_keys() { run etcdctl get /registry/ --prefix --keys-only | grep .; }
+
+tell "1. One etcd, and a capture beside it that records every change."
+start_etcd
+until_healthy
+steadily etcdctl put /registry/namespaces/default '{"metadata":{"name":"default"}}'
+printf '\n$ lifeboat history capture --segment-age 1s &\n'
+setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
+pids+=($!)
+until_recorded
+
+tell "2. A shop is set up. No backup has it."
+steadily etcdctl put $namespace '{"metadata":{"name":"shop"}}'
+objects=(deployments/shop/web pods/shop/web-1 secrets/shop/payments)
+for object in "${objects[@]}"; do steadily etcdctl put "/registry/$object" "made at $(date +%T.%N)"; done
+show_keys
+before=$(dump_keys)
+
+tell "3. Someone deletes the namespace. As in Kubernetes, it is marked, emptied and removed."
+steadily etcdctl put $namespace "{\"metadata\":{\"name\":\"shop\",\"deletionTimestamp\":\"$(date -u +%FT%TZ)\"}}"
+for object in "${objects[@]}" namespaces/shop; do steadily etcdctl del "/registry/$object"; done
+show_keys
+
+tell "4. History knows what has happened, and when."
+until_recorded
+run lifeboat log history --limit 6
+
+tell "5. etcd is stopped, and one command makes its data as they were one revision before."
+stop_everything
+run mv data data.old
+run lifeboat restore --at before-delete:$namespace --name solo --data-dir data
+
+tell "6. The shop is back."
+start_etcd
+until_healthy
+show_keys
+[[ $before = *payments* && $(dump_keys) = "$before" ]] || { echo "The data differ." >&2; exit 1; }
+echo "Every key has the value and the revisions that it had before the deletion."
