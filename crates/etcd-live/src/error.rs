@@ -351,6 +351,9 @@ impl Explain for LiveError {
 
     fn advice(&self) -> Advice {
         match self {
+            Self::Broken { request: Request::Watch, .. } => {
+                advise!("see whether the member has stopped, or the network to it has failed")
+            }
             Self::Setup(error) => error.advice(),
             Self::Unreachable { source, .. } => source.advice(),
             Self::TimedOut { .. } => advise!(

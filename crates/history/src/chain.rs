@@ -211,7 +211,7 @@ impl ChainReplay {
             reader.expect_revision(after, checksum, &full.name);
         }
         let (mut last, mut received, mut bytes) = (after, full.written, 0);
-        let mut database = ReplayedDatabase::build(&base.db(), dir, |writer| {
+        let database = ReplayedDatabase::build(&base.db(), dir, |writer| {
             warnings.extend(reader.visit(&mut |next| {
                 if next.received > end.time {
                     return Ok(ControlFlow::Break(()));
@@ -224,15 +224,14 @@ impl ChainReplay {
             Ok(())
         })?;
         drop(base);
-        if bytes > UNCOMPACTED_BYTES_MAX {
-            // The records of the last revision stay, even if they are tombstones.
-            database = database.compact(Revision(last.0 - 1))?;
-        }
+        // The records of the last revision stay, even if they are tombstones.
+        let compact_to =
+            if bytes > UNCOMPACTED_BYTES_MAX { Revision(last.0 - 1) } else { Revision::UNSET };
         if database.guessed_leases > 0 {
             warnings.push(format!("deltas have no TTLs, so {} of the leases get {GUESSED_TTL_SECONDS} s; their keys go unless a client keeps them alive", database.guessed_leases));
         }
-        let snapshot = database
-            .into_snapshot(Path::new(&format!("revision {last} of the chain of {}", full.name)))?;
+        let name = format!("revision {last} of the chain of {}", full.name);
+        let ((), snapshot) = database.into_snapshot(compact_to, Path::new(&name), |_| Ok(()))?;
         Ok(ChainPoint {
             snapshot,
             base: full.name,

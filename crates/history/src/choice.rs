@@ -5,7 +5,7 @@ use data_dir::HistoryPoint;
 use jiff::Timestamp;
 use repository::{
     BackupId, RepositoryError,
-    history::{HistoryCatalog, HistoryStatus, RevisionRange, Stretch, TimelineId, Verdict},
+    history::{HistoryCatalog, HistoryStatus, Hole, RevisionRange, Stretch, TimelineId, Verdict},
     listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
@@ -131,14 +131,15 @@ impl HistoryAccess {
         listing.describe_unreadable().into_iter().for_each(warn);
         catalog.unreadable.iter().for_each(|error| warn(error.to_string()));
         let stretches = catalog.stretches(&listing);
+        let status = HistoryStatus::new(&catalog, &listing);
         let mut chosen = match &target {
             Some(target) => self.choose_nearest(target, &listing, &stretches, now).await?,
-            None => self.plan_replay(self.locate_named(point, &catalog, &stretches).await?).await?,
+            None => self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
+                status.holes().for_each(|hole| warn(describe_hole(hole, point)));
+            })?,
         };
         chosen.recorded = catalog.highest_revision();
-        list_doubts(point, &chosen, &HistoryStatus::new(&catalog, &listing))
-            .into_iter()
-            .for_each(warn);
+        list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         Ok(chosen)
     }
 
@@ -154,12 +155,18 @@ impl HistoryAccess {
         let is_of_timeline = |stretch: &Stretch<'_>| {
             stretch.timeline.bases(listing).iter().any(|base| base.id() == found.backup.id())
         };
+        let is_comparable = |stretch: &Stretch<'_>| {
+            stretch.bases.iter().any(|base| base.timeline == found.backup.timeline)
+        };
         let located = match *target {
             Target::Name(_) => None,
-            // The order of backups has decided which timeline is the newest: an etcd that came up empty is not.
+            // As among backups, the highest revision of a cluster id is its newest: an etcd that has lost data is not.
             Target::Newest => {
-                let newest =
-                    stretches.iter().rfind(|stretch| is_of_timeline(stretch)).or(stretches.last());
+                let newest = stretches
+                    .iter()
+                    .filter(|stretch| is_comparable(stretch))
+                    .max_by_key(|stretch| stretch.revisions.last)
+                    .or(stretches.last());
                 newest.map(|stretch| (stretch, stretch.revisions.last))
             }
             Target::Revision(revision) => {
@@ -180,7 +187,7 @@ impl HistoryAccess {
             Target::Revision(_) => revision >= found.revision(),
             Target::Time(time) if time <= stretch.until() => true,
             _ if is_of_timeline(stretch) => revision >= found.revision(),
-            Target::Newest if found.fallen.is_some() => revision >= found.revision(),
+            Target::Newest if is_comparable(stretch) => revision >= found.revision(),
             _ => stretch.until() >= found.backup.dated,
         };
         if !is_as_near {
@@ -200,12 +207,12 @@ impl HistoryAccess {
     }
 
     /// Finds a mark, or a change of a key. Nothing but the very point will do for these.
-    async fn locate_named<'s>(
+    async fn choose_named(
         &self,
         point: &RestorePoint,
         catalog: &HistoryCatalog,
-        stretches: &'s [Stretch<'s>],
-    ) -> Result<Located<'s>, HistoryError> {
+        stretches: &[Stretch<'_>],
+    ) -> Result<ChosenPoint, HistoryError> {
         let cluster = self.cluster.clone();
         if stretches.is_empty() {
             return Err(HistoryError::NoHistory { cluster });
@@ -219,20 +226,24 @@ impl HistoryAccess {
                     && stretch.revisions.reaches(mark.revision)
             });
             let what = format!("revision {}, where the mark {name} is", mark.revision);
-            return found
-                .map(|stretch| (stretch, mark.revision))
-                .ok_or(HistoryError::NoSuchPoint { cluster, what });
+            let stretch = found.ok_or(HistoryError::NoSuchPoint { cluster, what })?;
+            let chosen = self.plan_replay((stretch, mark.revision)).await?;
+            let backup = mark.choose_base(&stretch.bases).cloned().unwrap_or(chosen.backup);
+            return Ok(ChosenPoint { backup, ..chosen });
         }
         if let RestorePoint::Past(past) = point
             && let Some(search) = past.search_key()
         {
             for stretch in stretches.iter().rev() {
                 if let Some(revision) = self.search_stretch(stretch, &search).await? {
-                    return Ok((stretch, revision));
+                    return self.plan_replay((stretch, revision)).await;
                 }
             }
         }
-        Err(HistoryError::NoSuchPoint { cluster, what: format!("the point {point}") })
+        Err(HistoryError::NoSuchPoint {
+            cluster,
+            what: format!("the point {point}: no key of exactly that name has such a change"),
+        })
     }
 
     /// The newest revision of the stretch that is known to have been there at this time.
@@ -332,7 +343,7 @@ fn list_doubts(point: &RestorePoint, chosen: &ChosenPoint, status: &HistoryStatu
                 true => hole.after.revision >= replay.revision,
                 false => hole.after.revision == replay.revision && (is_latest || !chosen.is_exact),
             });
-            doubts.extend(holes.map(ToString::to_string));
+            doubts.extend(holes.map(|hole| describe_hole(hole, point)));
         } else if let Some(end) = timeline.stretches.last().map(|last| last.until)
             && (is_latest && end.time > replay.until
                 || end.revision > replay.revision
@@ -347,4 +358,14 @@ fn list_doubts(point: &RestorePoint, chosen: &ChosenPoint, status: &HistoryStatu
         }
     }
     doubts
+}
+
+fn describe_hole(hole: &Hole, point: &RestorePoint) -> String {
+    let doubt = if point.names_key() { "; the change that you mean may lie there" } else { "" };
+    let cure = if hole.is_damage {
+        ""
+    } else {
+        "; `lifeboat history fill` reads what is missing from a member's log"
+    };
+    format!("{hole}{doubt}{cure}")
 }

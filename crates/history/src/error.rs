@@ -12,7 +12,7 @@ pub enum HistoryError {
     NoHistory { cluster: ClusterName },
     #[error("the history of {cluster} does not have {what}")]
     NoSuchPoint { cluster: ClusterName, what: String },
-    #[error("no capture has stored this moment of {cluster} within {} s", waited.as_secs())]
+    #[error("this moment of {cluster} cannot be restored after {} s: no capture has stored it, or it has no base yet", waited.as_secs())]
     NotCaptured { cluster: ClusterName, waited: std::time::Duration },
     #[error("history cannot be read beyond revision {}: {why}", missing.after)]
     Unreadable { missing: RevisionRange, why: String },
@@ -80,12 +80,9 @@ impl HistoryError {
                     "read the log of a member" => FromDataDir,
                 ),
             ),
-            Self::NoSuchPoint { .. } => (
-                FailureKind::Failed,
-                advise!(
-                    "see `lifeboat history status` for what it has; a key is given whole, as etcd stores it"
-                ),
-            ),
+            Self::NoSuchPoint { .. } => {
+                (FailureKind::Failed, advise!("see `lifeboat history status` for what it has"))
+            }
             Self::NotCaptured { .. } => (
                 FailureKind::Failed,
                 advise!("see `lifeboat history status` and the log of the capture", "wait longer" => Wait),

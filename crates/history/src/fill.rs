@@ -7,14 +7,13 @@ use data_dir::{LoggedRevision, StoppedMember, visit_revisions};
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use repository::{
-    history::{Block, BlockIndex, RevisionRange, TimelineHistory, Verdict},
+    history::{Block, BlockIndex, RevisionRange, TimelineHistory},
     listing::Listing,
     manifest::Source,
 };
 use snapshot::DigestRule;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use units::Revision;
 
 impl HistoryAccess {
     /// Copies what the newest timeline lacks, between its segments and after them, from a member's data directory. The member may
@@ -29,7 +28,7 @@ impl HistoryAccess {
         let timeline =
             timeline.ok_or_else(|| HistoryError::NoHistory { cluster: self.cluster.clone() })?;
         let mut results = Vec::new();
-        for gap in list_gaps(timeline) {
+        for gap in timeline.list_gaps() {
             results.push(self.fill_gap(timeline, &listing, gap, member.clone(), encoding).await);
         }
         Ok(results)
@@ -96,21 +95,6 @@ impl HistoryAccess {
             futures::join!(run_blocking(move || filler.copy_from(&member)), storing);
         stored.and(filled)
     }
-}
-
-/// The revisions that no segment has, and that were not pruned. The last gap is all that is still to come.
-pub(crate) fn list_gaps(timeline: &TimelineHistory) -> Vec<RevisionRange> {
-    let stored = RevisionRange::join(
-        timeline
-            .segments
-            .iter()
-            .map(|segment| segment.name.revisions)
-            .chain(timeline.ranges_with(Verdict::Pruned)),
-    );
-    stored
-        .first()
-        .map(|first| RevisionRange { after: first.last, last: Revision::MAX }.subtract(&stored))
-        .unwrap_or_default()
 }
 
 struct GapFiller {

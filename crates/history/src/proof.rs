@@ -11,7 +11,8 @@ use etcd_schema::{
 };
 use repository::{
     BackupId, Manifest,
-    history::{RevisionRange, TimelineHistory, TimelineId, TimelineStatus, Verdict},
+    history::{HistoryStatus, RevisionRange, TimelineHistory, TimelineId, TimelineStatus, Verdict},
+    listing::Listing,
 };
 use std::fmt;
 use units::Revision;
@@ -80,14 +81,12 @@ impl HistoryAccess {
             return Ok(report);
         };
         let listing = self.repository.backups(&self.cluster).await?;
+        let lost_marks = HistoryStatus::new(&catalog, &listing).lost_marks;
+        report
+            .warnings
+            .extend(lost_marks.iter().map(|name| format!("the mark {name} cannot be restored")));
         for timeline in &catalog.timelines {
-            report.warnings.extend(
-                TimelineStatus::new(timeline, &listing)
-                    .holes
-                    .iter()
-                    .filter(|hole| !(hole.is_damage && options.again))
-                    .map(ToString::to_string),
-            );
+            self.report_losses(timeline, &listing, options, &mut report).await;
             // What was found damaged may have been put back from a copy.
             let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
             let (stretches, damaged) =
@@ -124,6 +123,33 @@ impl HistoryAccess {
             }
         }
         Ok(report)
+    }
+
+    /// A hole is damage if it was once proved: then somebody has deleted segments.
+    async fn report_losses(
+        &self,
+        timeline: &TimelineHistory,
+        listing: &Listing,
+        options: ProofOptions,
+        report: &mut ProofReport,
+    ) {
+        let holes = TimelineStatus::new(timeline, listing).holes;
+        report.warnings.extend(
+            holes.iter().filter(|hole| !(hole.is_damage && options.again)).map(ToString::to_string),
+        );
+        let told = if options.again { Vec::new() } else { timeline.ranges_with(Verdict::Damaged) };
+        let vanished = timeline.find_vanished().into_iter().flat_map(|range| range.subtract(&told));
+        let findings = vanished
+            .map(|range| {
+                (
+                    range,
+                    ProofOutcome::Damaged(format!(
+                        "the segments of {range} were there, and are gone"
+                    )),
+                )
+            })
+            .collect();
+        self.add_findings(timeline, findings, options, report).await;
     }
 
     async fn prove_interval(
@@ -169,7 +195,12 @@ impl HistoryAccess {
         options: ProofOptions,
         report: &mut ProofReport,
     ) {
-        for (revisions, outcome) in findings {
+        let proved = timeline.ranges_with(Verdict::Proved);
+        for (revisions, mut outcome) in findings {
+            // The answer that has proved them may have been pruned since.
+            if outcome == ProofOutcome::Unproved && revisions.subtract(&proved).is_empty() {
+                outcome = ProofOutcome::Proved;
+            }
             let verdict = match outcome {
                 ProofOutcome::Proved => Some(Verdict::Proved),
                 ProofOutcome::Damaged(_) => Some(Verdict::Damaged),

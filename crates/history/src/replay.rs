@@ -117,8 +117,11 @@ fn finish_point(
     name: &std::path::Path,
 ) -> Result<FetchedPoint, HistoryError> {
     let compacted = summary.checkpoints.iter().map(|checkpoint| checkpoint.compact_revision).max();
-    let checked = check_newest_answers(&database, &summary.checkpoints, base.id)?;
-    let database = database.compact(Revision(compacted.unwrap_or(0)))?;
+    let guessed_leases = database.guessed_leases;
+    let (checked, snapshot) =
+        database.into_snapshot(Revision(compacted.unwrap_or(0)), name, |database| {
+            check_newest_answers(database, &summary.checkpoints, base.id)
+        })?;
 
     let (mut warnings, has_old_auth) = (summary.damage, summary.auth_changed > base.started);
     if has_old_auth {
@@ -127,11 +130,11 @@ fn finish_point(
             base.id, summary.auth_changed
         ));
     }
-    if database.guessed_leases > 0 {
-        warnings.push(format!("the TTL of {} of the leases is not known, as they had ended before they were recorded; they get {GUESSED_TTL_SECONDS} s", database.guessed_leases));
+    if guessed_leases > 0 {
+        warnings.push(format!("the TTL of {guessed_leases} of the leases is not known, as they had ended before they were recorded; they get {GUESSED_TTL_SECONDS} s"));
     }
     Ok(FetchedPoint {
-        snapshot: database.into_snapshot(name)?,
+        snapshot,
         checked_at: checked.map(|range| range.last),
         warnings,
         has_old_auth,

@@ -54,16 +54,6 @@ impl ReplayedDatabase {
         Self::write(base, None, dir, append)
     }
 
-    /// Writes it again without what a compaction to this revision deletes. Hours of changes that etcd had long dropped would
-    /// otherwise count against the quota of the restored cluster.
-    pub(crate) fn compact(self, revision: Revision) -> Result<Self, HistoryError> {
-        if revision.0 <= self.compact_revision()? {
-            return Ok(self);
-        }
-        let compacted = Self::write(&self.db(), Some(revision), &self.dir, |_| Ok(()))?;
-        Ok(Self { guessed_leases: self.guessed_leases, ..compacted })
-    }
-
     fn write(
         base: &Db<'_>,
         compact_to: Option<Revision>,
@@ -117,14 +107,32 @@ impl ReplayedDatabase {
         Ok(Meta::of(&self.db()).map_err(HistoryError::of_records)?.compact_revision().unwrap_or(0))
     }
 
-    /// Makes it a snapshot with a digest, which messages call `name`.
-    pub(crate) fn into_snapshot(self, name: &Path) -> Result<Snapshot<Fetched>, HistoryError> {
-        let Self { file, mapped, dir, .. } = self;
+    /// Makes it a snapshot with a digest, which messages call `name`. What a compaction to `compact_to` deletes is left out: hours
+    /// of changes that etcd had long dropped would count against the quota of the restored cluster. `check` looks at the whole
+    /// database meanwhile, on another core.
+    pub(crate) fn into_snapshot<T: Send>(
+        self,
+        compact_to: Revision,
+        name: &Path,
+        check: impl FnOnce(&Self) -> Result<T, HistoryError> + Send,
+    ) -> Result<(T, Snapshot<Fetched>), HistoryError> {
+        let (checked, compacted, digests) = std::thread::scope(|scope| {
+            let checking = scope.spawn(|| check(&self));
+            let compact = || Self::write(&self.db(), Some(compact_to), &self.dir, |_| Ok(()));
+            let compacted = (compact_to.0 > self.compact_revision()?).then(compact).transpose()?;
+            let digests = Snapshot::of_temporary(name, &compacted.as_ref().unwrap_or(&self).file)?
+                .digests_with_trailer()?;
+            Ok::<_, HistoryError>((
+                checking.join().expect("the check does not panic")?,
+                compacted,
+                digests,
+            ))
+        })?;
+        let Self { file, mapped, dir, .. } = compacted.unwrap_or(self);
         let end = mapped.len() as u64;
         drop(mapped);
-        let digests = Snapshot::of_temporary(name, &file)?.digests_with_trailer()?;
         file.write_all_at(&digests.database.0, end).map_err(HistoryError::of_spool(dir))?;
-        Ok(Snapshot::of_temporary(name, &file)?.with_digests(digests))
+        Ok((checked, Snapshot::of_temporary(name, &file)?.with_digests(digests)))
     }
 }
 

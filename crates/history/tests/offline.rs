@@ -85,14 +85,27 @@ impl Archive {
         repository.begin_timeline(&cluster, &start).await.unwrap();
         let target = backup::Target { name: "test".into(), store, encoding, may_expose: false };
 
+        let access =
+            HistoryAccess { repository, cluster, identities, spool_dir: folder.path().into() };
+        let archive = Self {
+            folder,
+            access,
+            target,
+            timeline: start.id,
+            watch: read_watch(version),
+            last_state: open_fixture(&format!("{version}/final.db")),
+        };
+        archive.store_first_state(version, time_of(360)).await;
+        archive
+    }
+
+    async fn store_first_state(&self, version: &str, dated: Timestamp) {
+        let (cluster, target) = (self.access.cluster.clone(), &self.target);
         let etcd = r#"{"cluster_id": "c1", "revision": 0, "compact_revision": 0, "hash": 0, "total_key": 0, "live_keys": 0,
             "hash_kv": {"hash": 0, "compact_revision": 0}}"#;
         let snapshot = Arc::new(open_fixture(&format!("{version}/base.db")));
-        let source = backup::Source::Replayed {
-            snapshot,
-            base: serde_json::from_str(etcd).unwrap(),
-            dated: time_of(360),
-        };
+        let source =
+            backup::Source::Replayed { snapshot, base: serde_json::from_str(etcd).unwrap(), dated };
         let job = backup::Job {
             cluster,
             source,
@@ -103,21 +116,6 @@ impl Archive {
             backup::run(&job, &Watcher::none(), std::future::pending()).await.unwrap().failure(),
             None
         );
-
-        let access = HistoryAccess {
-            repository,
-            cluster: job.cluster,
-            identities,
-            spool_dir: folder.path().into(),
-        };
-        Self {
-            folder,
-            access,
-            target,
-            timeline: start.id,
-            watch: read_watch(version),
-            last_state: open_fixture(&format!("{version}/final.db")),
-        }
     }
 
     /// Stores a segment, with the hash that the server's own database has at its end.
@@ -429,4 +427,60 @@ async fn history_of_format_1_is_read_and_proved() {
         (report.results[0].1.last, &report.results[0].2),
         (Revision(16), &history::ProofOutcome::Proved)
     );
+}
+
+#[tokio::test]
+async fn objects_that_were_deleted_by_hand_are_missed() {
+    let archive = Archive::new("3.6.14").await;
+    archive.store(360, 450).await;
+    let last = archive.file_of(archive.store(450, 600).await);
+    archive.access.mark_point(&"late".parse().unwrap(), &"latest".parse().unwrap()).await.unwrap();
+    archive.verify().await;
+    std::fs::remove_file(last).unwrap();
+    let status = archive.access.read_status().await.unwrap();
+    assert_eq!((status.holes().count(), status.lost_marks.join(",")), (1, "late".to_owned()));
+    assert_eq!(
+        archive.verify().await,
+        ["damaged revisions 451 to 600", "proved revisions 361 to 450"]
+    );
+
+    std::fs::remove_file(archive.folder.path().join("prod/history/timelines/0001.json")).unwrap();
+    let error =
+        archive.access.verify(ProofOptions { again: false, record: false }).await.unwrap_err();
+    assert!(error.to_string().contains("0001.json beside it is missing"), "{error}");
+}
+
+#[tokio::test]
+async fn a_mark_keeps_the_base_of_its_time_when_a_later_one_has_the_same_revision() {
+    let archive = Archive::new("3.6.14").await;
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    archive.store(360, 400).await;
+    let mark = Mark::new(archive.timeline, Revision(360), time_of(360));
+    repository.set_mark(cluster, &"calm".parse().unwrap(), &mark).await.unwrap();
+    archive.store_first_state("3.6.14", time_of(361)).await;
+    assert_eq!(archive.prune(1, None, Timestamp::now()).await, [360, 360]);
+    assert_eq!(archive.choose("mark:calm").await.unwrap().backup.manifest.started, time_of(360));
+}
+
+#[tokio::test]
+async fn a_cluster_that_went_back_is_not_the_latest_until_it_is_said_to_have_begun_anew() {
+    let mut archive = Archive::new("3.6.14").await;
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    archive.store(360, 600).await;
+    let start = TimelineStart::new(2, time_of(700), "c1".into(), "it went back".into());
+    archive.timeline = repository.begin_timeline(cluster, &start).await.unwrap().id;
+    archive.store_first_state("3.6.14", time_of(700)).await;
+    archive.store(360, 360).await;
+    archive.prune(1, None, Timestamp::now()).await;
+    assert_eq!(archive.reach("latest").await, 600);
+    repository
+        .note_began_anew(
+            cluster,
+            repository::BackupId::new(360, time_of(700)),
+            None,
+            Timestamp::now(),
+        )
+        .await
+        .unwrap();
+    assert_eq!(archive.reach("latest").await, 360);
 }

@@ -268,11 +268,11 @@ impl PrunePlan {
         if let Some((id, reason)) = again.find_missing_floor(&backups) {
             return Err(PruneError::Changed { id, reason });
         }
+        // A gap without its note would look like damage. A store that is full takes the note only afterwards.
+        let is_noted = again.note_gaps(repository).await.is_ok();
         let mut report = again.delete(repository, &planned, progress).await;
-        for path in &again.history_notes {
-            let noted =
-                create_json(repository.store(), path, &serde_json::json!({"format": FORMAT})).await;
-            report.failed.extend(noted.err().filter(|error| !error.is_exists()).map(Into::into));
+        if !is_noted {
+            report.failed.extend(again.note_gaps(repository).await.err());
         }
         if report.failed.is_empty() {
             let Listing { cluster, mut backups, .. } = again.listing;
@@ -280,6 +280,18 @@ impl PrunePlan {
             repository.update_index(&cluster, &backups, now).await;
         }
         Ok(report)
+    }
+
+    async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
+        for path in &self.history_notes {
+            match create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
+                .await
+            {
+                Err(error) if !error.is_exists() => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// A backup that others were to be deleted for, and which is not there any more.

@@ -102,6 +102,11 @@ pub enum RepositoryError {
     /// A mark of that name is at another point.
     #[error("the mark {name} is at revision {revision} already")]
     MarkTaken { name: String, revision: units::Revision },
+    /// Segments are there without the object that says which cluster they are of.
+    #[error(
+        "the history in {folder} cannot be used: timelines/{number:04}.json beside it is missing"
+    )]
+    TimelineMissing { folder: String, number: u32 },
     /// There is no such mark.
     #[error("{cluster} has no mark {name}")]
     NoSuchMark { cluster: ClusterName, name: String },
@@ -147,6 +152,7 @@ impl Explain for RepositoryError {
             Self::Store(error) => error.kind(),
             Self::Lease(error) => error.kind(),
             Self::PinTaken { .. } | Self::MarkTaken { .. } => FailureKind::Refused,
+            Self::TimelineMissing { .. } => FailureKind::Damaged,
             Self::PinName(_) => FailureKind::Settings,
             _ => FailureKind::Store,
         }
@@ -180,6 +186,9 @@ impl Explain for RepositoryError {
             Self::PinName(_) => advise!("choose another name"),
             Self::PinTaken { .. } => advise!("choose another name, or remove that pin first"),
             Self::MarkTaken { .. } => advise!("choose another name, or remove that mark first"),
+            Self::TimelineMissing { .. } => {
+                advise!("put it back from a copy, or delete that folder to give its history up")
+            }
             Self::NoSuchMark { .. } => {
                 advise!("see `lifeboat history status` for the marks that there are")
             }

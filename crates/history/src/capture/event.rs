@@ -37,6 +37,11 @@ pub enum CaptureEvent {
     LeftInSpool {
         dir: PathBuf,
     },
+    Behind {
+        endpoint: Endpoint,
+        revisions: RevisionRange,
+    },
+    StoppedBehind(Revision),
     Hole(RevisionRange),
     Filled(RevisionRange),
     AuthChanged,
@@ -81,6 +86,8 @@ impl CaptureEvent {
             Self::LossyRelease { .. }
             | Self::SpoolFull { .. }
             | Self::LeftInSpool { .. }
+            | Self::Behind { .. }
+            | Self::StoppedBehind(_)
             | Self::Hole(_)
             | Self::Failed { .. } => true,
             _ => false,
@@ -130,6 +137,14 @@ impl fmt::Display for CaptureEvent {
                 f,
                 "the store has not taken all: the next capture sends what is left in {}",
                 dir.display()
+            ),
+            Self::Behind { endpoint, revisions } => write!(
+                f,
+                "{endpoint} has not delivered {revisions} yet; etcd is slow with a revision of tens of thousands of keys"
+            ),
+            Self::StoppedBehind(revision) => write!(
+                f,
+                "etcd has not confirmed in time that revision {revision} is its last; the next capture goes on from there"
             ),
             Self::Hole(revisions) => write!(
                 f,

@@ -1,6 +1,9 @@
 //! The capture of one timeline: what its parts share, and what they tell the recorder.
 
-use super::{Capture, CaptureActivity, STOP_PATIENCE, recorder::Recorder, resume::RecordingStart};
+use super::{
+    Capture, CaptureActivity, CaptureEvent, STOP_PATIENCE, recorder::Recorder,
+    resume::RecordingStart,
+};
 use crate::{Checkpoint, RevisionChanges};
 use etcd_live::Connection;
 use etcd_schema::{ClusterId, MemberId};
@@ -91,7 +94,9 @@ impl<'c> Recording<'c> {
         let stopping = async {
             stop.await;
             is_stopped.set(true);
-            let _ = timeout(STOP_PATIENCE, recording.take_last_samples()).await;
+            if timeout(STOP_PATIENCE, recording.take_last_samples()).await.is_err() {
+                (capture.tell)(CaptureEvent::StoppedBehind(recording.last_revision()));
+            }
             recording.end(RecordingEnd::Stopped);
         };
         let writing = async {

@@ -7,7 +7,7 @@ use super::{
     Backoff, CaptureActivity, CaptureEvent,
     recording::{Recording, RecordingEnd},
 };
-use crate::{HistoryAccess, HistoryError, base::store_base, fill::list_gaps};
+use crate::{HistoryAccess, HistoryError, base::store_base};
 use backup::{Job, Source};
 use jiff::Timestamp;
 use repository::{
@@ -169,7 +169,8 @@ impl Recording<'_> {
     ) {
         let (capture, job) = (self.capture, self.capture.job);
         let Some(member) = &job.options.member else { return };
-        for gap in list_gaps(timeline)
+        for gap in timeline
+            .list_gaps()
             .into_iter()
             .filter(|gap| gap.last != Revision::MAX && tried.insert(*gap))
         {

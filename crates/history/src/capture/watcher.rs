@@ -9,6 +9,7 @@ use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchedCha
 use etcd_schema::MemberId;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
+use repository::history::RevisionRange;
 use std::{
     cell::Cell,
     collections::{BTreeSet, HashMap},
@@ -20,8 +21,12 @@ use units::Revision;
 /// How often a watched member is asked for the cluster's revision.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
-/// After so many probes, a watch that is behind and delivers nothing is opened anew.
-const STALLED_PROBES_MAX: u32 = 60;
+/// After so many probes, a watch that is behind and delivers nothing is warned of.
+const STALLED_PROBES_TOLD: u32 = 40;
+
+/// After so many it is opened anew. That must not come early: etcd may need minutes to cut a huge revision into fragments, and
+/// would begin again.
+const STALLED_PROBES_MAX: u32 = 3600;
 
 /// How long the TTL of a lease is remembered. Clients may choose the id of a lease that has ended for a new one.
 const TTL_REMEMBERED: Duration = Duration::from_secs(10);
@@ -223,6 +228,13 @@ impl MemberWatcher<'_> {
             recording.observe(Observation::Newest(newest.revision, asked)).await;
             let is_stalled = newest.revision > before && self.delivered.get() == before;
             stalled_probes = if is_stalled { stalled_probes + 1 } else { 0 };
+            if stalled_probes == STALLED_PROBES_TOLD {
+                let revisions = RevisionRange { after: before, last: newest.revision };
+                (recording.capture.tell)(CaptureEvent::Behind {
+                    endpoint: connection.endpoint().clone(),
+                    revisions,
+                });
+            }
         }
         Ok(WatchEnd::Stalled)
     }

@@ -13,6 +13,7 @@ use crate::{
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     ClusterName, Repository,
+    history::TimelineHistory,
     listing::{FallenRevision, Target},
     prune::{OrphanFate, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
@@ -212,7 +213,15 @@ async fn begin_anew(
     let listing = repository.backups(&cluster).await?;
     let now = Timestamp::now();
     let id = listing.find(target, now)?.backup.id();
-    let has_fallen = listing.find(&Target::Name(id.to_string()), now)?.fallen.is_some();
+    let named = listing.find(&Target::Name(id.to_string()), now)?;
+    let is_higher = |timeline: &TimelineHistory| {
+        let manifest = &named.backup.manifest;
+        timeline.last_segment().is_some_and(|last| {
+            last.until < manifest.started && last.revisions.last > manifest.etcd.revision
+        })
+    };
+    let has_fallen = named.fallen.is_some()
+        || repository.history(&cluster).await?.timelines.iter().any(is_higher);
     if !has_fallen && !listing.began_anew.contains(&id) {
         return Err(Failure::new(
             Exit::Usage,

@@ -100,8 +100,15 @@ pub(crate) struct RestoreArgs {
 }
 
 /// Damage is seen when a backup is read. Who needs a cluster back at night is then told which backup to take instead.
-fn name_next_backup(failure: Failure, next: Option<BackupId>) -> Failure {
-    match next {
+fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
+    match chosen.next {
+        _ if failure.exit == Exit::Damaged && chosen.replay.is_some() => Failure {
+            help: Some(format!(
+                "`lifeboat verify {}` marks it; then this command replays history on an earlier backup",
+                chosen.backup.id()
+            )),
+            ..failure
+        },
         Some(id) if failure.exit == Exit::Damaged => Failure {
             help: Some(format!(
                 "restore the next one with --at {id}; `lifeboat verify` marks the damaged one, so that it is passed over"
@@ -185,7 +192,7 @@ impl RestoreArgs {
         let point = context.block_on(interrupt.cut_short(async {
             access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await.map_err(|error| {
                 match error {
-                    HistoryError::Fetch(error) => name_next_backup(error.into(), chosen.next),
+                    HistoryError::Fetch(error) => name_next_backup(error.into(), &chosen),
                     error => error.into(),
                 }
             })

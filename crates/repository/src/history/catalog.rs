@@ -14,6 +14,7 @@ use crate::{
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use stores::{REQUESTS_PARALLEL, StoreError};
 use units::Revision;
 
@@ -152,6 +153,30 @@ impl TimelineHistory {
         stored.into_iter().flat_map(|run| run.split_at(&damaged)).collect()
     }
 
+    /// The revisions after the first segment that none has, and that were not pruned. The last gap is all that is still to come.
+    pub fn list_gaps(&self) -> Vec<RevisionRange> {
+        let Some(first) = self.segments.first() else { return Vec::new() };
+        let known: Vec<_> = self
+            .segments
+            .iter()
+            .map(|segment| segment.name.revisions)
+            .chain(self.ranges_with(Verdict::Pruned))
+            .collect();
+        RevisionRange { last: Revision::MAX, ..first.name.revisions }.subtract(&known)
+    }
+
+    /// The revisions in gaps that were once proved.
+    pub fn find_vanished(&self) -> Vec<RevisionRange> {
+        let proved = self.ranges_with(Verdict::Proved);
+        self.list_gaps().into_iter().flat_map(|gap| gap.subtract(&gap.subtract(&proved))).collect()
+    }
+
+    /// The highest revision that was recorded, even if its segment is gone.
+    pub fn highest_revision(&self) -> Revision {
+        let noted = self.verdicts.iter().map(|(_, range)| range.last);
+        noted.chain(self.last_segment().map(|last| last.revisions.last)).max().unwrap_or_default()
+    }
+
     /// The sound backups of this timeline, by revision and then by time.
     pub fn bases<'l>(&self, listing: &'l Listing) -> Vec<&'l ListedBackup> {
         let end = self.last_segment();
@@ -205,11 +230,7 @@ impl HistoryCatalog {
 
     /// The highest revision that was ever recorded.
     pub fn highest_revision(&self) -> Revision {
-        self.timelines
-            .iter()
-            .filter_map(|timeline| Some(timeline.last_segment()?.revisions.last))
-            .max()
-            .unwrap_or_default()
+        self.timelines.iter().map(TimelineHistory::highest_revision).max().unwrap_or_default()
     }
 }
 
@@ -230,12 +251,8 @@ impl Repository {
         };
         let (numbers, mark_names, mut unreadable) =
             (stems_in("timelines/"), stems_in("marks/"), Vec::new());
-        let next_number = numbers
-            .iter()
-            .filter_map(|number| number.parse::<u32>().ok())
-            .max()
-            .unwrap_or(0)
-            .saturating_add(1);
+        let mut taken: BTreeSet<u32> =
+            numbers.iter().filter_map(|number| number.parse().ok()).collect();
         let mut starts: Vec<(_, TimelineStart)> =
             self.read_all_json(&format!("{folder}timelines/"), numbers, &mut unreadable).await?;
         let marks =
@@ -249,6 +266,17 @@ impl Repository {
             .collect();
         let verdicts: Vec<_> = names.iter().filter_map(|(name, _)| Verdict::parse(name)).collect();
         segments.sort();
+        for id in segments
+            .iter()
+            .map(|segment| segment.name.timeline)
+            .filter(|id| taken.insert(id.number))
+        {
+            unreadable.push(RepositoryError::TimelineMissing {
+                folder: format!("{folder}{id}"),
+                number: id.number,
+            });
+        }
+        let next_number = taken.last().map_or(1, |last| last.saturating_add(1));
         starts.sort_by_key(|(_, start)| start.id);
         let timelines = starts.iter().map(|(_, start)| {
             let next = starts

@@ -5,6 +5,7 @@ use crate::{
     BackupId, ClusterName, Repository, RepositoryError,
     keep::PinName,
     layout::history_folder,
+    listing::ListedBackup,
     repository::{FORMAT, create_json, random_id, read_json},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -30,6 +31,15 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// The nearest of a timeline's bases. Of several with one revision it is the last from before the mark, since a later one may
+    /// have other users.
+    pub fn choose_base<'l>(&self, bases: &[&'l ListedBackup]) -> Option<&'l ListedBackup> {
+        let before =
+            bases.iter().copied().filter(|base| base.manifest.etcd.revision <= self.revision);
+        before
+            .max_by_key(|base| (base.manifest.etcd.revision, base.manifest.started <= self.created))
+    }
+
     /// Describes a mark that is to be set.
     pub fn new(timeline: TimelineId, revision: Revision, created: Timestamp) -> Self {
         Self { format: FORMAT, timeline, revision, created, held_base: None }

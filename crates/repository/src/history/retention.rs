@@ -51,7 +51,7 @@ pub(crate) fn plan_retention(
         let keeps_latest = timeline.last_segment().is_some_and(|last| {
             let is_given_up = listing.began_anew.iter().any(|first| first.started() > id.began);
             Some(last.until) == end
-                || last.revisions.last == catalog.highest_revision() && !is_given_up
+                || timeline.highest_revision() == catalog.highest_revision() && !is_given_up
         });
         let latest = keeps_latest
             .then(|| stretches.last().map_or(Revision::UNSET, |last| last.revisions.last));
@@ -81,8 +81,7 @@ pub(crate) fn plan_retention(
         needed.extend(unknown.min().map(|after| RevisionRange { after, last: Revision::MAX }));
         let bases = timeline.bases(listing);
         for (name, mark) in marks.iter().filter(|(_, mark)| mark.timeline == id) {
-            let nearest =
-                bases.iter().copied().rfind(|base| base.manifest.etcd.revision <= mark.revision);
+            let nearest = mark.choose_base(&bases);
             if let Some(base) = mark.held_base.and_then(|held| listing.get(held)).or(nearest) {
                 keep_backup(
                     decisions,
@@ -109,9 +108,9 @@ pub(crate) fn plan_retention(
         }));
         let kept = RevisionRange::join(kept.iter().map(|segment| segment.name.revisions));
         let gone = RevisionRange::join(segments.iter().map(|segment| segment.name.revisions));
-        let gaps = kept
-            .windows(2)
-            .map(|around| RevisionRange { after: around[0].last, last: around[1].after });
+        let gaps = kept.iter().take(1).flat_map(|first| {
+            RevisionRange { last: timeline.highest_revision(), ..*first }.subtract(&kept)
+        });
         notes.extend(
             gaps.filter(|gap| gone.iter().any(|gone| gone.touches(*gap)))
                 .map(|gap| Verdict::Pruned.path(cluster, id, gap)),

@@ -20,6 +20,8 @@ pub struct HistoryStatus {
     pub timelines: Vec<TimelineStatus>,
     /// The marks that people have set.
     pub marks: BTreeMap<String, Mark>,
+    /// The names of those that cannot be restored.
+    pub lost_marks: Vec<String>,
     /// How many segments there are.
     pub segments: usize,
     /// Their size.
@@ -84,7 +86,21 @@ impl HistoryStatus {
         let stretches = || timelines.iter().flat_map(|timeline| &timeline.stretches);
         let segments = || catalog.timelines.iter().flat_map(|timeline| &timeline.segments);
         let marks = catalog.marks.iter().filter(|(_, mark)| mark.held_base.is_none());
+        let is_restorable = |mark: &Mark| {
+            let mut of_timeline = timelines
+                .iter()
+                .filter(|timeline| timeline.id == mark.timeline)
+                .flat_map(|timeline| &timeline.stretches);
+            of_timeline.any(|stretch| {
+                (stretch.from.revision..=stretch.until.revision).contains(&mark.revision)
+            })
+        };
         Self {
+            lost_marks: marks
+                .clone()
+                .filter(|(_, mark)| !is_restorable(mark))
+                .map(|(name, _)| name.to_string())
+                .collect(),
             cluster: listing.cluster.clone(),
             earliest: stretches().map(|stretch| stretch.from).min_by_key(|point| point.time),
             latest: stretches().map(|stretch| stretch.until).max_by_key(|point| point.time),
@@ -106,7 +122,7 @@ impl TimelineStatus {
     pub fn new(timeline: &TimelineHistory, listing: &Listing) -> Self {
         let stretches: Vec<_> =
             timeline.stretches(listing).iter().map(StretchStatus::new).collect();
-        let recorded = timeline.last_segment().map_or(Revision::UNSET, |last| last.revisions.last);
+        let recorded = timeline.highest_revision();
         let ends_at = |stretch: &StretchStatus, verdict| {
             timeline
                 .ranges_with(verdict)
@@ -160,7 +176,9 @@ impl fmt::Display for Hole {
         let what = if self.is_damage { "is damaged" } else { "has a hole" };
         match self.before {
             Some(before) => write!(f, "history {what} between {} and {before}", self.after),
-            None => write!(f, "history {what} after {}, and has no new base yet", self.after),
+            None => {
+                write!(f, "history {what} after {}, and no later base on this timeline", self.after)
+            }
         }
     }
 }

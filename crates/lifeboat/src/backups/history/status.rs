@@ -96,7 +96,7 @@ fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
         }
         for (name, mark) in status.marks.iter().filter(|(_, mark)| mark.timeline == timeline.id) {
             line(
-                "  mark",
+                if status.lost_marks.contains(name) { "  LOST MARK" } else { "  mark" },
                 format!("{name} at revision {}, set {:.0}", mark.revision, mark.created),
             );
         }
