@@ -34,7 +34,9 @@ def exported():
     counters = set(re.findall(r"(\w+): (?:Family<\w+, )?Counter\b", source))
     unit = {"plain": "", "in_seconds": "_seconds", "in_bytes": "_bytes"}
     registered = re.findall(r'(\w+): (plain|in_seconds|in_bytes)\(\s*&mut r,\s*"(\w+)"', source)
-    return {"lifeboat_" + name + unit[how] + "_total" * (field in counters) for field, how, name in registered}
+    names = [name + unit[how] + "_total" * (field in counters) for field, how, name in registered]
+    names += re.findall(r'"(history_\w+)"', pathlib.Path("../crates/daemon/src/metrics/history.rs").read_text())
+    return {"lifeboat_" + name for name in names}
 
 
 def check_metrics():

@@ -226,9 +226,10 @@ def check_monitoring(folder):
     panels = json.loads(dashboard["data"]["lifeboat-operator.json"])
     check(len({panel["id"] for panel in panels["panels"]}) == len(panels["panels"]), "every panel has an id of its own")
     source = pathlib.Path("crates/operator/src/metrics.rs").read_text()
+    of_history = pathlib.Path("crates/daemon/src/metrics/history.rs").read_text()
     for name in sorted(set(re.findall(r"\blifeboat_([a-z0-9_]+)", str(rules["spec"]) + str(panels)))):
         plain = re.sub(r"_(total|seconds|bytes)$", "", name)
-        check(f'"{plain}"' in source, f"the operator exports lifeboat_{name}")
+        check(f'"{plain}"' in source or f'"{name}"' in of_history, f"the operator exports lifeboat_{name}")
 
 
 def check_notes():

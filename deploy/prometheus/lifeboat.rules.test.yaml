@@ -163,3 +163,49 @@ tests:
         summary: 1 events did not reach hook 1 of the settings within an hour
         description: Hooks are counted from 0. What they should have told is in the daemon's log, and why they failed.
   - {eval_time: 300m, alertname: LifeboatHookFails}
+
+# History is behind where it never began or has stopped, but not where segments are merely long. New damage alerts for a day.
+- interval: 1m
+  input_series:
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{cluster="never", repository="r"}
+    values: 0x30
+  - series: lifeboat_history_segment_age_seconds{cluster="never", repository="r"}
+    values: 10x30
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{cluster="stopped", repository="r"}
+    values: 0+60x10 600x20
+  - series: lifeboat_history_segment_age_seconds{cluster="stopped", repository="r"}
+    values: 10x30
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{cluster="long", repository="r"}
+    values: -300+60x30
+  - series: lifeboat_history_segment_age_seconds{cluster="long", repository="r"}
+    values: 300x30
+  - series: lifeboat_history_damaged_ranges{cluster="long", repository="r"}
+    values: 0x10 1x1500
+  - series: lifeboat_verification_damaged_ranges_total{cluster="other", repository="r"}
+    values: 0x10 1x1500
+  alert_rule_test:
+  - {eval_time: 7m, alertname: LifeboatHistoryBehind}
+  - eval_time: 20m
+    alertname: LifeboatHistoryBehind
+    exp_alerts:
+    - exp_labels: {severity: critical, cluster: never, repository: r}
+      exp_annotations:
+        summary: The newest changes of never in r cannot be restored
+        description: History is not stored, or has no base. The daemon's log says why.
+    - exp_labels: {severity: critical, cluster: stopped, repository: r}
+      exp_annotations:
+        summary: The newest changes of stopped in r cannot be restored
+        description: History is not stored, or has no base. The daemon's log says why.
+  - {eval_time: 9m, alertname: LifeboatHistoryDamaged}
+  - eval_time: 20m
+    alertname: LifeboatHistoryDamaged
+    exp_alerts:
+    - exp_labels: {severity: critical, cluster: long, repository: r}
+      exp_annotations:
+        summary: The history of long in r is damaged
+        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+    - exp_labels: {severity: critical, cluster: other, repository: r}
+      exp_annotations:
+        summary: The history of other in r is damaged
+        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+  - {eval_time: 25h, alertname: LifeboatHistoryDamaged}

@@ -92,3 +92,21 @@ groups:
       description: >-
         Members of one etcd cluster disagreed on a revision when it was backed up. `lifeboat endpoint hashkv --cluster`
         shows which; a member that differs is replaced, not repaired.
+  - alert: LifeboatHistoryBehind
+    # The time is 0 where the capture never began or history has no base, so that fires as well.
+    expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: 'The newest changes of {{ $labels.cluster }} in {{ $labels.repository }} cannot be restored'
+      description: History is not stored, or has no base. The daemon's log says why.
+  - alert: LifeboatHistoryDamaged
+    # Damage stays in the repository until it is pruned, so only what is new alerts, for a day.
+    expr: |
+      lifeboat_history_damaged_ranges - (lifeboat_history_damaged_ranges offset 1d or lifeboat_history_damaged_ranges * 0) > 0
+        or lifeboat_verification_damaged_ranges_total
+          - (lifeboat_verification_damaged_ranges_total offset 1d or lifeboat_verification_damaged_ranges_total * 0) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: 'The history of {{ $labels.cluster }} in {{ $labels.repository }} is damaged'
+      description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.

@@ -133,3 +133,43 @@ tests:
       exp_annotations:
         summary: Objects of kind EtcdBackup cannot be followed
         description: The operator's log names them, and the reason.
+
+# History is behind where it never began or has stopped, but not where segments are merely long. New damage alerts for a day.
+- interval: 1m
+  input_series:
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{namespace="a", name="never"}
+    values: 0x30
+  - series: lifeboat_history_segment_age_seconds{namespace="a", name="never"}
+    values: 10x30
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{namespace="a", name="stopped"}
+    values: 0+60x10 600x20
+  - series: lifeboat_history_segment_age_seconds{namespace="a", name="stopped"}
+    values: 10x30
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{namespace="a", name="long"}
+    values: -300+60x30
+  - series: lifeboat_history_segment_age_seconds{namespace="a", name="long"}
+    values: 300x30
+  - series: lifeboat_history_damaged_ranges{namespace="a", name="long"}
+    values: 0x10 1x1500
+  alert_rule_test:
+  - {eval_time: 7m, alertname: LifeboatHistoryBehind}
+  - eval_time: 20m
+    alertname: LifeboatHistoryBehind
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: a, name: never}
+      exp_annotations:
+        summary: The newest changes of schedule a/never cannot be restored
+        description: History is not stored, or has no base. The schedule's condition Recording says why.
+    - exp_labels: {severity: critical, namespace: a, name: stopped}
+      exp_annotations:
+        summary: The newest changes of schedule a/stopped cannot be restored
+        description: History is not stored, or has no base. The schedule's condition Recording says why.
+  - {eval_time: 9m, alertname: LifeboatHistoryDamaged}
+  - eval_time: 20m
+    alertname: LifeboatHistoryDamaged
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: a, name: long}
+      exp_annotations:
+        summary: The history of schedule a/long is damaged
+        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+  - {eval_time: 25h, alertname: LifeboatHistoryDamaged}

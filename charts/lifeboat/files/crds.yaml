@@ -937,6 +937,26 @@ spec:
                 maximum: 1000
                 minimum: 0
                 type: integer
+              history:
+                description: "Record every change of the template's cluster in its store, so that any revision or second can be restored. `{}` takes the defaults. The operator itself does that, whatever `runAs` says. Default: no history."
+                properties:
+                  baseEvery:
+                    description: "How old the newest backup may get before the capture makes one. Default: `24h`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                  hashEvery:
+                    description: "How often members are asked for the HashKV that proves history. Default: `4m`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                  maxSpoolSize:
+                    description: "How much may wait in the operator's spool while the store is away. Default: `1GiB`."
+                    pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
+                    type: string
+                  segmentAge:
+                    description: "How long changes wait for the store at most, from `1s` to `5m`. Default: `10s`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                type: object
               jitterSeconds:
                 default: 0
                 description: >-
@@ -955,6 +975,10 @@ spec:
                     format: int64
                     minimum: 0
                     type: integer
+                  keepHistory:
+                    description: "How far back any revision can be restored, where history is recorded: `7d`. Default: back to the oldest backup that is kept."
+                    pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?) ?)+$
+                    type: string
                   keepHourly:
                     default: 0
                     description: Keep the newest backup of each of the last N hours that have one.
@@ -1022,7 +1046,7 @@ spec:
                 type: integer
               suspend:
                 default: false
-                description: Make no new backups for now.
+                description: Make no new backups and record no history for now.
                 type: boolean
               template:
                 description: The EtcdBackups to create.
@@ -1285,7 +1309,7 @@ spec:
                 description: The EtcdBackup that is running.
                 type: string
               conditions:
-                description: "`Ready`: whether backups can be made on schedule and the last one succeeded. `Retained`: whether old backups were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier one."
+                description: "`Ready`: whether backups can be made on schedule and the last one succeeded. `Retained`: whether old backups were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier one. `Recording`: whether history can restore the newest changes."
                 items:
                   description: One aspect of the object's state.
                   properties:
@@ -1320,6 +1344,40 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              history:
+                description: What history can restore, as of at most half a minute ago.
+                properties:
+                  damagedRanges:
+                    description: How many ranges of revisions in between were found damaged.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                  holes:
+                    description: How many ranges of revisions in between were never recorded.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                  recoverableFrom:
+                    description: The earliest moment that can be restored.
+                    format: date-time
+                    type: string
+                  recoverableUntil:
+                    description: The latest moment that can be restored.
+                    format: date-time
+                    type: string
+                  revision:
+                    description: The latest revision that can be restored.
+                    format: int64
+                    type: integer
+                  timeline:
+                    description: The timeline of that revision.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                required:
+                - damagedRanges
+                - holes
+                type: object
               lastFailureTime:
                 description: When a backup last failed for good, after all its attempts.
                 format: date-time
@@ -1527,7 +1585,7 @@ spec:
                     properties:
                       at:
                         default: latest
-                        description: "Which backup: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup."
+                        description: "Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup. With history also `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`."
                         minLength: 1
                         type: string
                       cluster:
@@ -1871,6 +1929,57 @@ spec:
                 format: int64
                 minimum: 0
                 type: integer
+              history:
+                description: The point that was chosen, if the store has history of the cluster.
+                properties:
+                  asked:
+                    description: What was asked for. The choice is made anew if that changes.
+                    properties:
+                      at:
+                        default: latest
+                        description: "Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup. With history also `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`."
+                        minLength: 1
+                        type: string
+                      cluster:
+                        description: The cluster's name in the store.
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of a BackupStore in the object's namespace.
+                        minLength: 1
+                        type: string
+                    required:
+                    - cluster
+                    - name
+                    type: object
+                  chosenAt:
+                    description: When the choice was made.
+                    format: date-time
+                    type: string
+                  point:
+                    description: The choice, as `BACKUP@REVISION` or the name of a backup.
+                    type: string
+                  recordedRevision:
+                    description: >-
+                      The highest revision that history had recorded. `bumpRevision` raises revisions
+                      above it.
+                    format: int64
+                    type: integer
+                  time:
+                    description: When the restored revision was recorded.
+                    format: date-time
+                    type: string
+                  warnings:
+                    description: Why the choice may not be what was meant, such as a hole or another timeline.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - asked
+                - chosenAt
+                - point
+                - recordedRevision
+                type: object
               observedGeneration:
                 description: The generation of the object that this status describes.
                 format: int64
@@ -1902,7 +2011,7 @@ spec:
                 format: int64
                 type: integer
               revision:
-                description: The revision of the backup.
+                description: The revision of the backup, with the history on top of it.
                 format: int64
                 type: integer
               run:
@@ -1927,7 +2036,7 @@ spec:
                     properties:
                       at:
                         default: latest
-                        description: "Which backup: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup."
+                        description: "Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup. With history also `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`."
                         minLength: 1
                         type: string
                       cluster:

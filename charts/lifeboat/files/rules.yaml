@@ -77,3 +77,19 @@ groups:
     annotations:
       summary: 'Objects of kind {{ $labels.kind }} cannot be followed'
       description: The operator's log names them, and the reason.
+  - alert: LifeboatHistoryBehind
+    # The time is 0 where the capture never began or history has no base, so that fires as well.
+    expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: 'The newest changes of schedule {{ $labels.namespace }}/{{ $labels.name }} cannot be restored'
+      description: History is not stored, or has no base. The schedule's condition Recording says why.
+  - alert: LifeboatHistoryDamaged
+    # Damage stays in the repository until it is pruned, so only what is new alerts, for a day.
+    expr: |
+      lifeboat_history_damaged_ranges - (lifeboat_history_damaged_ranges offset 1d or lifeboat_history_damaged_ranges * 0) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: 'The history of schedule {{ $labels.namespace }}/{{ $labels.name }} is damaged'
+      description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.

@@ -1,6 +1,7 @@
 //! What is known of every cluster in every repository: for metrics, for `/status`, and to see what is stale.
 
 use crate::{
+    capture::CaptureSummary,
     jobs::{Failure, MadeBackup, NewestBackup, PruneResult, StoreSurvey, VerificationResult},
     metrics::{ClusterLabels, Failed, Metrics, PlaceLabels},
 };
@@ -44,6 +45,12 @@ pub struct PlaceStatus {
     pub revision_fell: Option<String>,
     /// Whether a backup is being made.
     pub running: bool,
+    /// The state of the history, where it is captured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<CaptureSummary>,
+    /// Whether history was behind at the last look.
+    #[serde(skip)]
+    is_history_behind: bool,
     /// The newest slot for which backups were read back, whatever came of it.
     #[serde(skip)]
     verification_slot: Option<Timestamp>,
@@ -149,11 +156,15 @@ impl StatusBoard {
         let damaged = found.damaged.len() as u64;
         self.metrics.verified.get_or_create(&place).inc_by(found.sound);
         self.metrics.damaged.get_or_create(&place).inc_by(damaged);
+        self.metrics
+            .damaged_history
+            .get_or_create(&place)
+            .inc_by(found.damaged_history.len() as u64);
         let mut places = self.places();
         let state = places.entry(place.clone()).or_default();
         state.damaged += damaged;
         // To have read nothing proves nothing.
-        if damaged == 0 && found.sound > 0 {
+        if damaged == 0 && found.damaged_history.is_empty() && found.sound > 0 {
             self.metrics.last_verification.get_or_create(&place).set(seconds(at));
             state.verified = Some(at);
         }
@@ -297,6 +308,34 @@ impl StatusBoard {
         stale && !before
     }
 
+    /// Records the state of a capture, or that it has ended.
+    pub fn record_capture(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        summary: Option<CaptureSummary>,
+    ) {
+        let place = metric_labels(cluster, repository);
+        self.metrics.history.show_capture(&place, summary.as_ref());
+        // A capture that is stopping must not bring back a place that new settings have dropped.
+        if let Some(state) = self.places().get_mut(&place) {
+            state.history = summary;
+        }
+    }
+
+    /// Records whether history is behind, and returns whether it has fallen behind just now.
+    pub fn record_history_lag(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        now: Timestamp,
+    ) -> bool {
+        let mut places = self.places();
+        let Some(state) = places.get_mut(&metric_labels(cluster, repository)) else { return false };
+        let is_behind = state.history.as_ref().is_some_and(|history| history.is_behind(now));
+        !std::mem::replace(&mut state.is_history_behind, is_behind) && is_behind
+    }
+
     /// Forgets the places that the settings name no more.
     pub fn retain_places(&self, known: impl Fn(&PlaceLabels) -> bool) {
         let mut places = self.places();
@@ -357,7 +396,7 @@ mod tests {
     fn a_verification_that_has_read_nothing_is_no_success() {
         let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
         let verified = |sound| {
-            let found = VerificationResult { sound, damaged: Vec::new() };
+            let found = VerificationResult { sound, ..VerificationResult::default() };
             board.record_verification(&prod, "disk", Timestamp::UNIX_EPOCH, &found);
             board.status_lines()[0].state.verified
         };

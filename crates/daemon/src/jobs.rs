@@ -8,6 +8,7 @@ mod watching;
 pub use live::{LiveJobs, apart, on_a_thread};
 pub use progress::{BackupProgress, TargetEnd};
 
+use crate::capture::CaptureSummary;
 use advice::Advice;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -52,8 +53,33 @@ pub trait DaemonJobs: Send + Sync + 'static {
         repository: &'a str,
     ) -> BoxFuture<'a, Result<PruneResult, Failure>>;
 
+    /// Records the cluster's history until `stop` is ready, if the settings ask for that. Unlike the others, it tries again by
+    /// itself.
+    fn capture<'a>(
+        self: Arc<Self>,
+        _cluster: &'a ClusterName,
+        _listener: CaptureListener,
+        _stop: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     /// Has what runs stop soon, and clean up. There is no way back.
     fn interrupt(&self) {}
+}
+
+/// Hears of a capture, with the name of its repository.
+pub type CaptureListener = Arc<dyn Fn(&str, CaptureUpdate) + Send + Sync>;
+
+/// What a capture tells its runner.
+#[derive(Debug)]
+pub enum CaptureUpdate {
+    /// The repository was made for it, as there was none.
+    NewRepository,
+    /// Its state has changed.
+    State(CaptureSummary),
+    /// It has stopped.
+    Ended,
 }
 
 /// A backup that is wanted.
@@ -140,6 +166,8 @@ pub struct VerificationResult {
     pub sound: u64,
     /// Backups that are not.
     pub damaged: Vec<BackupId>,
+    /// What is wrong with each range of history that is damaged.
+    pub damaged_history: Vec<String>,
 }
 
 /// How much pruning has deleted.

@@ -14,6 +14,7 @@
 //! * Settings that are wrong change nothing: a running daemon keeps what it has.
 
 pub mod board;
+pub mod capture;
 pub mod hooks;
 pub mod http;
 pub mod jobs;

@@ -3,6 +3,10 @@
 //! Names follow etcd's ecosystem: a unit at the end, base units only. Labels are names from the settings and the closed
 //! list of [`FailureReason`]: never the text of an error, so their number is bounded by the settings.
 
+mod history;
+
+pub use history::HistoryMetrics;
+
 use crate::jobs::FailureReason;
 use prometheus_client::{
     encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder, text::encode},
@@ -71,6 +75,8 @@ pub struct Metrics {
     pub(crate) differing: Family<ClusterLabels, Gauge>,
     pub(crate) verified: Family<PlaceLabels, Counter>,
     pub(crate) damaged: Family<PlaceLabels, Counter>,
+    pub(crate) damaged_history: Family<PlaceLabels, Counter>,
+    pub(crate) history: HistoryMetrics<PlaceLabels>,
     pub(crate) last_verification: Family<PlaceLabels, Seconds>,
     pub(crate) verification_failures: Family<Failed, Counter>,
     pub(crate) pruned: Family<PlaceLabels, Counter>,
@@ -141,6 +147,12 @@ impl Metrics {
                 "verification_damaged_backups",
                 "Backups that were found damaged",
             ),
+            damaged_history: plain(
+                &mut r,
+                "verification_damaged_ranges",
+                "Ranges of history that were found damaged",
+            ),
+            history: HistoryMetrics::register(&mut r),
             last_verification: in_seconds(
                 &mut r,
                 "verification_last_success_timestamp",
@@ -259,8 +271,15 @@ impl Metrics {
     }
 
     /// The counters that each cluster has in each repository.
-    pub(crate) fn counters_of_places(&self) -> [&Family<PlaceLabels, Counter>; 5] {
-        [&self.backups, &self.verified, &self.damaged, &self.pruned, &self.repositories_made]
+    pub(crate) fn counters_of_places(&self) -> [&Family<PlaceLabels, Counter>; 6] {
+        [
+            &self.backups,
+            &self.verified,
+            &self.damaged,
+            &self.damaged_history,
+            &self.pruned,
+            &self.repositories_made,
+        ]
     }
 
     /// The same of a cluster.

@@ -15,14 +15,14 @@ use crate::{
     board::StatusBoard,
     hooks::{HookMessage, Hooks},
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
-        TargetEnd,
+        BackupOrder, BackupOutcome, BackupProgress, CaptureUpdate, DaemonJobs, Failure,
+        FailureReason, MadeBackup, TargetEnd,
     },
 };
 use advice::advise;
 use futures::{
     FutureExt,
-    future::{BoxFuture, Either, join_all, join4, select},
+    future::{BoxFuture, Either, join, join_all, join4, select},
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -109,7 +109,22 @@ impl ClusterRunner {
     /// Runs until it is told to stop.
     pub async fn run(self) {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
-        join4(self.run_backups(), self.run_verifications(), surveys, self.watch()).await;
+        let scheduled = join4(self.run_backups(), self.run_verifications(), surveys, self.watch());
+        // The capture ends last. The next runner waits for a backup that is under way, and history must not pause that long.
+        let scheduled = scheduled.map(drop).boxed().shared();
+        join(scheduled.clone(), self.run_capture(scheduled.boxed())).await;
+    }
+
+    async fn run_capture(&self, stop: BoxFuture<'_, ()>) {
+        let (cluster, board) = (self.plan.cluster.clone(), self.shared.board.clone());
+        let listener = move |repository: &str, update| match update {
+            CaptureUpdate::NewRepository => board.record_new_repository(&cluster, repository),
+            CaptureUpdate::State(summary) => {
+                board.record_capture(&cluster, repository, Some(summary));
+            }
+            CaptureUpdate::Ended => board.record_capture(&cluster, repository, None),
+        };
+        self.shared.jobs.clone().capture(&self.plan.cluster, Arc::new(listener), stop).await;
     }
 
     async fn run_backups(&self) {

@@ -69,7 +69,7 @@ impl ChosenPoint {
         self.backup.manifest.db.bytes + self.replay.as_ref().map_or(0, |replay| replay.stored_bytes)
     }
 
-    fn of_backup(found: FoundBackup<'_>) -> Self {
+    pub(crate) fn of_backup(found: FoundBackup<'_>) -> Self {
         let FoundBackup { backup, is_exact, skipped, fallen, next } = found;
         Self {
             backup: backup.clone(),
@@ -132,11 +132,16 @@ impl HistoryAccess {
         catalog.unreadable.iter().for_each(|error| warn(error.to_string()));
         let stretches = catalog.stretches(&listing);
         let status = HistoryStatus::new(&catalog, &listing);
-        let mut chosen = match &target {
-            Some(target) => self.choose_nearest(target, &listing, &stretches, now).await?,
-            None => self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
-                status.holes().for_each(|hole| warn(describe_hole(hole, point)));
-            })?,
+        let mut chosen = match (&target, point) {
+            (_, RestorePoint::Fixed(base, revision)) => {
+                self.choose_fixed(*base, *revision, &listing, &stretches, now).await?
+            }
+            (Some(target), _) => self.choose_nearest(target, &listing, &stretches, now).await?,
+            (None, _) => {
+                self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
+                    status.holes().for_each(|hole| warn(describe_hole(hole, point)));
+                })?
+            }
         };
         chosen.recorded = catalog.highest_revision();
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);

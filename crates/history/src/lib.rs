@@ -19,6 +19,7 @@ mod choice;
 mod content;
 mod error;
 mod fill;
+mod fixed_point;
 mod key_search;
 mod mark;
 mod point;

@@ -1,8 +1,10 @@
 //! A point to restore, as people name it.
 
 use data_dir::HistoryPoint;
-use repository::{keep::PinName, listing::Target};
+use repository::{BackupId, keep::PinName, listing::Target};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{fmt, str::FromStr};
+use units::Revision;
 
 /// What is to be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +13,8 @@ pub enum RestorePoint {
     Latest,
     /// The backup whose name begins so, without any history.
     Backup(String),
+    /// This backup with the history up to this revision. It stays the same point whatever is recorded later.
+    Fixed(BackupId, Revision),
     /// The point that has this mark.
     Mark(PinName),
     /// A revision, a time, or the state before a change of a key.
@@ -32,7 +36,7 @@ impl RestorePoint {
             Self::Backup(name) => Some(Target::Name(name.clone())),
             Self::Past(HistoryPoint::Revision(revision)) => Some(Target::Revision(*revision)),
             Self::Past(HistoryPoint::Time(time)) => Some(Target::Time(*time)),
-            Self::Past(_) | Self::Mark(_) => None,
+            Self::Fixed(..) | Self::Past(_) | Self::Mark(_) => None,
         }
     }
 
@@ -57,7 +61,11 @@ impl FromStr for RestorePoint {
     type Err = NotARestorePoint;
 
     fn from_str(text: &str) -> Result<Self, NotARestorePoint> {
-        (text.parse::<Target>().ok().map(Self::from))
+        text.split_once('@')
+            .and_then(|(base, revision)| {
+                Some(Self::Fixed(base.parse().ok()?, Revision(revision.parse().ok()?)))
+            })
+            .or_else(|| text.parse::<Target>().ok().map(Self::from))
             .or_else(|| text.parse().ok().map(Self::Past))
             .or_else(|| text.strip_prefix("mark:")?.parse().ok().map(Self::Mark))
             .ok_or_else(|| NotARestorePoint(text.to_owned()))
@@ -69,8 +77,21 @@ impl fmt::Display for RestorePoint {
         match self {
             Self::Latest => f.write_str("latest"),
             Self::Backup(name) => f.write_str(name),
+            Self::Fixed(base, revision) => write!(f, "{base}@{revision}"),
             Self::Mark(name) => write!(f, "mark:{name}"),
             Self::Past(point) => point.fmt(f),
         }
+    }
+}
+
+impl Serialize for RestorePoint {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for RestorePoint {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
     }
 }

@@ -8,6 +8,7 @@ mod confirm;
 mod discover;
 mod next_commands;
 mod plan;
+mod point;
 mod preflight;
 mod progress_view;
 mod receive;

@@ -16,6 +16,7 @@
 mod backup;
 mod cluster;
 pub mod coreos;
+mod history;
 mod job;
 mod phase;
 mod restore;
@@ -29,6 +30,7 @@ pub use backup::{
     RunAs,
 };
 pub use cluster::{ClusterAccess, ClusterTls, MembersRef, UrlScheme};
+pub use history::{HistorySpec, RestoredHistory, ScheduleHistoryStatus};
 pub use job::{JobOptions, JobUser};
 pub use phase::BackupPhase;
 pub use restore::{

@@ -1,6 +1,7 @@
 //! What all controllers share.
 
 use crate::{
+    captures::RunningCaptures,
     failure::Failure,
     files::SecretFiles,
     limits::ObjectLimits,
@@ -71,6 +72,8 @@ pub struct OperatorContext {
     pub store_rechecks: StoreRechecks,
     /// One permit for each backup that may run in the operator.
     pub backups: Semaphore,
+    /// The captures of history that run in this process.
+    pub(crate) captures: RunningCaptures,
     /// The listings of stores, which need not be read anew each time.
     pub listings: StoreListings,
     /// Bandwidth limits of stores, shared by all backups to the same store.
@@ -104,6 +107,7 @@ impl OperatorContext {
             watches: WatchFailures::default(),
             store_rechecks: StoreRechecks::default(),
             backups: Semaphore::new(settings.parallel_backups.max(1)),
+            captures: RunningCaptures::default(),
             listings: StoreListings::default(),
             bandwidths: Mutex::default(),
             holder: Holder::this_process(),

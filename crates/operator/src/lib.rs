@@ -15,6 +15,7 @@ pub mod crds;
 
 mod attempt;
 pub mod backup;
+mod captures;
 mod client;
 pub mod cluster;
 pub mod compat;

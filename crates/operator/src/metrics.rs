@@ -3,6 +3,8 @@
 //! Their names are those of `lifeboat serve` where they mean the same. Labels are names of objects and a closed list of reasons,
 //! never the text of an error.
 
+use crate::api::EtcdBackupSpec;
+use daemon::metrics::HistoryMetrics;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge, info::Info},
@@ -24,6 +26,13 @@ pub struct BackupLabels {
     pub cluster: String,
     /// The name of the BackupStore.
     pub store: String,
+}
+
+impl BackupLabels {
+    /// The labels of the backups that this spec makes in that namespace.
+    pub(crate) fn of_spec(namespace: String, spec: &EtcdBackupSpec) -> Self {
+        Self { namespace, cluster: spec.cluster.name.clone(), store: spec.store_name.clone() }
+    }
 }
 
 /// The labels of the counter of failures.
@@ -139,6 +148,8 @@ pub struct Metrics {
     /// 1 if backups can be made on schedule and the last one succeeded.
     schedule_ready: Family<ObjectLabels, Gauge>,
     schedule_fallen: Family<ObjectLabels, Gauge>,
+    /// What the history of each schedule can restore.
+    pub(crate) history: HistoryMetrics<ObjectLabels>,
     /// Objects that were reconciled.
     pub reconciled: Family<KindLabels, Counter>,
     /// Reconciliations that failed.
@@ -254,6 +265,7 @@ impl Metrics {
                 "operator_reconciliation_failures",
                 "Objects that could not be followed",
             ),
+            history: HistoryMetrics::register(r),
             registry,
             shown: Mutex::default(),
         }

@@ -21,6 +21,7 @@ mod job;
 mod layout;
 mod members;
 mod observe;
+mod point;
 #[cfg(test)]
 mod samples;
 mod spec_in_force;

@@ -10,7 +10,9 @@
 //! * If several scheduled times were missed, only the newest is made up for.
 
 mod apply;
+mod capture;
 mod ready;
+mod recording;
 mod retention;
 
 use crate::{
@@ -23,6 +25,7 @@ use crate::{
     names::short_hash,
 };
 use apply::ScheduleActions;
+use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
@@ -151,9 +154,13 @@ pub fn decide_next(
         status.last_success_backup = made.backup.clone();
     }
     ready::record_last_failure(&mut status, children);
-    let (is_ready, reason, text) =
+    let (mut is_ready, mut reason, mut text) =
         ready::describe_readiness(schedule, &status, children, times.delay(&key));
     let generation = schedule.meta().generation;
+    // Backups go on, but no capture has metrics then, so this is what an alert can see.
+    if let Err(failure) = capture::choose_capture_options(schedule) {
+        (is_ready, reason, text) = (false, failure.reason.as_str(), failure.text());
+    }
     conditions::set(&mut status.conditions, "Ready", is_ready, reason, &text, generation, now);
     let remove = surplus_objects(schedule, children);
     let mut decision = ScheduleDecision { create, skipped, remove, retains, status, wake };
@@ -254,7 +261,16 @@ pub async fn run_controller(
         .owns(backups, ours)
         .with_config(controller::Config::default().concurrency(CONCURRENCY))
         .graceful_shutdown_on(stop);
-    crate::controller::drive_controller(controller, context, "EtcdBackupSchedule", reconcile).await;
+    let schedules = controller.store();
+    let following = crate::controller::drive_controller(
+        controller,
+        context.clone(),
+        "EtcdBackupSchedule",
+        reconcile,
+    )
+    .boxed()
+    .shared();
+    futures::join!(following.clone(), capture::run_captures(context, schedules, following));
 }
 
 async fn reconcile(
@@ -268,7 +284,12 @@ async fn reconcile(
     let children = list_backups(&api, &schedule).await?;
     let now = Timestamp::now();
     match decide_next(&schedule, &children, now) {
-        Ok(decision) => {
+        Ok(mut decision) => {
+            if let Some(wait) =
+                recording::report_history(&context, &schedule, &mut decision.status, now).await
+            {
+                decision.wake_in(wait, now);
+            }
             ScheduleActions { context: &context, schedule: &schedule, api, children }
                 .carry_out(decision, now)
                 .await
@@ -316,6 +337,7 @@ async fn reject_schedule(
     let generation = schedule.meta().generation;
     status.observed_generation = generation;
     status.next_schedule_time = None;
+    recording::report_history(context, schedule, &mut status, now).await;
     let text = failure.text();
     conditions::set(
         &mut status.conditions,
@@ -359,12 +381,7 @@ fn show_metrics(
     let namespace = schedule.namespace().unwrap_or_default();
     let object = metrics::ObjectLabels { namespace: namespace.clone(), name: schedule.name_any() };
     context.metrics.show_schedule(&object, shown);
-    let template = &schedule.spec.template.spec;
-    let backup_labels = metrics::BackupLabels {
-        namespace,
-        cluster: template.cluster.name.clone(),
-        store: template.store_name.clone(),
-    };
+    let backup_labels = metrics::BackupLabels::of_spec(namespace, &schedule.spec.template.spec);
     context.metrics.show_known_backup(&backup_labels, success, status.last_success_revision);
 }
 

@@ -47,6 +47,7 @@ const SERVICE_ACCOUNT: [&str; 4] =
     ["credentials.json", "service-account.json", "key.json", "credential-file"];
 
 /// The name and the content of a Secret.
+#[derive(Hash)]
 pub struct SecretContent {
     name: String,
     data: BTreeMap<String, Vec<u8>>,

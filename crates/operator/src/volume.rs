@@ -14,6 +14,7 @@ use advice::{Explain, advise};
 use backup::fetch::FetchError;
 use codec::CodecError;
 use data_swap::{DataDirSwap, SwapError, SwapState};
+use history::HistoryError;
 use repository::{RepositoryError, listing::FindError};
 use restore::RestoreError;
 use serde::{Deserialize, Serialize};
@@ -99,6 +100,9 @@ pub enum VolumeError {
     /// The snapshot could not be fetched.
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    /// History could not be replayed.
+    #[error(transparent)]
+    History(HistoryError),
     /// The snapshot is damaged.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
@@ -136,6 +140,18 @@ pub enum VolumeError {
     },
 }
 
+impl From<HistoryError> for VolumeError {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Repository(error) => error.into(),
+            HistoryError::Find(error) => error.into(),
+            HistoryError::Fetch(error) => error.into(),
+            HistoryError::Snapshot(error) => error.into(),
+            error => Self::History(error),
+        }
+    }
+}
+
 impl VolumeError {
     /// What to do about it, in the words of objects.
     pub fn help(&self) -> String {
@@ -144,6 +160,7 @@ impl VolumeError {
             Self::Repository(error) => error.advice(),
             Self::NotFound(error) => error.advice(),
             Self::Fetch(error) => error.advice(),
+            Self::History(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
             Self::Restore(RestoreError::NoSpace { .. }) => {
                 advise!("enlarge the volume, or remove old data (member.lifeboat-*) from it")

@@ -38,7 +38,7 @@ fn stored(folder: &Path, source: Source) -> (Store, Manifest) {
 
 fn order(manifest: &Manifest, target: VolumeTarget, initial_cluster: String) -> VolumeRequest {
     let contents = DataToBuild {
-        backup: Some((manifest.cluster.clone(), manifest.id)),
+        backup: Some((manifest.cluster.clone(), manifest.id.to_string().parse().unwrap())),
         object: None,
         initial_cluster,
         token: "token".to_owned(),

@@ -42,7 +42,8 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
     let title = ["", "revision", "last change", "age", "what is lost with it"];
     let mut rows = vec![title.map(str::to_owned)];
     if let (Some(backup), Some(side)) = (backup, &of_backup) {
-        let name = format!("{} the backup", choice_mark(plan.rescue.is_none()));
+        let history = if backup.replay.is_some() { " with history" } else { "" };
+        let name = format!("{} the backup{history}", choice_mark(plan.rescue.is_none()));
         let lost =
             describe_lost_writes(side, newest).unwrap_or_else(|| "all writes since".to_owned());
         let mut row = table_row(name, backup.revision, backup.taken, now, lost);

@@ -82,11 +82,11 @@ pub struct ChosenBackup {
     pub cluster: Option<String>,
     /// The name of the backup in the repository.
     pub name: Option<String>,
-    /// The newest revision in the backup, if that is known before it is read.
+    /// The newest revision in the backup and the history on top of it, if that is known before it is read.
     pub revision: Option<Revision>,
     /// Member ids of the cluster that the backup was made of, as far as the backup lists them.
     pub members: BTreeSet<MemberId>,
-    /// When the backup was begun. Later writes are not in it.
+    /// When the backup was begun, or until when history tells the same state. Later writes are not in it.
     pub taken: Option<Timestamp>,
     /// The date of the snapshot file, if nothing else tells its age. A copied file may have the date of the copy.
     pub dated: Option<Timestamp>,
@@ -94,6 +94,12 @@ pub struct ChosenBackup {
     pub bytes: u64,
     /// The version of etcd that the backup was made of.
     pub version: Option<String>,
+    /// What is replayed on top of the backup, in words, if the point lies in history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<String>,
+    /// The highest revision that the repository's history had recorded, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded: Option<Revision>,
 }
 
 /// What hosts need to fetch the backup from the repository by themselves.
@@ -122,6 +128,9 @@ pub struct RevisionBump {
     pub seen_at: Option<String>,
     /// Member ids of the cluster that this member belongs to.
     pub members: BTreeSet<MemberId>,
+    /// The highest revision that history has recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded: Option<Revision>,
 }
 
 /// The `lifeboat` that runs on the hosts.
@@ -143,6 +152,15 @@ impl AgentProgram {
 }
 
 impl ChosenBackup {
+    /// What `--at` takes to restore these very data from the repository, whatever is recorded there later.
+    pub fn to_fixed_point(&self) -> Option<String> {
+        let name = self.name.as_ref()?;
+        Some(match self.recorded.and(self.revision) {
+            Some(revision) => format!("{name}@{revision}"),
+            None => name.clone(),
+        })
+    }
+
     /// The revision and the cluster of the backup, to compare it with other data.
     pub(crate) fn lineage(&self) -> DataLineage {
         DataLineage { revision: self.revision, members: self.members.clone() }
@@ -155,12 +173,13 @@ impl RevisionBump {
         DataLineage { revision: self.last_seen, members: self.members.clone() }
     }
 
-    /// What must be added to a backup of this revision. It is more than the margin if members were seen at a later revision.
+    /// What must be added to a backup of this revision. It is more than the margin if a later revision was seen or recorded.
     pub fn amount_above(&self, backup_revision: Revision) -> u64 {
         if self.margin == 0 {
             return 0;
         }
-        let ahead = self.last_seen.map_or(0, |seen| seen.writes_since(backup_revision));
+        let ahead =
+            self.last_seen.max(self.recorded).map_or(0, |seen| seen.writes_since(backup_revision));
         self.margin.saturating_add(ahead)
     }
 }
@@ -361,9 +380,12 @@ hosts:
                 taken: Some("2026-11-22T15:00:00Z".parse().unwrap()),
                 bytes: 1 << 20,
                 version: Some("3.5.16".to_owned()),
+                replay: None,
+                recorded: None,
             },
             bump: RevisionBump {
                 margin: 1000,
+                recorded: None,
                 last_seen: Some(Revision(150)),
                 seen_at: Some("m1".to_owned()),
                 members: [1, 2, 3].map(MemberId).into(),

@@ -45,6 +45,9 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
         let _ = writeln!(text, "   {}: {} true", host.label, ssh_command_line(host));
     }
     let build = match plan.rescue {
+        None if plan.backup.replay.is_some() => {
+            "Fetch the backup, replay history on it, prove it, and build the data of all members from it, here and in full"
+        }
         None => {
             "Fetch the backup, prove it, and build the data of all members from it, here and in full"
         }
@@ -104,9 +107,17 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     };
     let name = backup.name.as_ref().map(|name| format!("{name} in ")).unwrap_or_default();
     line("from", format!("{name}{}", backup.from));
+    if let Some((replay, point)) = backup.replay.clone().zip(backup.to_fixed_point()) {
+        line("history", replay);
+        line("point", point);
+    }
     match (backup.taken, backup.dated) {
         (Some(taken), _) => {
-            let key = if plan.rescue.is_some() { "written" } else { "begun" };
+            let key = match (&plan.rescue, &backup.replay) {
+                (Some(_), _) => "written",
+                (None, Some(_)) => "as of",
+                (None, None) => "begun",
+            };
             line(key, format!("{taken:.0}, {} ago", format_age(taken, now)));
         }
         (None, Some(dated)) => line(
@@ -204,6 +215,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
 fn describe_bump(plan: &RecoveryPlan) -> &'static str {
     match plan.bump.last_seen {
         Some(_) => "above all that clients can have seen",
+        None if plan.bump.recorded.is_some() => "above all that history has recorded",
         None => {
             "but the newest revision that clients have seen is unknown: no member has answered (`run` and `plan --ask` ask them)"
         }
@@ -236,6 +248,9 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
     match (&plan.rescue, backup.taken) {
         (Some(rescue), _) => {
             format!("what only other members had, and {} had not yet{seen}", rescue.member)
+        }
+        (None, Some(taken)) if backup.replay.is_some() => {
+            format!("all writes since that point, {} ago{seen}", format_age(taken, now))
         }
         (None, Some(taken)) => {
             format!(

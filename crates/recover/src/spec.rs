@@ -73,7 +73,7 @@ pub struct BackupSource {
     /// The cluster's name in that repository, if it is another than `cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterName>,
-    /// Which backup: `newest`, `revision:N`, `time:…` or a name, as `lifeboat restore --at`.
+    /// Which point: `latest`, `revision:N`, `time:…`, `mark:NAME`, a backup's name and so on, as `lifeboat restore --at`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
     /// A snapshot file on the operator's machine, instead of a repository.

@@ -134,6 +134,7 @@ impl ClusterSurvey {
             margin,
             last_seen: Some(revision(answer)),
             seen_at: Some(label.clone()),
+            recorded: None,
             members: answer.members.iter().map(|(id, ..)| *id).chain(on_disk).collect(),
         }
     }

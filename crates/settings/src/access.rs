@@ -116,9 +116,11 @@ fn read_store_credentials(
     }))
 }
 
-/// Makes the source of a cluster's backups: its members, and how to reach them. To be called anew for each backup, as passwords
+/// Returns how a cluster is reached, and its members. To be called anew for each backup, as passwords
 /// and certificates are renewed.
-pub fn connect_to_cluster(cluster: &ClusterSettings) -> Result<backup::Source, AccessError> {
+pub fn connect_to_cluster(
+    cluster: &ClusterSettings,
+) -> Result<(Connector, Vec<Endpoint>), AccessError> {
     let credentials = match (&cluster.user, &cluster.password_file) {
         (Some(user), Some(file)) => {
             Some(Credentials { user: user.clone(), password: Secret::read(file)? })
@@ -139,7 +141,7 @@ pub fn connect_to_cluster(cluster: &ClusterSettings) -> Result<backup::Source, A
     };
     let endpoints = cluster.endpoints.iter().map(|text| text.parse::<Endpoint>());
     let endpoints = endpoints.collect::<Result<_, _>>()?;
-    Ok(backup::Source::Live { connector: Connector::new(options)?, endpoints })
+    Ok((Connector::new(options)?, endpoints))
 }
 
 /// The folder for temporary files: what `LIFEBOAT_SPOOL_DIR` says, else the settings, else the system's.

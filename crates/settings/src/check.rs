@@ -130,6 +130,7 @@ impl Problems {
             self.add(format_args!("{at}.verify"), one_line(&error));
         }
         self.check_connection(&at, cluster);
+        self.check_history(&format!("{at}.history"), cluster);
         for path in &cluster.include {
             self.require(
                 path.exists(),
@@ -137,6 +138,29 @@ impl Problems {
                 format_args!("{} is not there", name_of(path)),
             );
         }
+    }
+
+    fn check_history(&mut self, at: &str, cluster: &ClusterSettings) {
+        let Some(history) = &cluster.history else { return };
+        if let Some(name) =
+            history.repository.as_ref().filter(|name| !cluster.repositories.contains(name))
+        {
+            self.add(
+                format_args!("{at}.repository"),
+                format_args!("{name:?} is none of the cluster's repositories"),
+            );
+        }
+        if let Err(invalid) = history.to_capture_options().check() {
+            self.add(
+                format_args!("{at}.{}", invalid.name),
+                format_args!("must be {}", invalid.range),
+            );
+        }
+        self.require(
+            history.wal_dir.is_none() || history.fill_from.is_some(),
+            format_args!("{at}.wal-dir"),
+            "needs fill-from",
+        );
     }
 
     fn check_connection(&mut self, at: &str, cluster: &ClusterSettings) {

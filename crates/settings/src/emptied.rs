@@ -5,7 +5,7 @@
 //!   # listen: 127.0.0.1:9812
 //! ```
 
-use super::Span;
+use super::{HistorySettings, Size, Span};
 use serde::{Deserialize, Deserializer};
 
 /// For settings whose default is that of their type.
@@ -17,7 +17,16 @@ where
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// For those that have another one.
+/// For a section that turns something on by being named.
+pub(super) fn or_some_default<'de, D, T>(from: D) -> Result<Option<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    or_default(from).map(Some)
+}
+
+/// For settings whose default is not that of their type.
 macro_rules! or {
     ($($name:ident: $type:ty = $default:expr;)*) => {$(
         pub(super) fn $name<'de, D: Deserializer<'de>>(from: D) -> Result<$type, D::Error> {
@@ -35,4 +44,8 @@ or! {
     or_five: u32 = super::Retries::default().attempts;
     or_half_minute: Span = Span::half_minute();
     or_ten_minutes: Span = Span::minutes(10);
+    or_segment_age: Span = HistorySettings::default().segment_age;
+    or_hash_every: Span = HistorySettings::default().hash_every;
+    or_base_every: Span = HistorySettings::default().base_every;
+    or_max_spool_size: Size = HistorySettings::default().max_spool_size;
 }

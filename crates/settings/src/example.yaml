@@ -20,6 +20,10 @@ clusters:
       time-zone: Europe/Berlin
       jitter: 2m                   # not all clusters at once
       # catch-up: false            # leave out what was missed while nothing ran
+    # history:                     # record every change, to restore any revision or second
+    #   repository: bucket
+    #   segment-age: 10s           # the most that is lost
+    #   fill-from: /var/lib/etcd   # a member on this machine, whose log fills holes
     verify:                        # of what is encrypted, needs `identities` (below)
       cron: "30 4 * * *"
       time-zone: Europe/Berlin
@@ -61,6 +65,7 @@ repositories:
     # passphrase-file: /etc/lifeboat/identity-passphrase
     retention:
       keep-within: 2d
+      # keep-history: 7d           # how far back any revision can be restored
       keep-daily: 14
       keep-weekly: 8
       keep-monthly: 12

@@ -14,6 +14,7 @@
 //! **Invariant:** no field holds a secret. Passwords, tokens and keys are named by the file that has them.
 
 mod access;
+mod capture;
 mod check;
 mod emptied;
 mod help;
@@ -31,7 +32,10 @@ pub use schedule::{Schedule, ScheduleError};
 pub use summary::{ClusterSummary, KeptBackups, RepositorySummary, SettingsSummary};
 
 use advice::{Advice, Explain, FailureKind, advise};
-use repository::{ClusterName, retention::Policy};
+use repository::{
+    ClusterName,
+    retention::{Policy, Size},
+};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -99,7 +103,10 @@ pub struct ClusterSettings {
     pub repositories: Vec<String>,
     /// When backups are made.
     pub schedule: Timetable,
-    /// When stored backups are read back and checked, and how many of them. Default: never.
+    /// Records every change between backups. A section with nothing in it turns that on with the defaults. Default: no history.
+    #[serde(default, deserialize_with = "emptied::or_some_default")]
+    pub history: Option<HistorySettings>,
+    /// When stored backups are read back and checked, and how many of them. History that is new is verified then too. Default: never.
     #[serde(default)]
     pub verify: Option<VerifySettings>,
     /// Which backups of this cluster are kept. Default: what the repository's `retention` says.
@@ -159,6 +166,30 @@ pub struct Timetable {
     /// Default: `true`.
     #[serde(default = "default_true", deserialize_with = "emptied::or_true")]
     pub catch_up: bool,
+}
+
+/// How every change of a cluster is recorded, so that any revision or second can be restored.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct HistorySettings {
+    /// Which of the cluster's repositories gets the history. Default: the first.
+    pub repository: Option<String>,
+    /// How long changes wait for the store at most, from 1s to 5m. Default: `10s`.
+    #[serde(deserialize_with = "emptied::or_segment_age")]
+    pub segment_age: Span,
+    /// How often members are asked for the HashKV that proves history. Default: `4m`.
+    #[serde(deserialize_with = "emptied::or_hash_every")]
+    pub hash_every: Span,
+    /// How old the newest backup may get before the capture makes one. Default: `24h`.
+    #[serde(deserialize_with = "emptied::or_base_every")]
+    pub base_every: Span,
+    /// How much may wait in `spool` while the store is away. Default: `1GiB`.
+    #[serde(deserialize_with = "emptied::or_max_spool_size")]
+    pub max_spool_size: Size,
+    /// The data directory of a member on this machine, whose log fills holes.
+    pub fill_from: Option<PathBuf>,
+    /// Where that member's log is. Default: in its data directory.
+    pub wal_dir: Option<PathBuf>,
 }
 
 /// When stored backups are read back and checked.
@@ -293,9 +324,9 @@ pub enum HookEvent {
     Success,
     /// A backup failed in a repository, and will not be retried before the next one is due.
     Failure,
-    /// There was no successful backup for too long.
+    /// There was no successful backup for too long, or history is behind.
     Stale,
-    /// A check found a damaged backup.
+    /// A check found a damaged backup, or damaged history.
     Damage,
 }
 

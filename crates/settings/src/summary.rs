@@ -29,6 +29,8 @@ pub struct ClusterSummary {
     pub next_backups: Vec<Zoned>,
     /// When the next verification begins; none if there is none.
     pub next_verification: Option<Zoned>,
+    /// Where its history goes, and how soon; none if none is recorded.
+    pub history: Option<String>,
     /// Where its backups go, and how long they stay there.
     pub repositories: Vec<KeptBackups>,
 }
@@ -99,6 +101,11 @@ impl Settings {
             name: cluster.name.to_string(),
             next_backups,
             next_verification,
+            history: cluster.history.as_ref().zip(cluster.history_repository()).map(
+                |(history, repository)| {
+                    format!("every change is in {repository} within {:?}", history.segment_age.0)
+                },
+            ),
             repositories: repositories.collect(),
         }
     }
@@ -113,14 +120,28 @@ impl Settings {
             .iter()
             .map(|repository| (format!("repositories.{}", repository.name), &repository.retention));
         let policies = of_clusters.chain(of_repositories);
-        let told = policies.filter_map(|(at, policy)| {
-            Some(format!("{at}.retention.keep-within: {}", policy.keep_within?.ambiguity()?))
+        let told = policies.flat_map(|(at, policy)| {
+            let spans =
+                [("keep-within", policy.keep_within), ("keep-history", policy.keep_history)];
+            spans.into_iter().filter_map(move |(name, span)| {
+                Some(format!("{at}.retention.{name}: {}", span?.ambiguity()?))
+            })
         });
         told.collect()
     }
 
     fn collect_notes(&self, repositories: &[RepositorySummary]) -> Vec<String> {
         let mut notes = self.find_ambiguities();
+        // This is no error: the same file must serve for a restore after that member's disk is lost.
+        notes.extend(self.clusters.iter().filter_map(|cluster| {
+            let dir = cluster.history.as_ref()?.fill_from.as_ref()?;
+            let error = dir.read_dir().err()?;
+            Some(format!(
+                "clusters.{}.history.fill-from: cannot read {}: {error}",
+                cluster.name,
+                userfile::name_of(dir)
+            ))
+        }));
         for repository in repositories {
             let name = &repository.name;
             let verified = |cluster: &&ClusterSettings| {
@@ -190,6 +211,9 @@ fn describe_retention(policy: &Policy) -> String {
     if policy.min_backups > 1 {
         text += &format!("; {} at least", policy.min_backups);
     }
+    if let Some(span) = policy.keep_history {
+        text += &format!("; history of the last {span}");
+    }
     text
 }
 
@@ -202,6 +226,9 @@ impl fmt::Display for SettingsSummary {
             let verified =
                 cluster.next_verification.as_ref().map_or("never".to_owned(), format_start);
             writeln!(f, "  next verify   {verified}")?;
+            if let Some(history) = &cluster.history {
+                writeln!(f, "  history       {history}")?;
+            }
             for kept in &cluster.repositories {
                 writeln!(f, "  kept in {}: {}", kept.repository, kept.keeps)?;
             }

@@ -462,6 +462,7 @@ fn with_setting(section: &str, line: &str) -> String {
         "Cluster" => in_cluster(line),
         "ClientTls" => in_cluster(&format!("tls: {{{line}}}")),
         "Timetable" => yaml(|y| y.replace("* *'}", &format!("* *', {line}}}"))),
+        "History" => in_cluster(&format!("history: {{{line}}}")),
         "Verify" => in_cluster(&format!("verify: {{cron: '@daily', {line}}}")),
         "Repository" => yaml(|y| format!("{y}  {line}\n")),
         "Policy" => yaml(|y| format!("{y}  retention: {{{line}}}\n")),
@@ -495,4 +496,31 @@ fn defaults_are_what_the_reference_says() {
         checked += 1;
     }
     assert!(checked > 20, "{checked}");
+}
+
+#[test]
+fn an_emptied_history_section_records_into_the_first_repository() {
+    let summarize = |line| {
+        Settings::parse(&with_setting("Cluster", line))
+            .unwrap()
+            .summarize(jiff::Timestamp::UNIX_EPOCH)
+            .to_string()
+    };
+    for line in ["history:", "history: {}", "history: {segment-age: }"] {
+        assert!(summarize(line).contains("every change is in disk within 10s"), "{line}");
+    }
+    assert!(!summarize("").contains("history"));
+    assert!(summarize("retention: {keep-history: 7d}").contains("all; history of the last 7d"));
+}
+
+#[test]
+fn wrong_settings_of_history_are_named() {
+    assert_eq!(
+        problems(&with_setting("History", "repository: tape, segment-age: 6m, wal-dir: /wal")),
+        [
+            "clusters.prod.history.repository: \"tape\" is none of the cluster's repositories",
+            "clusters.prod.history.segment-age: must be between 1s and 5m",
+            "clusters.prod.history.wal-dir: needs fill-from",
+        ]
+    );
 }

@@ -1,11 +1,14 @@
 //! The real work: crates `backup` and `repository`, as the settings say.
 
+mod history;
+
 use super::{
-    BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, JobsError,
-    MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd, VerificationResult,
+    BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Failure,
+    FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd,
+    VerificationResult,
     watching::{EventRecorder, WatchedFacts},
 };
-use crate::known::KnownRepositories;
+use crate::{capture::BASE_PATIENCE, known::KnownRepositories};
 use advice::advise;
 use backup::{
     BackupError, TargetError, TargetResult, Watcher,
@@ -184,23 +187,20 @@ impl LiveJobs {
 
     fn job(&self, order: BackupOrder<'_>) -> Result<backup::Job, Failure> {
         let cluster = self.cluster(order.cluster)?;
-        let target = |name: &String| {
-            let place = self.place(name)?;
-            let (store, encoding) = (place.store.clone(), place.encoding.clone());
-            let may_expose = place.may_expose;
-            Ok(backup::Target { name: name.clone(), store, encoding, may_expose })
-        };
+        let target = |name: &String| Ok(self.place(name)?.to_target(name));
+        let (connector, endpoints) =
+            settings::connect_to_cluster(cluster).map_err(|error| Failure::of_setting(&error))?;
+        let patience = if cluster.history.is_some() { BASE_PATIENCE } else { PATIENCE };
         Ok(backup::Job {
             cluster: order.cluster.clone(),
-            source: settings::connect_to_cluster(cluster)
-                .map_err(|error| Failure::of_setting(&error))?,
+            source: backup::Source::Live { connector, endpoints },
             targets: order.repositories.iter().map(target).collect::<Result<_, Failure>>()?,
             options: backup::Options {
                 scheduled_for: order.scheduled_for,
                 known_repositories: self.known_of(order.repositories),
                 make_room: self.retention_policies(cluster, order.repositories),
                 holder: self.holder.clone(),
-                terms: Terms { patience: PATIENCE, ..Terms::default() },
+                terms: Terms { patience, ..Terms::default() },
                 clock: self.clock.clone(),
                 ..settings::backup_options(cluster, self.spool.clone())
             },
@@ -266,11 +266,19 @@ impl LiveJobs {
         for error in &checked.unrecorded {
             tracing::warn!(%cluster, repository = name, error = one_line(error), "a check cannot be noted");
         }
+        let damaged_history =
+            self.verify_history(repository, cluster, name).await.unwrap_or_else(|failure| {
+                unknown.get_or_insert(failure);
+                Vec::new()
+            });
         match unknown {
-            Some(failure) if checked.damaged.is_empty() => Err(failure),
+            Some(failure) if checked.damaged.is_empty() && damaged_history.is_empty() => {
+                Err(failure)
+            }
             _ => Ok(VerificationResult {
                 sound: checked.sound.len() as u64,
                 damaged: checked.damaged,
+                damaged_history,
             }),
         }
     }
@@ -329,6 +337,15 @@ impl DaemonJobs for LiveJobs {
         self.prune(cluster, repository).boxed()
     }
 
+    fn capture<'a>(
+        self: Arc<Self>,
+        cluster: &'a ClusterName,
+        listener: CaptureListener,
+        stop: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, ()> {
+        self.capture_history(cluster, listener, stop).boxed()
+    }
+
     fn interrupt(&self) {
         self.interrupt.send_replace(true);
     }
@@ -383,6 +400,11 @@ pub async fn apart<T: Send + 'static>(
 }
 
 impl OpenedRepository {
+    fn to_target(&self, name: &str) -> backup::Target {
+        let (store, encoding) = (self.store.clone(), self.encoding.clone());
+        backup::Target { name: name.to_owned(), store, encoding, may_expose: self.may_expose }
+    }
+
     async fn is_create_only(&self, name: &str) -> Result<bool, Failure> {
         // A bucket is tried once. A folder finds it out when it is first written to, so the answer can change.
         let create_only = self.store.probe().await.map_err(|error| Failure::from(&error))?;

@@ -87,18 +87,29 @@ impl EventRecorder {
 
     fn note_opened(&self, index: usize, id: &str, is_new: bool) {
         let (name, address) = &self.repositories[index];
-        let was_another = self.known.remember(name, address, id);
-        if is_new {
-            self.note(index, |noted| noted.is_new = true);
-            tracing::warn!(
-                cluster = %self.cluster, repository = name, address,
-                "a NEW repository was made, as there was none: if there should be one, check the settings and what is mounted"
-            );
-        } else if was_another {
-            tracing::warn!(
-                cluster = %self.cluster, repository = name, address,
-                "this is another repository than the one that was here before"
-            );
-        }
+        self.note(index, |noted| noted.is_new |= is_new);
+        remember_repository(&self.known, &self.cluster, (name, address), id, is_new);
+    }
+}
+
+/// Remembers a repository that is about to be written to, and warns if it is new or another one than before.
+pub(super) fn remember_repository(
+    known: &KnownRepositories,
+    cluster: &ClusterName,
+    (name, address): (&str, &str),
+    id: &str,
+    is_new: bool,
+) {
+    let was_another = known.remember(name, address, id);
+    if is_new {
+        tracing::warn!(
+            %cluster, repository = name, address,
+            "a NEW repository was made, as there was none: if there should be one, check the settings and what is mounted"
+        );
+    } else if was_another {
+        tracing::warn!(
+            %cluster, repository = name, address,
+            "this is another repository than the one that was here before"
+        );
     }
 }

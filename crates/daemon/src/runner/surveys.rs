@@ -26,6 +26,7 @@ impl ClusterRunner {
             self.sleep(WAKE).await;
             if !self.is_stopped() {
                 self.check_staleness();
+                self.check_history_lag();
             }
         }
     }
@@ -39,6 +40,21 @@ impl ClusterRunner {
                 tracing::error!(%cluster, repository, longer_than = %after, "no backup has succeeded for too long");
                 let event = HookMessage {
                     repository: Some(repository.clone()),
+                    ..HookMessage::new(HookEvent::Stale, cluster.as_str(), now)
+                };
+                self.shared.hooks.tell(HookEvent::Stale, &event);
+            }
+        }
+    }
+
+    fn check_history_lag(&self) {
+        let (cluster, now) = (&self.plan.cluster, self.shared.clock.now());
+        for repository in &self.plan.repositories {
+            if self.shared.board.record_history_lag(cluster, repository, now) {
+                tracing::error!(%cluster, repository, "history is behind: the newest changes cannot be restored");
+                let event = HookMessage {
+                    repository: Some(repository.clone()),
+                    reason: Some("history"),
                     ..HookMessage::new(HookEvent::Stale, cluster.as_str(), now)
                 };
                 self.shared.hooks.tell(HookEvent::Stale, &event);

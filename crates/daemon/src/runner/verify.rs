@@ -1,4 +1,4 @@
-//! Backups are read back at times of their own.
+//! Backups and history are read back at times of their own.
 
 use super::{ClusterRunner, catch_panic, time_until};
 use crate::hooks::HookMessage;
@@ -32,6 +32,18 @@ impl ClusterRunner {
         }
     }
 
+    fn report_damaged_history(&self, repository: &str, damage: &str) {
+        let cluster = &self.plan.cluster;
+        tracing::error!(%cluster, repository, "{damage}");
+        let event = HookMessage {
+            repository: Some(repository.to_owned()),
+            reason: Some("history"),
+            error: Some(damage.to_owned()),
+            ..HookMessage::new(HookEvent::Damage, cluster.as_str(), self.shared.clock.now())
+        };
+        self.shared.hooks.tell(HookEvent::Damage, &event);
+    }
+
     async fn verify(&self, repository: &str, of: u32) {
         if self.is_stopped() {
             return;
@@ -45,6 +57,9 @@ impl ClusterRunner {
             Ok(found) => {
                 let now = self.shared.clock.now();
                 board.record_verification(cluster, repository, now, &found);
+                for damage in &found.damaged_history {
+                    self.report_damaged_history(repository, damage);
+                }
                 if found.damaged.is_empty() {
                     match found.sound {
                         0 => tracing::warn!(%cluster, repository, "there is no backup to verify"),

@@ -8,6 +8,7 @@ use super::{
     recording::{Recording, RecordingEnd},
 };
 use crate::{HistoryAccess, HistoryError, base::store_base};
+use advice::{Explain, FailureKind};
 use backup::{Job, Source};
 use jiff::Timestamp;
 use repository::{
@@ -151,6 +152,10 @@ impl Recording<'_> {
             options,
         };
         let stored = store_base(&backup, self.wait_for_end()).await;
+        // Another writer's backup may be the base that is needed, which the next survey shows.
+        if stored.as_ref().is_err_and(|error| error.kind() == FailureKind::Lease) {
+            return Some(());
+        }
         if let Some(manifest) = capture.report(CaptureActivity::Base, stored) {
             (capture.tell)(CaptureEvent::BaseMade {
                 manifest: Box::new(manifest),

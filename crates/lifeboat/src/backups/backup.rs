@@ -17,7 +17,7 @@ use crate::{
 };
 use backup::{HashKvPolicy, Job, Options, Source, Target};
 use codec::Identities;
-use etcd_live::Connector;
+use etcd_live::{Connector, Endpoint};
 use repository::{ClusterName, lease::Terms, retention::Policy};
 use settings::{ClusterSettings, Settings, Span};
 use snapshot::DigestRule;
@@ -227,7 +227,8 @@ impl BackupArgs {
                 format!("cluster {} has no such repository in the config file", cluster.name);
             return Err(usage(message, "name one of its repositories with --repo, or none"));
         }
-        let source = connect_as_configured(cluster)?;
+        let (connector, endpoints) = connect_as_configured(cluster)?;
+        let source = Source::Live { connector, endpoints };
         let options = self.options(Options {
             make_room: policies(Some(config), Some(cluster)),
             ..settings::backup_options(cluster, settings::spool_folder(Some(config)))
@@ -338,7 +339,9 @@ pub(super) fn find_configured_cluster<'c>(
     })
 }
 
-pub(super) fn connect_as_configured(cluster: &ClusterSettings) -> Result<Source, Failure> {
+pub(super) fn connect_as_configured(
+    cluster: &ClusterSettings,
+) -> Result<(Connector, Vec<Endpoint>), Failure> {
     settings::connect_to_cluster(cluster).map_err(|error| {
         let message =
             format!("cluster {} of the config file cannot be reached as it says", cluster.name);

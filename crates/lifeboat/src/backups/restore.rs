@@ -140,27 +140,32 @@ impl RestoreArgs {
         let place = self.repository.place()?;
         let identities = place.identities_to_find(&self.identities, &self.at)?;
         let interrupt = Interrupt::watch()?;
-        let (mut access, chosen, with_files) = context.block_on(interrupt.cut_short(async {
-            let repository = Repository::open(place.store.clone()).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let access =
-                HistoryAccess { repository, cluster, identities, spool_dir: self.spool()? };
-            let chosen = access
-                .choose_point(&self.at, Timestamp::now(), &|warning| {
-                    stderr_line!("warning: {warning}");
-                })
-                .await?;
-            let with_files =
-                match self.include_to.is_some() && chosen.backup.manifest.include.is_none() {
-                    true => newest_with_files(
-                        &access.repository.backups(&access.cluster).await?.backups,
-                    ),
-                    false => None,
-                };
-            Ok((access, chosen, with_files))
-        }))?;
+        let (mut access, mut chosen, with_files) =
+            context.block_on(interrupt.cut_short(async {
+                let repository = Repository::open(place.store.clone()).await?;
+                let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+                let access =
+                    HistoryAccess { repository, cluster, identities, spool_dir: self.spool()? };
+                let chosen = access
+                    .choose_point(&self.at, Timestamp::now(), &|warning| {
+                        stderr_line!("warning: {warning}");
+                    })
+                    .await?;
+                let with_files =
+                    match self.include_to.is_some() && chosen.backup.manifest.include.is_none() {
+                        true => newest_with_files(
+                            &access.repository.backups(&access.cluster).await?.backups,
+                        ),
+                        false => None,
+                    };
+                Ok((access, chosen, with_files))
+            }))?;
         for (id, unfit) in &chosen.skipped {
             stderr_line!("warning: passed over {id}: {unfit}");
+        }
+        // Hosts that restore one after the other must end at one revision, though a capture still records.
+        if matches!(self.at, RestorePoint::Fixed(..)) && self.new_cluster.given_bump().is_some() {
+            chosen.recorded = chosen.revision();
         }
 
         let manifest = &chosen.backup.manifest;

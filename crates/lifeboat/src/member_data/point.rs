@@ -7,10 +7,12 @@ pub(crate) fn as_member_point(at: &RestorePoint) -> Result<Option<HistoryPoint>,
     match at {
         RestorePoint::Latest => Ok(None),
         RestorePoint::Past(point) => Ok(Some(point.clone())),
-        RestorePoint::Backup(_) | RestorePoint::Mark(_) => Err(Failure::new(
-            Exit::Usage,
-            format!("--at {at} is no point of a member's history"),
-            NotAPoint.to_string(),
-        )),
+        RestorePoint::Backup(_) | RestorePoint::Fixed(..) | RestorePoint::Mark(_) => {
+            Err(Failure::new(
+                Exit::Usage,
+                format!("--at {at} is no point of a member's history"),
+                NotAPoint.to_string(),
+            ))
+        }
     }
 }

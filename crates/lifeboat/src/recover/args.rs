@@ -4,8 +4,8 @@ use crate::{
     backups::setting,
     report::{Exit, Failure},
 };
+use history::RestorePoint;
 use recover::{AgentProgram, Fleet, RunStore, sha256_of_file, spec::ClusterSpec};
-use repository::listing::Target;
 use settings::Span;
 use std::{
     path::{Path, PathBuf},
@@ -72,7 +72,7 @@ impl ClusterArgs {
         let spec = ClusterSpec::load(&self.spec)?;
         // All commands refuse a wrong value here, even those that need no backup.
         let at = spec.backup.as_ref().and_then(|backup| backup.at.as_deref());
-        match at.map(str::parse::<Target>) {
+        match at.map(str::parse::<RestorePoint>) {
             Some(Err(error)) => Err(Failure::new(
                 Exit::Usage,
                 format!("{}: backup.at: {error}", self.spec.display()),

@@ -2,16 +2,15 @@
 
 use super::{
     next_commands::NextCommands,
+    point::{HeldPoint, RepositoryPoint},
     rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
-    backups::{
-        IdentityArgs, RepositoryArgs, Show, one_cluster, place, warn_fallen, warn_unreadable,
-    },
+    backups::{IdentityArgs, RepositoryArgs, Show, one_cluster, place},
     context::CommandContext,
     interrupt::Interrupt,
     member_data::{FileBackup, RepositoryBackups, as_member_point},
-    report::{Exit, Failure, help},
+    report::{Exit, Failure},
 };
 use ::backup::{
     fetch::{FetchError, From as FetchFrom, fetch},
@@ -19,8 +18,7 @@ use ::backup::{
 };
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
-use etcd_schema::MemberId;
-use history::RestorePoint;
+use history::{HistoryAccess, NotARestorePoint, RestorePoint};
 use jiff::Timestamp;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
@@ -29,11 +27,7 @@ use recover::{
     load_rescued_snapshot,
     spec::ClusterSpec,
 };
-use repository::{
-    ClusterName, Repository, RepositoryError,
-    listing::{FindError, Target, TargetError},
-    manifest::Source as Origin,
-};
+use repository::{ClusterName, Repository, RepositoryError};
 use restore::BUMP_AUTO;
 use snapshot::{DigestRule, Fetched, Snapshot};
 use std::{
@@ -43,8 +37,6 @@ use std::{
 
 /// The ways to name a backup.
 const WAYS: &str = "give --backup FILE or --backup REPO (a folder, or a URL such as s3://backups/etcd); or write it into the cluster's file, as `backup: {repo: REPO}` or `backup: {file: FILE}`; --repo, LIFEBOAT_REPO and --config name a repository too";
-/// What `--at` accepts besides a name.
-const POINTS: &str = "`newest`, `revision:N` and `time:2026-11-22T16:00Z`";
 /// The variables with the credentials of a store. Those that name files of this machine are useless on the hosts.
 const STORE_VARIABLES: [&str; 12] = [
     "AWS_ACCESS_KEY_ID",
@@ -68,7 +60,7 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
     backup: Option<String>,
 
-    /// Which backup of the repository: `newest`, `revision:N`, `time:2026-11-22T16:00Z`, or a name
+    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
     ///
     /// With --from-member, which state of its data: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
@@ -119,9 +111,22 @@ pub(super) struct BackupArgs {
 /// A backup that was found, with everything needed to fetch it.
 pub(super) struct BackupSource {
     pub(super) chosen: ChosenBackup,
-    from: FetchFrom,
-    identities: Identities,
-    rule: DigestRule,
+    data: SourceData,
+}
+
+/// What a source is read from.
+enum SourceData {
+    File { path: PathBuf, identities: Identities, rule: DigestRule },
+    Point(Box<RepositoryPoint>),
+}
+
+impl BackupSource {
+    pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
+        match &self.data {
+            SourceData::File { .. } => None,
+            SourceData::Point(point) => point.hold_against_pruning(),
+        }
+    }
 }
 
 /// Where the backup is.
@@ -139,7 +144,17 @@ impl BackupArgs {
         spec: &ClusterSpec,
     ) -> Result<BackupSource, Failure> {
         match self.locate_backup(spec) {
-            BackupLocation::File(file) => self.open_file(&file),
+            BackupLocation::File(file) => match self.repository_point() {
+                None | Some(RestorePoint::Latest) => self.open_file(&file),
+                Some(at) => Err(Failure::new(
+                    Exit::Usage,
+                    format!(
+                        "--at {at} is a point of a repository, but {} is a file",
+                        file.display()
+                    ),
+                    "name a repository with --backup, or leave --at out",
+                )),
+            },
             BackupLocation::Repo(repo) => self.open_repository(context, spec, Some(&repo)),
             BackupLocation::Configured => {
                 self.open_repository(context, spec, None).map_err(|failure| {
@@ -177,6 +192,11 @@ impl BackupArgs {
         RepositoryBackups::if_named(&repository, cluster.as_ref(), &self.identities, &spool)
     }
 
+    /// Which point of the repository the flags ask for.
+    fn repository_point(&self) -> Option<&RestorePoint> {
+        self.at.as_ref().filter(|_| !self.rescue.is_requested())
+    }
+
     /// Which state of a member's data is asked for, if it is not the last one.
     fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
         self.at.as_ref().filter(|_| self.rescue.is_requested()).map_or(Ok(None), as_member_point)
@@ -205,9 +225,11 @@ impl BackupArgs {
             load_rescued_snapshot(journal).map_or(plan.backup.bytes, |(rescued, _)| rescued.bytes);
         BackupSource {
             chosen: ChosenBackup { bytes, ..plan.backup.clone() },
-            from: FetchFrom::File(journal.rescued_snapshot_path()),
-            identities: Identities::none(),
-            rule: DigestRule::Required,
+            data: SourceData::File {
+                path: journal.rescued_snapshot_path(),
+                identities: Identities::none(),
+                rule: DigestRule::Required,
+            },
         }
     }
 
@@ -222,11 +244,11 @@ impl BackupArgs {
         context: &CommandContext,
         plan: &RecoveryPlan,
     ) -> Result<BackupSource, Failure> {
-        let mut source = match &plan.backup.name {
+        let mut source = match plan.backup.to_fixed_point() {
             None => self.open_file(Path::new(&plan.backup.from)),
-            Some(name) => {
+            Some(point) => {
                 let again = Self {
-                    at: Some(parse_target(name)?.into()),
+                    at: Some(parse_point(&point)?),
                     backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
                     ..self.clone_args()
                 };
@@ -275,13 +297,14 @@ impl BackupArgs {
     ) -> Result<KnownMembers, Failure> {
         let spec = ClusterSpec { cluster, ..ClusterSpec::default() };
         let source = self.find_backup(context, &spec)?;
-        let FetchFrom::Backup { manifest, .. } = &source.from else {
+        let SourceData::Point(point) = &source.data else {
             return Err(Failure::new(
                 Exit::Usage,
                 format!("{} is a file: it does not say who its members were", source.chosen.from),
                 "name the hosts with --discover, or a repository with --backup",
             ));
         };
+        let manifest = &point.chosen.backup.manifest;
         let members = manifest.etcd.members.iter().map(|member| KnownMember {
             name: member.name.clone(),
             peer_urls: member.peer_urls.clone(),
@@ -399,9 +422,7 @@ impl BackupArgs {
         let identities = self.identities.read()?;
         Ok(BackupSource {
             chosen,
-            from: FetchFrom::File(absolute),
-            identities,
-            rule: self.digest_rule(),
+            data: SourceData::File { path: absolute, identities, rule: self.digest_rule() },
         })
     }
 
@@ -416,13 +437,13 @@ impl BackupArgs {
             Some(repo) => place(repo)?,
             None => self.repository.place()?,
         };
-        let at = self.at.as_ref().filter(|_| !self.rescue.is_requested());
-        let target = match (at, &of_spec.at) {
-            (Some(at), _) => parse_target(&at.to_string())?,
-            (None, Some(at)) => parse_target(at)?,
-            (None, None) => parse_target("newest")?,
+        let at = match (self.repository_point(), &of_spec.at) {
+            (Some(at), _) => at.clone(),
+            (None, Some(at)) => parse_point(at)?,
+            (None, None) => RestorePoint::Latest,
         };
-        let (manifest, data) = context.block_on(async {
+        let identities = place.identities_to_find(&self.identities, &at)?;
+        let mut point = context.block_on(async {
             let repository = match Repository::open(place.store.clone()).await {
                 Err(RepositoryError::NotARepository { url }) => {
                     return Err(Failure::new(
@@ -442,46 +463,14 @@ impl BackupArgs {
                 }
             };
             let cluster = one_cluster(&repository, said.as_ref()).await?;
-            let listing = repository.backups_near(&cluster, &target, Timestamp::now()).await?;
-            warn_unreadable(&listing);
-            let found = listing.find(&target, Timestamp::now()).map_err(|error| {
-                let help = match &error {
-                    FindError::NoSuchName { .. } => {
-                        Some(format!("{}; other points are {POINTS}", help(&error)))
-                    }
-                    _ => None,
-                };
-                let failure = Failure::from(error);
-                Failure { help: help.or(failure.help), ..failure }
-            })?;
-            for (id, unfit) in &found.skipped {
-                stderr_line!("warning: passed over {id}: {unfit}");
-            }
-            warn_fallen(found.fallen.as_ref());
-            Ok((found.backup.manifest.clone(), found.backup.dated))
+            // The run's folder does not exist yet, and nothing is unpacked to choose a point.
+            let spool_dir = std::env::temp_dir();
+            RepositoryPoint::choose(HistoryAccess { repository, cluster, identities, spool_dir }, &at).await
         })?;
-        // Writes after the time of the data are lost. For a file that became a backup, that is the date of the file.
-        let (taken, dated) = match manifest.source {
-            Origin::Live { .. } => (Some(data), None),
-            Origin::File { .. } | Origin::DataDir { .. } => (None, Some(data)),
-        };
-        let members = manifest.etcd.members.iter();
-        let chosen = ChosenBackup {
-            from: place.store.url().to_owned(),
-            cluster: Some(manifest.cluster.to_string()),
-            name: Some(manifest.id.to_string()),
-            revision: Some(manifest.etcd.revision),
-            members: members
-                .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())
-                .collect(),
-            taken,
-            dated,
-            bytes: manifest.db.bytes,
-            version: manifest.etcd.version.clone(),
-        };
-        let identities = place.identities(&self.identities, &manifest)?;
-        let from = FetchFrom::Backup { store: place.store, manifest: Box::new(manifest) };
-        Ok(BackupSource { chosen, from, identities, rule: DigestRule::Required })
+        if point.chosen.may_need_key() && point.access.identities.is_empty() {
+            point.access.identities = place.configured_identities(&self.identities)?;
+        }
+        Ok(BackupSource { chosen: point.to_planned(), data: SourceData::Point(Box::new(point)) })
     }
 
     /// The margin by which the revision is raised.
@@ -520,9 +509,10 @@ impl BackupArgs {
         chosen: ChosenSource,
         agent: AgentProgram,
     ) -> Result<RecoveryPlan, Failure> {
-        let bump = survey.revision_bump(self.bump_margin()?);
+        let mut bump = survey.revision_bump(self.bump_margin()?);
         let pull = self.pull_settings(&spec)?;
         let ChosenSource { backup, rescue, other_backup } = chosen;
+        bump.recorded = other_backup.as_ref().unwrap_or(&backup).recorded;
         let plan = survey.into_plan(spec, agent);
         Ok(RecoveryPlan { backup, rescue, other_backup, bump, pull, ..plan })
     }
@@ -530,24 +520,30 @@ impl BackupArgs {
     /// Refuses to continue a run with another backup, or other data, than it was begun with.
     pub(super) fn check_same_source(
         &self,
-        context: &CommandContext,
         plan: &RecoveryPlan,
         next: &NextCommands,
     ) -> Result<(), Failure> {
         self.rescue.check_same_source(plan, self.history_point()?, next)?;
+        if let Some(point) = self.repository_point().and(plan.backup.to_fixed_point()) {
+            stderr_line!(
+                "note: the run keeps the point that it was begun with, {point}, whatever --at means now"
+            );
+        }
         if !self.is_named() || self.rescue.is_requested() {
             return Ok(());
         }
-        let source = self.find_backup(context, &plan.spec)?;
-        if source.chosen.from == plan.backup.from {
+        // No point is looked for: its mark may be gone by now, and `latest` has moved.
+        let from = match self.locate_backup(&plan.spec) {
+            BackupLocation::File(file) => self.open_file(&file)?.chosen.from,
+            BackupLocation::Repo(repo) => place(&repo)?.store.url().to_owned(),
+            BackupLocation::Configured => self.repository.place()?.store.url().to_owned(),
+        };
+        if from == plan.backup.from {
             return Ok(());
         }
         Err(Failure::new(
             Exit::Refused,
-            format!(
-                "run {} was begun with {}, not {}",
-                plan.run, plan.backup.from, source.chosen.from
-            ),
+            format!("run {} was begun with {}, not {from}", plan.run, plan.backup.from),
             format!("to begin with that, take the run back first: {}", next.rollback(&plan.run)),
         ))
     }
@@ -561,15 +557,21 @@ impl BackupArgs {
         interrupt: &Interrupt,
     ) -> Result<(Snapshot<Fetched>, DigestRule), Failure> {
         let spool = self.spool_dir.clone().unwrap_or_else(|| folder.to_owned());
-        let watcher = Show::reading(source.chosen.bytes).watcher();
-        let snapshot = context.block_on(async {
-            tokio::select! {
-                biased;
-                () = interrupt.wait() => Err(Failure::interrupted()),
-                fetched = fetch(&source.from, &source.identities, &spool, &watcher) => Ok(fetched?),
+        context.block_on(interrupt.cut_short(async {
+            match &source.data {
+                SourceData::File { path, identities, rule } => {
+                    let watcher = Show::reading(source.chosen.bytes).watcher();
+                    Ok((
+                        fetch(&FetchFrom::File(path.clone()), identities, &spool, &watcher).await?,
+                        *rule,
+                    ))
+                }
+                SourceData::Point(point) => {
+                    let watcher = Show::reading(point.chosen.backup.manifest.db.bytes).watcher();
+                    Ok((point.fetch_snapshot(spool, &watcher).await?, DigestRule::Required))
+                }
             }
-        })?;
-        Ok((snapshot, source.rule))
+        }))
     }
 }
 
@@ -584,8 +586,8 @@ fn read_variable(name: &str) -> Option<String> {
 }
 
 /// Reads a point in time as `--at` accepts it.
-fn parse_target(text: &str) -> Result<Target, Failure> {
-    text.parse().map_err(|error: TargetError| {
+fn parse_point(text: &str) -> Result<RestorePoint, Failure> {
+    text.parse().map_err(|error: NotARestorePoint| {
         Failure::new(
             Exit::Usage,
             error.to_string(),

@@ -6,6 +6,7 @@ use super::{
     confirm::{check_run_on_hosts, confirm_by_name, unless_interrupted},
     next_commands::NextCommands,
     plan::PlanArgs,
+    point::HeldPoint,
     preflight::check_plan,
     progress_view::ProgressView,
     rescue::fetch_member_data,
@@ -87,6 +88,7 @@ impl RunArgs {
         let lock = runs.lock_cluster(&spec.cluster)?;
         let next = NextCommands::for_cluster(&self.cluster);
         let interrupt = Interrupt::watch()?;
+        let mut hold = None;
         let (plan, journal, new) = match runs.newest_run(&spec.cluster)? {
             Some((plan, RunState::Unfinished)) if plan.replace.is_some() => {
                 return Err(next.refuse_unfinished_run(&plan));
@@ -95,10 +97,11 @@ impl RunArgs {
                 self.resume_run(context, plan, spec, &runs, &interrupt)?
             }
             Some((plan, RunState::RollingBack)) => return Err(next.refuse_during_rollback(&plan)),
-            _ => self.begin_run(context, spec, &runs, &interrupt)?,
+            _ => self.begin_run(context, spec, &runs, &interrupt, &mut hold)?,
         };
         lock.name_run(&plan.run);
         let executed = self.execute_run(context, &plan, &journal, new, &interrupt);
+        hold.iter_mut().for_each(|hold| hold.is_left_in_place = executed.is_err());
         executed.map_err(|failure| explain_broken_run(context, failure, &plan, &journal, &next))?;
         stderr_line!("{} is back after {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
         Ok(())
@@ -124,17 +127,21 @@ impl RunArgs {
         }
     }
 
-    /// Inspects the cluster, plans the run and begins it.
+    /// Inspects the cluster, plans the run and begins it. `hold` gets what keeps its point from being pruned.
     fn begin_run(
         &self,
         context: &CommandContext,
         spec: ClusterSpec,
         runs: &RunStore,
         interrupt: &Interrupt,
+        hold: &mut Option<HeldPoint>,
     ) -> Result<PreparedRun, Failure> {
         let begun = Instant::now();
         let (program, agent) = self.program.read_program()?;
         let source = self.backup.find_backup_if_needed(context, &spec)?;
+        if !self.backup.rescue.is_requested() {
+            *hold = source.as_ref().and_then(BackupSource::hold_against_pruning);
+        }
         let view = ProgressView::new(&spec);
         let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
         let mut survey = unless_interrupted(context, interrupt, async {
@@ -180,7 +187,7 @@ impl RunArgs {
         let is_unchanged = is_unchanged.map_err(|failure| next.suggest_adopting(failure))?;
         // Another build of `lifeboat` may continue the run.
         plan.agent = self.program.read_program()?.1;
-        self.backup.check_same_source(context, &plan, &next)?;
+        self.backup.check_same_source(&plan, &next)?;
         if is_unchanged || !journal.has_stopped_services()? {
             self.confirm_resumed_run(context, &plan, interrupt)
                 .map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?;

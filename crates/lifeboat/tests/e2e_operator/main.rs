@@ -6,6 +6,7 @@
 
 mod backups;
 mod compat;
+mod history;
 mod jobs;
 mod lead;
 mod places;

@@ -19,7 +19,7 @@ use units::Revision;
 const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
-async fn wait_for_phase(world: &World, name: &str, phase: RestorePhase) -> EtcdRestore {
+pub(crate) async fn wait_for_phase(world: &World, name: &str, phase: RestorePhase) -> EtcdRestore {
     let is = |restore: &EtcdRestore| {
         let now = restore.status.as_ref().and_then(|status| status.phase);
         assert!(now != Some(RestorePhase::Failed), "{:#?}\n{}", restore.status, world.logs());

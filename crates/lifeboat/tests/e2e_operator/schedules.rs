@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testbed::Etcd;
 use units::Revision;
 
-fn schedule(backup: Value, more: Value) -> Value {
+pub(crate) fn schedule(backup: Value, more: Value) -> Value {
     let mut spec = json!({ "schedule": "0 0 1 1 *", "template": { "spec": backup } });
     spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     spec

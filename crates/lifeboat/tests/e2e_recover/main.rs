@@ -9,6 +9,7 @@ mod command;
 mod disks;
 mod faults;
 mod guards;
+mod history;
 mod killed;
 mod kubelet;
 mod lost_hosts;
@@ -332,8 +333,18 @@ impl WatchedRun {
         let mut stdout = Vec::new();
         self.child.stdout.take().unwrap().read_to_end(&mut stdout).unwrap();
         let status = self.child.wait().unwrap();
-        let output = std::process::Output { status, stdout, stderr: self.said.into_bytes() };
-        Run::from_output(self.command, output)
+        let output =
+            std::process::Output { status, stdout, stderr: self.said.clone().into_bytes() };
+        Run::from_output(self.command.clone(), output)
+    }
+}
+
+impl Drop for WatchedRun {
+    fn drop(&mut self) {
+        // A capture never ends by itself, and must not outlive a test that fails.
+        if std::thread::panicking() {
+            let _ = self.child.kill();
+        }
     }
 }
 

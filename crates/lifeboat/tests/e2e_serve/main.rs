@@ -7,6 +7,7 @@
 
 mod access;
 mod check;
+mod history;
 mod life;
 mod pair;
 mod secrets;

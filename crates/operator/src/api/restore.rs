@@ -1,7 +1,7 @@
 //! `EtcdRestore`: a request to restore a backup, and what came of it.
 
 use super::schemas::{ConditionSchema, TimeSchema};
-use super::{ClusterAccess, JobOptions, StoreCredentials};
+use super::{ClusterAccess, JobOptions, RestoredHistory, StoreCredentials};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -93,7 +93,8 @@ pub struct StorePoint {
     /// The cluster's name in the store.
     #[schemars(length(min = 1))]
     pub cluster: String,
-    /// Which backup: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup.
+    /// Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup. With history also
+    /// `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.
     #[serde(default = "default_store_point")]
     #[schemars(length(min = 1))]
     pub at: String,
@@ -253,10 +254,13 @@ pub struct EtcdRestoreStatus {
     /// `source.url`, that URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// The revision of the backup.
+    /// The revision of the backup, with the history on top of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub revision: Option<Revision>,
+    /// The point that was chosen, if the store has history of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<RestoredHistory>,
     /// How many replicas the StatefulSet had before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,

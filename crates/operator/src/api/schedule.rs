@@ -1,7 +1,7 @@
 //! `EtcdBackupSchedule`: recurring backups.
 
 use super::schemas::{ConditionSchema, TimeSchema};
-use super::{EtcdBackupSpec, RetentionSpec};
+use super::{EtcdBackupSpec, HistorySpec, RetentionSpec, ScheduleHistoryStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -54,7 +54,7 @@ pub struct EtcdBackupScheduleSpec {
     #[serde(default = "default_time_zone")]
     #[schemars(length(min = 1))]
     pub time_zone: String,
-    /// Make no new backups for now.
+    /// Make no new backups and record no history for now.
     #[serde(default)]
     pub suspend: bool,
     /// How many seconds late a backup may start; one that is later is skipped. Default: no limit, so the newest missed
@@ -71,6 +71,10 @@ pub struct EtcdBackupScheduleSpec {
     /// that store, also to manual ones and those of other schedules: if policies differ, the stricter one wins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
+    /// Record every change of the template's cluster in its store, so that any revision or second can be restored. `{}`
+    /// takes the defaults. The operator itself does that, whatever `runAs` says. Default: no history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistorySpec>,
     /// The EtcdBackups to create.
     pub template: BackupTemplate,
     /// How many successful EtcdBackup objects are kept. Backups in the store are kept as `retention` says.
@@ -103,13 +107,16 @@ pub struct BackupTemplate {
 pub struct EtcdBackupScheduleStatus {
     /// `Ready`: whether backups can be made on schedule and the last one succeeded. `Retained`: whether old backups
     /// were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier
-    /// one.
+    /// one. `Recording`: whether history can restore the newest changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// The generation of the object that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+    /// What history can restore, as of at most half a minute ago.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<ScheduleHistoryStatus>,
     /// The EtcdBackup that is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<String>,

@@ -3,6 +3,7 @@
 //! * The backup is found by the status, or else by the object's uid in the manifest.
 //! * The store is not asked if no attempt can have left a backup: the store may be gone, or may never have existed.
 //! * While an object lock in the store prevents the deletion, the object stays too and says until when.
+//! * The same holds while history cannot be restored without the backup.
 
 use super::{
     LOCKED, RETAIN_ANNOTATION, cluster_name, explain_missing_store, find_backup_of, job,
@@ -18,7 +19,7 @@ use crate::{
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Resource, ResourceExt, runtime::controller::Action};
-use repository::{BackupId, Repository, RepositoryError};
+use repository::{BackupId, ClusterName, Repository, RepositoryError};
 use stores::StoreError;
 
 /// The condition that says why an object that is being deleted is still there.
@@ -155,6 +156,7 @@ async fn delete_backup(
             None => return Ok(None),
         },
     };
+    refuse_to_break_history(&repository, &cluster, id).await?;
     let report = repository.remove(&cluster, id, Timestamp::now()).await;
     let report = report.map_err(|error| Failure::caused_by(&error))?;
     if let Some(error) = report.failed.first() {
@@ -171,6 +173,38 @@ async fn delete_backup(
         )
         .await;
     Ok(None)
+}
+
+/// Refuses to delete the first base of a stretch of history, or one that a restore holds. Any other base only shortens replays.
+async fn refuse_to_break_history(
+    repository: &Repository,
+    cluster: &ClusterName,
+    id: BackupId,
+) -> Result<(), Failure> {
+    let catalog = repository.history(cluster).await.map_err(|error| Failure::caused_by(&error))?;
+    if catalog.timelines.is_empty() {
+        return Ok(());
+    }
+    let listing = repository.backups(cluster).await.map_err(|error| Failure::caused_by(&error))?;
+    let is_held = catalog
+        .marks
+        .iter()
+        .any(|(_, mark)| mark.held_base == Some(id) && !mark.has_expired(Timestamp::now()));
+    let message =
+        match catalog.stretches(&listing).iter().find(|stretch| stretch.bases[0].id() == id) {
+            Some(stretch) => format!(
+                "the history of {cluster} after revision {} cannot be restored without backup {id}",
+                stretch.revisions.after
+            ),
+            None if is_held => {
+                format!("a restore of the last day has chosen to replay history on backup {id}")
+            }
+            None => return Ok(()),
+        };
+    Err(Failure {
+        reason: ConditionReason::HistoryBase,
+        ..Failure::settings(message, "it is deleted when history no longer needs it")
+    })
 }
 
 /// When the first of these locked objects can be deleted, if the store says.

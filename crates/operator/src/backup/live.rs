@@ -6,6 +6,7 @@ use crate::{
     conditions::whole_seconds,
     context::OperatorContext,
     failure::{ConditionReason, Failure},
+    metrics::BackupLabels,
     schedule::RetentionRules,
     secrets,
     store::KnownRepository,
@@ -13,7 +14,7 @@ use crate::{
 use backup::{
     BackupError, Event, HashKvPolicy, Job, Options, Source, Target, TargetError, Watcher,
 };
-use daemon::jobs::on_a_thread;
+use daemon::{capture::BASE_PATIENCE, jobs::on_a_thread};
 use futures::StreamExt;
 use kube::{
     Api, Resource, ResourceExt,
@@ -219,6 +220,8 @@ pub(super) async fn prepare_task(
     let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
     let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
     let rules = RetentionRules::for_backup(context, backup).await?;
+    let has_capture = context.captures.is_writing_to(&BackupLabels::of_spec(namespace, spec));
+    let patience = if has_capture { BASE_PATIENCE } else { LEASE_PATIENCE };
     let job = Job {
         cluster: super::cluster_name(backup)?,
         source: Source::Live { connector: reached.connector, endpoints: reached.endpoints },
@@ -230,18 +233,24 @@ pub(super) async fn prepare_task(
         }],
         options: Options {
             spool_dir: context.settings.spool.clone(),
-            hash_kv: match spec.hash_mismatch {
-                HashMismatch::Warn => HashKvPolicy::Warn,
-                HashMismatch::Fail => HashKvPolicy::Fail,
-            },
+            hash_kv: spec.hash_mismatch.into(),
             make_room: RetentionRules::cleanup_policies(rules.as_ref(), &spec.store_name),
             holder: context.holder.clone(),
-            terms: Terms { patience: LEASE_PATIENCE, ..Terms::default() },
+            terms: Terms { patience, ..Terms::default() },
             tool: super::manifest_tool(backup),
             ..Options::default()
         },
     };
     Ok(BackupTask { job, known: KnownRepository::recorded_in(&store) })
+}
+
+impl From<HashMismatch> for HashKvPolicy {
+    fn from(mismatch: HashMismatch) -> Self {
+        match mismatch {
+            HashMismatch::Warn => Self::Warn,
+            HashMismatch::Fail => Self::Fail,
+        }
+    }
 }
 
 /// Fills a status with what the manifest of a backup says. `url` is the store's.

@@ -53,6 +53,8 @@ pub enum ConditionReason {
     BackupNotReady,
     /// The backup to restore has failed.
     BackupFailed,
+    /// The backup to delete is what history begins with.
+    HistoryBase,
     /// The backup took longer than its spec allows.
     TimedOut,
     /// The work was told to stop.

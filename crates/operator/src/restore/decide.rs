@@ -17,7 +17,7 @@ use super::{claims::ClaimState, spec_in_force};
 use crate::{
     api::{
         EtcdRestore, EtcdRestoreStatus, RestoreFailure, RestorePhase, RestoreSource,
-        RestoredMember, StatefulSetTarget,
+        RestoredHistory, RestoredMember, StatefulSetTarget,
     },
     conditions::{self, whole_seconds},
     failure::Failure,
@@ -97,6 +97,9 @@ pub struct ReplicaCount {
     pub there: i32,
 }
 
+/// How often the latest backup is looked up while the restore is not confirmed.
+pub(super) const SOURCE_REFRESH_INTERVAL: Duration = Duration::from_mins(5);
+
 /// The backup that a source stands for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResolvedSource {
@@ -110,6 +113,8 @@ pub struct ResolvedSource {
     pub members: Vec<RestoredMember>,
     /// A warning if the latest backup has a lower revision than an earlier one.
     pub fallen: Option<String>,
+    /// The point that was chosen, if the store has history.
+    pub history: Option<RestoredHistory>,
 }
 
 /// Why a source cannot be used.
@@ -404,6 +409,10 @@ impl DecisionBuilder<'_> {
 
     /// Warns if the latest backup has a lower revision than an earlier one.
     fn report_fallen_revision(&mut self, found: &ResolvedSource) {
+        // A choice that is kept is looked up by its name, which tells nothing of other backups.
+        if found.history.is_some() && found.history == self.status.history {
+            return;
+        }
         let generation = self.restore.meta().generation;
         let (conditions, now) = (&mut self.status.conditions, self.now);
         match &found.fallen {

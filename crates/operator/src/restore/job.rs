@@ -224,6 +224,9 @@ impl RestoreJobBuilder<'_> {
             }
             None => None,
         };
+        let recorded = self.status.history.as_ref().zip(self.status.revision);
+        let undone = recorded
+            .map_or(0, |(history, revision)| history.recorded_revision.writes_since(revision));
         Ok(DataToBuild {
             backup,
             object: source.url.as_deref().and_then(split_object_url).map(|(_, path)| path),
@@ -231,7 +234,7 @@ impl RestoreJobBuilder<'_> {
             token: cluster_token(self.restore),
             target_version: self.restore.spec.target_version.clone(),
             bump: match self.restore.spec.bump_revision {
-                BumpRevision::Auto => BUMP_AUTO,
+                BumpRevision::Auto => BUMP_AUTO.saturating_add(undone),
                 BumpRevision::None => 0,
             },
         })

@@ -5,22 +5,18 @@ use super::{
         JobProgress, ObservedState, ReplicaCount, ResolvedSource, SourceError, VolumeStep,
         holds_target, is_active, target_kind_and_name,
     },
-    job, startup, verify,
+    job,
+    point::resolve_point,
+    startup, verify,
 };
 use crate::{
-    api::{
-        BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, RestoreSource,
-        RestoredMember, StorePoint,
-    },
+    api::{BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, StorePoint},
     context::OperatorContext,
     failure::{ConditionReason, Failure},
-    help::in_objects,
     pods::{self, pending_reason},
     secrets::{self, SecretContent},
     volume::{VolumeReport, split_object_url},
 };
-use codec::Identities;
-use jiff::Timestamp;
 use k8s_openapi::api::{
     apps::v1::{Deployment, StatefulSet},
     batch::v1::Job,
@@ -30,10 +26,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
     Api, ResourceExt,
     api::{ListParams, ObjectList},
-};
-use repository::{
-    Manifest, Repository,
-    listing::{self, FallenRevision},
 };
 use std::collections::BTreeMap;
 
@@ -222,48 +214,7 @@ async fn resolve_source(
             "put the backup into an object store, or restore by hand with `lifeboat restore`",
         )));
     }
-    let place = secrets::resolve_store_with_keys(context, &namespace, &point.name).await?;
-    let (manifest, fallen) = find_backup(place.store, &point).await?;
-    check_decryptable(&manifest, &place.identities, &point.name)?;
-    let id = manifest.id.to_string();
-    let members = manifest.etcd.members.iter().map(|member| RestoredMember {
-        name: member.name.clone(),
-        peer_urls: member.peer_urls.clone(),
-    });
-    Ok(ResolvedSource {
-        source: RestoreSource {
-            store: Some(StorePoint { at: id.clone(), ..point }),
-            ..RestoreSource::default()
-        },
-        backup: Some(id),
-        revision: Some(manifest.etcd.revision),
-        members: members.collect(),
-        fallen: fallen.map(|fallen| format!("{fallen}; {}", in_objects(&fallen.advice()))),
-    })
-}
-
-/// Checks that one of the store's keys can decrypt the backup, while etcd is still running.
-fn check_decryptable(
-    manifest: &Manifest,
-    identities: &Identities,
-    store: &str,
-) -> Result<(), Failure> {
-    let Some(encryption) = &manifest.encryption else { return Ok(()) };
-    let ours = identities.recipients().keys();
-    if encryption.recipients.iter().any(|recipient| ours.contains(recipient)) {
-        return Ok(());
-    }
-    let recipients = encryption.recipients.join(", ");
-    Err(Failure {
-        reason: ConditionReason::KeyMissing,
-        ..Failure::settings(
-            format!(
-                "backup {} is encrypted to {recipients}, and no such key is known",
-                manifest.id
-            ),
-            format!("name its private key in spec.encryption.identities of BackupStore {store:?}"),
-        )
-    })
+    resolve_point(context, restore, point).await
 }
 
 /// Resolves a plain snapshot. The probe finds out whether it can be read, as its pod may have another cloud identity.
@@ -324,31 +275,6 @@ async fn resolve_backup_object(
             )
         })),
     }
-}
-
-/// Finds a backup in a store.
-async fn find_backup(
-    store: stores::Store,
-    point: &StorePoint,
-) -> Result<(Manifest, Option<FallenRevision>), SourceError> {
-    let wrong = |what: &str, error: &(dyn std::error::Error + 'static)| {
-        SourceError::Permanent(Failure::of_setting(what, error, "make an EtcdRestore with another"))
-    };
-    let cluster = point.cluster.parse().map_err(|e| wrong("spec.source.store.cluster", &e))?;
-    let at = if point.at == "latest" { "newest" } else { &point.at };
-    let at: listing::Target = at.parse().map_err(|e| wrong("spec.source.store.at", &e))?;
-    let failed = |error: &repository::RepositoryError| Failure::caused_by(error);
-    let repository = Repository::open(store).await.map_err(|error| failed(&error))?;
-    let listing = repository
-        .backups_near(&cluster, &at, Timestamp::now())
-        .await
-        .map_err(|error| failed(&error))?;
-    let found = listing.find(&at, Timestamp::now()).map_err(|error| {
-        let remedy = "make an EtcdRestore of another; `lifeboat list` shows what is in the store";
-        let failure = Failure::of_setting("spec.source", &error, remedy);
-        SourceError::Permanent(Failure { reason: ConditionReason::BackupMissing, ..failure })
-    })?;
-    Ok((found.backup.manifest.clone(), found.fallen.clone()))
 }
 
 /// Reads the Jobs of this restore with the termination messages of their pods.

@@ -87,9 +87,10 @@ pub(super) fn to_policy(retention: &RetentionSpec, zone: &str) -> Result<Policy,
         }
     };
     let within = retention.keep_within.as_ref().map(|text| text.parse()).transpose();
+    let history = retention.keep_history.as_ref().map(|text| text.parse()).transpose();
     let size = retention.max_total_size.as_ref().map(|text| text.parse()).transpose();
     Ok(Policy {
-        keep_history: None,
+        keep_history: history.map_err(wrong("keepHistory", ""))?,
         keep_last: retention.keep_last,
         keep_hourly: retention.keep_hourly,
         keep_daily: retention.keep_daily,
@@ -159,7 +160,8 @@ pub(super) async fn prune_store(
         objects: report.locked.len(),
         until: earliest_unlock(&report.locked),
     });
-    let keeps_all = !policy.has_rule() && policy.max_total_size.is_none();
+    let keeps_all =
+        !policy.has_rule() && policy.max_total_size.is_none() && policy.keep_history.is_none();
     let ambiguity = policy.keep_within.and_then(Within::ambiguity);
     Ok(PruneSummary { removed, left, kept, keeps_all, fallen, ambiguity })
 }
@@ -176,15 +178,19 @@ pub(super) async fn find_fallen_revision(
 }
 
 /// Opens the repository of a schedule's cluster.
-async fn open_repository(
+pub(super) async fn open_repository(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
 ) -> Result<(Repository, ClusterName), Failure> {
     let spec = &schedule.spec.template.spec;
     let namespace = schedule.namespace().unwrap_or_default();
-    let cluster = spec.cluster.name.parse().map_err(|error| {
-        Failure::of_setting("spec.template.spec.cluster.name", &error, "write another name")
-    })?;
+    let cluster = parse_cluster_name(schedule)?;
     let repository = known::open_store_repository(context, &namespace, &spec.store_name).await?;
     Ok((repository, cluster))
+}
+
+pub(super) fn parse_cluster_name(schedule: &EtcdBackupSchedule) -> Result<ClusterName, Failure> {
+    schedule.spec.template.spec.cluster.name.parse().map_err(|error| {
+        Failure::of_setting("spec.template.spec.cluster.name", &error, "write another name")
+    })
 }

@@ -7,8 +7,9 @@ use backup::{
 };
 use codec::Identities;
 use data_swap::{DataDirSwap, SwapState};
+use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
 use jiff::Timestamp;
-use repository::{BackupId, ClusterName, Manifest, Repository, listing};
+use repository::{ClusterName, Repository};
 use restore::{
     Destination, RestoreError, RestorePlan, RestoredCluster, Room, TargetVersion, parse_cluster,
 };
@@ -27,9 +28,10 @@ use units::Revision;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DataToBuild {
-    /// The backup in a repository: its cluster and its name.
+    /// The backup in a repository: its cluster, and its name or `BACKUP@REVISION`. An image that knows no history refuses the
+    /// latter, where it would ignore a field of its own and restore the bare backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<(ClusterName, BackupId)>,
+    pub backup: Option<(ClusterName, RestorePoint)>,
     /// The path of a plain snapshot in the store, if there is no repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
@@ -63,7 +65,7 @@ pub async fn build_volume(
     stop: &dyn Fn() -> bool,
 ) -> Result<(SwapState, Option<BuiltData>), VolumeError> {
     let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
-    let source = SnapshotSource::find(contents, store).await?;
+    let source = SnapshotSource::find(contents, store, identities).await?;
     let work = VolumeBuilder { request, contents, source, identities, stop };
     match &request.target {
         VolumeTarget::Member { name, .. } => {
@@ -89,10 +91,12 @@ pub async fn probe_source(
     stop: &dyn Fn() -> bool,
 ) -> Result<Option<u64>, VolumeError> {
     let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
-    let source = SnapshotSource::find(contents, store).await?;
-    let bytes = match &source.from {
-        FetchFrom::Object { store, path } => find_object(store, path, &Watcher::none()).await?.1,
-        FetchFrom::Backup { .. } | FetchFrom::File(_) => source.bytes(),
+    let source = SnapshotSource::find(contents, store, identities).await?;
+    let bytes = match &source {
+        SnapshotSource::Object { store, path } => {
+            find_object(store, path, &Watcher::none()).await?.1
+        }
+        SnapshotSource::Point(..) => source.bytes(),
     };
     let work = VolumeBuilder { request, contents, source, identities, stop };
     let VolumeTarget::Member { name, data_dir } = &request.target else { return Ok(None) };
@@ -106,7 +110,10 @@ pub async fn probe_source(
         return Ok(Some(needed(bytes)));
     }
     let snapshot = match work.fetch_snapshot(spool).await {
-        Err(VolumeError::Fetch(FetchError::Spool(_) | FetchError::Write { .. })) => {
+        Err(
+            VolumeError::Fetch(FetchError::Spool(_) | FetchError::Write { .. })
+            | VolumeError::History(HistoryError::Spool { .. } | HistoryError::Build(_)),
+        ) => {
             return Ok(Some(needed(bytes)));
         }
         fetched => work.check_snapshot(fetched?)?,
@@ -118,36 +125,47 @@ pub async fn probe_source(
     Ok(Some(bytes))
 }
 
-/// Where the snapshot is, with its manifest if it has one.
-struct SnapshotSource {
-    from: FetchFrom,
-    manifest: Option<Box<Manifest>>,
+/// Where the snapshot comes from.
+enum SnapshotSource {
+    /// A backup in a repository, and the history on top of it.
+    Point(Box<HistoryAccess>, Box<ChosenPoint>),
+    /// A plain snapshot.
+    Object { store: Store, path: String },
 }
 
 impl SnapshotSource {
-    async fn find(contents: &DataToBuild, store: Store) -> Result<Self, VolumeError> {
+    async fn find(
+        contents: &DataToBuild,
+        store: Store,
+        identities: &Identities,
+    ) -> Result<Self, VolumeError> {
         match (&contents.backup, &contents.object) {
-            (Some((cluster, id)), _) => {
-                let repository = Repository::open(store).await?;
-                let target = listing::Target::Name(id.to_string());
-                let listing = repository.backups_near(cluster, &target, Timestamp::now()).await?;
-                let found = listing.find(&target, Timestamp::now())?;
-                let manifest = Box::new(found.backup.manifest.clone());
-                let store = repository.store().clone();
-                let from = FetchFrom::Backup { store, manifest: manifest.clone() };
-                Ok(Self { from, manifest: Some(manifest) })
+            (Some((cluster, point)), _) => {
+                let access = HistoryAccess {
+                    repository: Repository::open(store).await?,
+                    cluster: cluster.clone(),
+                    identities: identities.clone(),
+                    spool_dir: std::env::temp_dir(),
+                };
+                // The operator has reported the warnings when it chose the point.
+                let chosen = access.choose_point(point, Timestamp::now(), &drop).await?;
+                Ok(Self::Point(Box::new(access), Box::new(chosen)))
             }
-            (None, Some(path)) => {
-                let from = FetchFrom::Object { store, path: path.clone() };
-                Ok(Self { from, manifest: None })
-            }
+            (None, Some(path)) => Ok(Self::Object { store, path: path.clone() }),
             (None, None) => Err(VolumeError::Incomplete("a source")),
+        }
+    }
+
+    fn chosen_point(&self) -> Option<&ChosenPoint> {
+        match self {
+            Self::Point(_, chosen) => Some(chosen),
+            Self::Object { .. } => None,
         }
     }
 
     /// The size of the snapshot, as far as it is known before it is fetched.
     fn bytes(&self) -> u64 {
-        self.manifest.as_ref().map_or(0, |manifest| manifest.db.bytes)
+        self.chosen_point().map_or(0, ChosenPoint::estimate_bytes)
     }
 }
 
@@ -222,7 +240,20 @@ impl VolumeBuilder<'_> {
     }
 
     async fn fetch_snapshot(&self, spool: &Path) -> Result<Snapshot<Fetched>, VolumeError> {
-        Ok(fetch(&self.source.from, self.identities, spool, &Watcher::none()).await?)
+        match &self.source {
+            SnapshotSource::Point(access, chosen) => {
+                let access = HistoryAccess { spool_dir: spool.to_owned(), ..*access.clone() };
+                let point = access
+                    .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+                    .await?;
+                point.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+                Ok(point.snapshot)
+            }
+            SnapshotSource::Object { store, path } => {
+                let from = FetchFrom::Object { store: store.clone(), path: path.clone() };
+                Ok(fetch(&from, self.identities, spool, &Watcher::none()).await?)
+            }
+        }
     }
 
     /// Checks the pages of the snapshot, and compares it with its manifest.
@@ -231,12 +262,13 @@ impl VolumeBuilder<'_> {
         snapshot: Snapshot<Fetched>,
     ) -> Result<Snapshot<snapshot::Walked>, VolumeError> {
         let snapshot = snapshot.walk(&mut |_| {})?;
-        let Some(manifest) = &self.source.manifest else { return Ok(snapshot) };
-        let (etcd, survey) = (&manifest.etcd, snapshot.survey());
-        let pairs = [
-            ("revision", etcd.revision.0, survey.revision().0),
-            ("hash", etcd.hash.into(), survey.status_hash.into()),
-        ];
+        let Some(chosen) = self.source.chosen_point() else { return Ok(snapshot) };
+        let (etcd, survey) = (&chosen.backup.manifest.etcd, snapshot.survey());
+        let mut pairs = vec![("revision", chosen.revision().0, survey.revision().0)];
+        // A replay has compared its base with the manifest, and its result with etcd's own hashes.
+        if chosen.revision() == etcd.revision {
+            pairs.push(("hash", etcd.hash.into(), survey.status_hash.into()));
+        }
         match pairs.into_iter().find(|(_, said, found)| said != found) {
             Some((what, said, found)) => Err(VolumeError::Differs { what, said, found }),
             None => Ok(snapshot),
@@ -252,7 +284,10 @@ impl VolumeBuilder<'_> {
             let unknown = || RestoreError::UnknownVersion { found: asked.clone() };
             return Ok(TargetVersion::of_release(asked).ok_or_else(unknown)?);
         }
-        let made = self.source.manifest.as_ref().and_then(|made| made.etcd.version.as_deref());
+        let made = self
+            .source
+            .chosen_point()
+            .and_then(|chosen| chosen.backup.manifest.etcd.version.as_deref());
         match made.and_then(TargetVersion::of_release) {
             Some(target) => Ok(target),
             None => Ok(TargetVersion::of_snapshot(snapshot)?),

@@ -24,6 +24,13 @@ pub fn render_shell_script(plan: &RecoveryPlan, now: Timestamp) -> String {
         text += format!("# {line}").trim_end();
         text.push('\n');
     }
+    if let Some((point, cluster)) = plan.backup.to_fixed_point().zip(plan.backup.cluster.as_ref()) {
+        let repo = quote(&plan.backup.from);
+        let _ = writeln!(
+            text,
+            "#\n# The snapshot: lifeboat export SNAPSHOT.db --repo {repo} --cluster {cluster} --at {point}"
+        );
+    }
     text += "#\n# Usage: sh THIS-FILE SNAPSHOT.db      after a stop, run it again: what is done is found done\n\
              set -eu\n\
              snapshot=${1:?which snapshot file?}\n\

@@ -177,7 +177,7 @@ impl StepBuilder<'_> {
         };
         let shown = |path: &PathBuf| path.display().to_string();
         option("cluster", plan.backup.cluster.clone());
-        option("at", plan.backup.name.clone());
+        option("at", plan.backup.to_fixed_point());
         option("wal-dir", self.dirs.wal.as_ref().map(|wal| shown(&wal.new)));
         option("target-version", plan.target_version());
         option("identity", pull.identity.as_ref().map(shown));

@@ -45,7 +45,8 @@ impl Mark {
         Self { format: FORMAT, timeline, revision, created, held_base: None }
     }
 
-    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+    /// Whether it is a hold that counts no more.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
         self.held_base.is_some() && now.duration_since(self.created) > HOLD_LASTS
     }
 }

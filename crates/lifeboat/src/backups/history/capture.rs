@@ -1,7 +1,7 @@
 use super::WriteArgs;
 use crate::{
     backups::{
-        args::{load_settings, require_cluster_name, spool_dir},
+        args::{load_settings, require_cluster_name, setting, spool_dir},
         backup::{connect_as_configured, find_configured_cluster},
         encoding::usage,
     },
@@ -24,7 +24,8 @@ use std::path::PathBuf;
 /// Two of the endpoints are watched. A backup is made whenever history needs one to
 /// go on from: at first, after a hole, when users or roles change. Once it runs, it
 /// waits for members and stores that fail. Started again, it goes on where it was.
-/// With -w json, a line is printed for each segment that is stored.
+/// With -w json, a line is printed for each segment that is stored. With --config,
+/// the cluster's section `history` gives the repository and the defaults.
 ///
 /// Example:
 ///   lifeboat history capture --repo s3://backups/etcd --cluster prod \
@@ -80,20 +81,20 @@ impl CaptureArgs {
 
     fn make_job(&self, context: &CommandContext) -> Result<CaptureJob, Failure> {
         let write = &self.write;
-        let options = self.choose_options(CaptureOptions::default())?;
-        let (cluster, place) =
-            (require_cluster_name(write.cluster.as_ref())?, write.repository.place()?);
+        let cluster = require_cluster_name(write.cluster.as_ref())?;
+        let config = load_settings(write.repository.config.as_deref())?;
+        let named = config.as_ref().and_then(|config| config.cluster(&cluster));
+        let defaults = named.and_then(|named| named.history.clone()).unwrap_or_default();
+        let options = self.choose_options(defaults.to_capture_options())?;
+        let repo = setting(write.repository.repo.as_deref(), "LIFEBOAT_REPO");
+        let place =
+            write.repository.place_of(repo.as_deref().or_else(|| named?.history_repository()))?;
         let spool_dir = spool_dir(write.spool_dir.as_ref(), &write.repository)?;
-        let config = load_settings(write.repository.config.as_deref())?
-            .filter(|_| !context.connection.names_endpoints());
+        let config = config.filter(|_| !context.connection.names_endpoints());
         let (connector, endpoints, backup_options) = match config {
             Some(config) => {
                 let configured = find_configured_cluster(&config, &cluster)?;
-                let backup::Source::Live { connector, endpoints } =
-                    connect_as_configured(configured)?
-                else {
-                    unreachable!("the clusters of a config file are live ones")
-                };
+                let (connector, endpoints) = connect_as_configured(configured)?;
                 (connector, endpoints, settings::backup_options(configured, spool_dir))
             }
             None => {

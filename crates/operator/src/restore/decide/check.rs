@@ -3,9 +3,9 @@
 
 use super::{
     Checking, ClaimState, DecisionBuilder, JobProgress, POD_TIMEOUT_SECONDS, POLL_INTERVAL,
-    PhaseOutcome, ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SourceError, VolumeStep,
-    forward::VOLUMES_WOULD_BE_DELETED, member_names, stay_in_phase, target_kind_and_name,
-    volumes::retain_volume_hint, wanted_replicas,
+    PhaseOutcome, ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SOURCE_REFRESH_INTERVAL,
+    SourceError, VolumeStep, forward::VOLUMES_WOULD_BE_DELETED, member_names, stay_in_phase,
+    target_kind_and_name, volumes::retain_volume_hint, wanted_replicas,
 };
 use crate::{
     api::{
@@ -18,10 +18,7 @@ use crate::{
 };
 use kube::ResourceExt;
 use restore::RestoreError;
-use std::{path::PathBuf, time::Duration};
-
-/// How often the latest backup is looked up while the restore is not confirmed.
-const SOURCE_REFRESH_INTERVAL: Duration = Duration::from_mins(5);
+use std::path::PathBuf;
 
 /// The annotation for volumes that can hold more than their claim says, such as folders of a node.
 const ANY_SIZE: &str = "lifeboat.dev/any-size";
@@ -73,6 +70,8 @@ impl DecisionBuilder<'_> {
         let uid: String = self.restore.uid().unwrap_or_default().replace('-', "");
         self.status.run = Some(uid.chars().take(10).collect());
         self.status.started_at = Some(whole_seconds(self.now));
+        // What was shown may be minutes old, so the point is chosen once more.
+        self.status.history = None;
         PhaseOutcome::Go(Checking)
     }
 
@@ -81,7 +80,8 @@ impl DecisionBuilder<'_> {
         let found = match &self.seen.source {
             Some(Ok(found)) => found.clone(),
             Some(Err(SourceError::Temporary(failure) | SourceError::Permanent(failure))) => {
-                (self.status.backup, self.status.revision) = (None, None);
+                (self.status.backup, self.status.revision, self.status.history) =
+                    (None, None, None);
                 return format!("; but now it could not be: {}", failure.text());
             }
             None => return String::new(),
@@ -94,7 +94,15 @@ impl DecisionBuilder<'_> {
         let revision = found.revision.map_or_else(String::new, |at| format!(", revision {at}"));
         let name = found.backup.clone().unwrap_or_default();
         (self.status.backup, self.status.revision) = (found.backup, found.revision);
-        format!("; now it would be backup {name}{point}{revision}")
+        let mut text = format!("; now it would be backup {name}{point}{revision}");
+        if let Some(history) = &found.history {
+            text.extend(
+                history.time.iter().map(|time| format!(" of its history, recorded {}", time.0)),
+            );
+            text.extend(history.warnings.iter().map(|warning| format!("; {warning}")));
+        }
+        self.status.history = found.history;
+        text
     }
 
     /// Waits while another restore holds the target.
@@ -154,6 +162,7 @@ impl DecisionBuilder<'_> {
         self.status.source = Some(found.source);
         self.status.backup = found.backup;
         self.status.revision = found.revision;
+        self.status.history = found.history;
         // If nothing has to be stopped, the pod that writes the volume can do this check itself.
         match next {
             Stopping => Ok(self.probe_source(is_same).unwrap_or(PhaseOutcome::Go(Stopping))),

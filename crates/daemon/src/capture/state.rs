@@ -1,0 +1,258 @@
+//! What can be restored now: the last listing of the repository, and the segments that were stored since.
+
+use history::capture::{CaptureActivity, CaptureEvent};
+use jiff::Timestamp;
+use repository::history::{DatedRevision, HistoryStatus, RevisionRange, TimelineId};
+use serde::Serialize;
+use std::{collections::BTreeMap, time::Duration};
+
+/// By how much more than the age of a segment history may be behind. The alert rules allow the same.
+const LAG_ALLOWED: Duration = Duration::from_mins(2);
+
+/// The state of a capture, for metrics and statuses.
+#[derive(Clone, Debug, Serialize)]
+pub struct CaptureSummary {
+    /// What the repository has, unless it could never be listed.
+    #[serde(flatten)]
+    pub recorded: Option<RecordedHistory>,
+    /// How much waits for the store.
+    pub spool_bytes: u64,
+    /// How long changes are meant to wait at most.
+    #[serde(skip)]
+    pub segment_age: Duration,
+    /// When the capture was first tried.
+    #[serde(skip)]
+    pub since: Timestamp,
+    /// Why the capture cannot begin.
+    #[serde(skip)]
+    pub start_failure: Option<String>,
+    /// What fails while it runs.
+    #[serde(skip)]
+    pub troubles: Vec<String>,
+}
+
+/// The history of a cluster in a repository, in figures.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct RecordedHistory {
+    /// The earliest point that can be restored.
+    pub earliest: Option<DatedRevision>,
+    /// The latest point that can be restored.
+    pub latest: Option<DatedRevision>,
+    /// The number of the timeline that has the latest point.
+    pub timeline: Option<u32>,
+    /// How many ranges of revisions were never recorded.
+    pub holes: u64,
+    /// How many ranges of revisions were found damaged.
+    pub damaged_ranges: u64,
+    /// How many revisions no verification had proved at the last listing.
+    pub unproved_revisions: u64,
+}
+
+impl CaptureSummary {
+    /// Whether the latest point that can be restored is as recent as it should be.
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        self.recorded
+            .and_then(|recorded| recorded.latest)
+            .is_some_and(|latest| self.is_recent(latest.time, now))
+    }
+
+    /// Whether it is not, though the capture has had the time to catch up.
+    pub fn is_behind(&self, now: Timestamp) -> bool {
+        !self.is_current(now) && !self.is_recent(self.since, now)
+    }
+
+    fn is_recent(&self, time: Timestamp, now: Timestamp) -> bool {
+        Duration::try_from(now.duration_since(time)).unwrap_or_default()
+            <= self.segment_age + LAG_ALLOWED
+    }
+}
+
+/// The newest segments of this capture that have no gap between them.
+#[derive(Clone, Copy)]
+struct StoredRun {
+    timeline: TimelineId,
+    revisions: RevisionRange,
+    until: Timestamp,
+}
+
+#[derive(Default)]
+pub(super) struct CaptureState {
+    segment_age: Duration,
+    since: Timestamp,
+    has_asked_store: bool,
+    listed: Option<HistoryStatus>,
+    stored: Option<StoredRun>,
+    spool_bytes: u64,
+    start_failure: Option<String>,
+    troubles: BTreeMap<CaptureActivity, String>,
+}
+
+impl CaptureState {
+    pub(super) fn new(segment_age: Duration) -> Self {
+        Self { segment_age, since: Timestamp::now(), ..Self::default() }
+    }
+
+    pub(super) fn record_event(&mut self, event: CaptureEvent, text: String) {
+        match event {
+            CaptureEvent::Watching { .. } => self.start_failure = None,
+            CaptureEvent::Spooled { spool_bytes } | CaptureEvent::SpoolFull { spool_bytes } => {
+                self.spool_bytes = spool_bytes;
+            }
+            CaptureEvent::Stored { segment, spool_bytes } => {
+                self.spool_bytes = spool_bytes;
+                self.record_segment(segment.timeline, segment.revisions, segment.until);
+            }
+            CaptureEvent::Surveyed(status) => self.record_survey(Some(*status)),
+            CaptureEvent::Failed { activity, .. } => _ = self.troubles.insert(activity, text),
+            CaptureEvent::Recovered(activity) => _ = self.troubles.remove(&activity),
+            _ => {}
+        }
+    }
+
+    fn record_segment(&mut self, timeline: TimelineId, revisions: RevisionRange, until: Timestamp) {
+        let continued = self
+            .stored
+            .filter(|run| run.timeline == timeline && run.revisions.reaches(revisions.after));
+        let after = continued.map_or(revisions.after, |run| run.revisions.after);
+        self.stored =
+            Some(StoredRun { timeline, revisions: RevisionRange { after, ..revisions }, until });
+    }
+
+    /// A listing that has failed leaves what is known.
+    pub(super) fn record_survey(&mut self, status: Option<HistoryStatus>) {
+        self.has_asked_store = true;
+        self.listed = status.or(self.listed.take());
+    }
+
+    /// Returns whether the last attempt had not failed in the same way.
+    pub(super) fn record_failed_start(&mut self, text: &str) -> bool {
+        self.start_failure.replace(text.to_owned()).as_deref() != Some(text)
+    }
+
+    pub(super) fn forget_troubles(&mut self) {
+        self.troubles.clear();
+    }
+
+    /// Whether the segments that are being stored can be restored: a base and sound history lead to them.
+    pub(super) fn is_extending_history(&self) -> bool {
+        let Some((run, listed)) = self.stored.zip(self.listed.as_ref()) else { return false };
+        listed.timelines.iter().any(|timeline| {
+            timeline.id == run.timeline
+                && timeline.holes.iter().all(|hole| hole.before.is_some())
+                && timeline
+                    .stretches
+                    .last()
+                    .is_some_and(|last| last.until.revision >= run.revisions.after)
+        })
+    }
+
+    pub(super) fn summarize(&self) -> Option<CaptureSummary> {
+        self.has_asked_store.then(|| CaptureSummary {
+            recorded: self.listed.as_ref().map(|listed| self.count_history(listed)),
+            spool_bytes: self.spool_bytes,
+            segment_age: self.segment_age,
+            since: self.since,
+            start_failure: self.start_failure.clone(),
+            troubles: self.troubles.values().cloned().collect(),
+        })
+    }
+
+    fn count_history(&self, listed: &HistoryStatus) -> RecordedHistory {
+        let ends = listed
+            .timelines
+            .iter()
+            .filter_map(|timeline| Some((timeline.id.number, timeline.stretches.last()?.until)));
+        let stored = self.stored.filter(|_| self.is_extending_history());
+        let stored = stored.map(|run| {
+            (run.timeline.number, DatedRevision { revision: run.revisions.last, time: run.until })
+        });
+        let (timeline, latest) = ends.chain(stored).max_by_key(|(_, end)| end.time).unzip();
+        let stretches = listed.timelines.iter().flat_map(|timeline| &timeline.stretches);
+        RecordedHistory {
+            earliest: listed.earliest,
+            latest,
+            timeline,
+            holes: listed.holes().filter(|hole| !hole.is_damage).count() as u64,
+            damaged_ranges: listed.holes().filter(|hole| hole.is_damage).count() as u64,
+            unproved_revisions: stretches
+                .flat_map(|stretch| &stretch.unproved)
+                .map(|range| range.last.writes_since(range.after))
+                .sum(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use repository::history::{Hole, StretchStatus, TimelineStatus};
+    use units::Revision;
+
+    const TIMELINE: TimelineId = TimelineId { number: 1, began: Timestamp::UNIX_EPOCH };
+
+    /// The cluster writes one revision a second.
+    fn point(revision: i64) -> DatedRevision {
+        DatedRevision {
+            revision: Revision(revision),
+            time: Timestamp::from_second(revision).unwrap(),
+        }
+    }
+
+    fn summarize(
+        listed_until: Option<i64>,
+        holes: Vec<Hole>,
+        segments: &[(i64, i64)],
+    ) -> CaptureSummary {
+        let mut state = CaptureState::default();
+        for &(after, last) in segments {
+            state.record_segment(
+                TIMELINE,
+                RevisionRange { after: Revision(after), last: Revision(last) },
+                point(last).time,
+            );
+        }
+        let stretch = |until| StretchStatus {
+            from: point(1),
+            until: point(until),
+            bases: Vec::new(),
+            unproved: Vec::new(),
+        };
+        state.record_survey(Some(HistoryStatus {
+            cluster: "prod".parse().unwrap(),
+            earliest: None,
+            latest: listed_until.map(point),
+            timelines: vec![TimelineStatus {
+                id: TIMELINE,
+                cluster_id: String::new(),
+                reason: String::new(),
+                stretches: Vec::from_iter(listed_until.map(stretch)),
+                holes,
+            }],
+            marks: BTreeMap::new(),
+            lost_marks: Vec::new(),
+            segments: 1,
+            stored_bytes: 1,
+        }));
+        state.summarize().unwrap()
+    }
+
+    #[test]
+    fn a_segment_counts_only_if_a_base_and_sound_history_lead_to_it() {
+        let latest = |summary: CaptureSummary| summary.recorded.unwrap().latest;
+        let (unbroken, with_gap) = ([(5, 7), (7, 9)], [(3, 5), (7, 9)]);
+        assert_eq!(latest(summarize(Some(5), vec![], &unbroken)), Some(point(9)));
+        assert_eq!(latest(summarize(None, vec![], &unbroken)), None);
+        assert_eq!(latest(summarize(Some(5), vec![], &with_gap)), Some(point(5)));
+        let damage = Hole { after: point(5), before: None, is_damage: true };
+        assert_eq!(latest(summarize(Some(5), vec![damage], &unbroken)), Some(point(5)));
+    }
+
+    #[test]
+    fn history_is_behind_two_minutes_after_its_latest_point_or_the_start() {
+        for (listed_until, last_good) in [(Some(50), 170), (None, 120)] {
+            let summary = summarize(listed_until, vec![], &[]);
+            assert!(!summary.is_behind(point(last_good).time));
+            assert!(summary.is_behind(point(last_good + 1).time));
+        }
+    }
+}

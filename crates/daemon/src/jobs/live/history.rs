@@ -1,0 +1,164 @@
+//! Captures and verifies history, as the settings say.
+
+use super::LiveJobs;
+use crate::{
+    capture::{CaptureOwner, CaptureSummary, keep_capturing},
+    jobs::{CaptureListener, CaptureUpdate, Failure, watching::remember_repository},
+};
+use advice::Advice;
+use history::{
+    HistoryAccess, ProofOptions, ProofOutcome,
+    capture::{CaptureJob, CaptureOptions},
+};
+use repository::{ClusterName, Repository};
+use settings::{ClusterSettings, in_settings};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+impl LiveJobs {
+    pub(super) async fn capture_history(
+        self: Arc<Self>,
+        cluster: &ClusterName,
+        listener: CaptureListener,
+        stop: impl Future<Output = ()>,
+    ) {
+        let Some(cluster) = self.clusters.get(cluster) else { return };
+        let Some((history, repository)) =
+            cluster.history.as_ref().zip(cluster.history_repository())
+        else {
+            return;
+        };
+        let owner = ConfiguredCapture {
+            jobs: self.clone(),
+            cluster: cluster.clone(),
+            repository: repository.to_owned(),
+            options: history.to_capture_options(),
+            listener: listener.clone(),
+        };
+        keep_capturing(owner, history.segment_age.0, stop).await;
+        listener(repository, CaptureUpdate::Ended);
+    }
+
+    /// Proves the history that is new, whoever has captured it, and describes what is damaged.
+    pub(super) async fn verify_history(
+        &self,
+        repository: Repository,
+        cluster: &ClusterName,
+        name: &str,
+    ) -> Result<Vec<String>, Failure> {
+        let access = HistoryAccess {
+            repository,
+            cluster: cluster.clone(),
+            identities: self.place(name)?.identities.clone(),
+            spool_dir: self.spool.clone(),
+        };
+        let report = access.verify(ProofOptions { again: false, record: true }).await;
+        let report = report.map_err(|error| Failure::from(&error))?;
+        for warning in &report.warnings {
+            tracing::warn!(%cluster, repository = name, "{warning}");
+        }
+        let mut damaged = Vec::new();
+        for (timeline, revisions, outcome) in report.results {
+            let text =
+                format!("history is {outcome} in {revisions} of timeline {}", timeline.number);
+            match outcome {
+                ProofOutcome::Damaged(why) => damaged.push(format!("{text}: {why}")),
+                _ => tracing::info!(%cluster, repository = name, "{text}"),
+            }
+        }
+        Ok(damaged)
+    }
+}
+
+/// The capture of one cluster of the settings.
+struct ConfiguredCapture {
+    jobs: Arc<LiveJobs>,
+    cluster: ClusterSettings,
+    repository: String,
+    options: CaptureOptions,
+    listener: CaptureListener,
+}
+
+impl ConfiguredCapture {
+    async fn make_job(&self) -> Result<CaptureJob, Failure> {
+        let Self { jobs, cluster, repository: name, .. } = self;
+        let (place, names) = (jobs.place(name)?, std::slice::from_ref(name));
+        let (connector, endpoints) =
+            settings::connect_to_cluster(cluster).map_err(|error| Failure::of_setting(&error))?;
+        // The capture may be the first to write there, so the repository is made, remembered and told of here.
+        if jobs.known.id(name, &place.address).is_none() {
+            let opened = Repository::open_or_create_unless_known(
+                place.store.clone(),
+                jobs.clock.now(),
+                None,
+            );
+            let opened = opened.await.map_err(|error| Failure::from(&error))?;
+            remember_repository(
+                &jobs.known,
+                &cluster.name,
+                (name, &place.address),
+                opened.id(),
+                opened.is_new(),
+            );
+            if opened.is_new() {
+                (self.listener)(name, CaptureUpdate::NewRepository);
+            }
+        }
+        Ok(CaptureJob {
+            cluster: cluster.name.clone(),
+            connector,
+            endpoints,
+            target: place.to_target(name),
+            identities: place.identities.clone(),
+            backup_options: backup::Options {
+                known_repositories: jobs.known_of(names),
+                make_room: jobs.retention_policies(cluster, names),
+                holder: jobs.holder.clone(),
+                ..settings::backup_options(cluster, jobs.spool.clone())
+            },
+            options: self.options.clone(),
+        })
+    }
+}
+
+impl CaptureOwner for ConfiguredCapture {
+    async fn prepare_job(&self) -> Result<CaptureJob, String> {
+        self.make_job()
+            .await
+            .map_err(|failure| self.explain_failure(&failure.error, &failure.advice))
+    }
+
+    async fn digest_inputs(&self) -> Option<u64> {
+        let ClusterSettings { tls, password_file, .. } = &self.cluster;
+        let mut digest = DefaultHasher::new();
+        for file in [&tls.ca, &tls.cert, &tls.key, password_file].into_iter().flatten() {
+            std::fs::read(file).ok()?.hash(&mut digest);
+        }
+        Some(digest.finish())
+    }
+
+    async fn open_repository(&self) -> Option<(Repository, ClusterName)> {
+        Some((self.jobs.open(&self.repository).await.ok()??, self.cluster.name.clone()))
+    }
+
+    fn explain_failure(&self, error: &str, advice: &Advice) -> String {
+        match in_settings(advice) {
+            help if help.is_empty() => error.to_owned(),
+            help => format!("{error}; {help}"),
+        }
+    }
+
+    fn report_event(&self, text: &str, is_warning: bool) {
+        let (cluster, repository) = (&self.cluster.name, &self.repository);
+        match is_warning {
+            true => tracing::warn!(%cluster, repository, "history: {text}"),
+            false => tracing::info!(%cluster, repository, "history: {text}"),
+        }
+    }
+
+    fn show_summary(&self, summary: CaptureSummary) {
+        (self.listener)(&self.repository, CaptureUpdate::State(summary));
+    }
+}

@@ -1,0 +1,64 @@
+//! The metrics of captures, which `serve` and the operator have alike.
+
+use super::plain;
+use crate::capture::CaptureSummary;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{family::Family, gauge::Gauge},
+    registry::Registry,
+};
+use std::{fmt::Debug, hash::Hash};
+
+/// Reads the value of a gauge, which has no series while that is unknown.
+type ReadValue = fn(&CaptureSummary) -> Option<i64>;
+
+const GAUGES: [(&str, &str, ReadValue); 9] = [
+    (
+        "history_recoverable_until_timestamp_seconds",
+        "The latest moment that history can restore; 0 if none is known",
+        |of| Some(of.recorded.unwrap_or_default().latest.map_or(0, |at| at.time.as_second())),
+    ),
+    ("history_earliest_timestamp_seconds", "The earliest moment that history can restore", |of| {
+        Some(of.recorded?.earliest?.time.as_second())
+    }),
+    ("history_revision", "The latest revision that history can restore", |of| {
+        Some(of.recorded?.latest?.revision.0)
+    }),
+    ("history_timeline", "The timeline of the latest revision", |of| {
+        of.recorded?.timeline.map(i64::from)
+    }),
+    ("history_holes", "Ranges of revisions that were never recorded", |of| {
+        of.recorded?.holes.try_into().ok()
+    }),
+    ("history_damaged_ranges", "Ranges of revisions that are noted as damaged", |of| {
+        of.recorded?.damaged_ranges.try_into().ok()
+    }),
+    ("history_unproved_revisions", "Revisions that no verification has proved", |of| {
+        of.recorded?.unproved_revisions.try_into().ok()
+    }),
+    ("history_spool_bytes", "What waits for the store", |of| of.spool_bytes.try_into().ok()),
+    ("history_segment_age_seconds", "How long changes are meant to wait at most", |of| {
+        of.segment_age.as_secs().try_into().ok()
+    }),
+];
+
+/// The gauges of all captures, each of which has labels of the type `L`.
+#[derive(Debug)]
+pub struct HistoryMetrics<L>(Vec<(Family<L, Gauge>, ReadValue)>);
+
+impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static> HistoryMetrics<L> {
+    /// Adds the gauges to a registry.
+    pub fn register(registry: &mut Registry) -> Self {
+        Self(GAUGES.map(|(name, help, read)| (plain(registry, name, help), read)).into())
+    }
+
+    /// Shows the state of a capture, or removes the series of one that has ended.
+    pub fn show_capture(&self, labels: &L, summary: Option<&CaptureSummary>) {
+        for (family, read) in &self.0 {
+            match summary.and_then(read) {
+                Some(value) => _ = family.get_or_create(labels).set(value),
+                None => _ = family.remove(labels),
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! A point of history, restored while history goes on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Identity, Run, S3, until};
+
+use crate::{Scene, WatchedRun, lifeboat};
+
+/// Goal: a continued run and hosts that pull restore the planned revision, and raise it alike. Method: the run is killed
+/// while it fetches; then the mark is moved, and more history is recorded.
+#[test]
+fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
+    let s3 = S3::start();
+    let is_stalled = Arc::new(AtomicBool::new(false));
+    let proxy = FaultProxy::at(scene.hosts.gateway(), s3.endpoint(), {
+        let is_stalled = Arc::clone(&is_stalled);
+        move |request| match request.is("GET", "/db.") && is_stalled.load(Ordering::SeqCst) {
+            true => Fault::Stall,
+            false => Fault::Pass,
+        }
+    });
+    let repo = s3.url_through(&proxy.url(), "etcd");
+    let history = |words: &[&str]| {
+        let mut command = lifeboat().command(["history"]);
+        command.args(words).args(["--cluster", "prod", "--repo", &repo]);
+        command.envs(s3.env(Identity::Admin)).env("LIFEBOAT_SPOOL_DIR", scene.hosts.folder());
+        command
+    };
+    let recover = |verb: &str, more: &str| {
+        let mut command =
+            scene.recover(verb, ["--pull", "--backup", &repo, "--at", "mark:good", more]);
+        command.envs(s3.env(Identity::Admin));
+        command
+    };
+    let write_and_mark = |generation: &str, mark: &str| {
+        scene.write_generation(generation);
+        Run::of(&mut history(&["mark", mark])).ok();
+        scene.client().revision()
+    };
+    let mut capture = WatchedRun::start(
+        history(&["capture", "--segment-age", "1s"]).args(scene.cluster.connection_flags()),
+    );
+    capture.wait_for(|line| line.contains("made the base")).unwrap();
+    let (good, recorded) = (write_and_mark("wanted", "good"), write_and_mark("wrong", "bad"));
+
+    let script = Run::of(&mut recover("plan", "--as-shell")).ok();
+    let raised = format!("{good}, raised by 1000000001 to {}", recorded + 1_000_000_000);
+    assert!(script.stdout.contains(&raised), "{script}");
+    let export = script.stdout.lines().find(|line| line.contains("lifeboat export"));
+    assert!(export.is_some_and(|line| line.ends_with(&format!("@{good}"))), "{script}");
+
+    is_stalled.store(true, Ordering::SeqCst);
+    let before = proxy.seen().len();
+    let mut run = WatchedRun::start(&mut recover("run", "--even-though-healthy"));
+    let fetches = || {
+        proxy.seen()[before..].iter().any(|(request, _)| request.is("GET", "/db.")).then_some(())
+    };
+    until("the fetch", fetches, || format!("{:?}", proxy.seen()));
+    run.kill();
+    let holds =
+        proxy.seen().into_iter().filter(|(request, _)| request.is("PUT", "/marks/restore-"));
+    assert!(holds.count() >= 2, "the point is held by the plan, and not only by the fetch");
+    is_stalled.store(false, Ordering::SeqCst);
+    Run::of(&mut history(&["mark", "good", "--remove"])).ok();
+    write_and_mark("later", "good");
+    capture.kill();
+
+    Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["going on with run"]);
+    scene.assert_serves_old_data("wanted");
+    assert!(scene.client().revision() >= recorded + 1_000_000_000);
+}

@@ -1,0 +1,160 @@
+//! Chooses the point of a store that a restore takes.
+//!
+//! Where history is recorded, `latest` moves with every write. The choice is therefore kept in the status: for some minutes
+//! while it waits for its confirmation, and for good once it is checked.
+
+use super::decide::{ResolvedSource, SOURCE_REFRESH_INTERVAL, SourceError};
+use crate::{
+    api::{EtcdRestore, RestorePhase, RestoreSource, RestoredHistory, RestoredMember, StorePoint},
+    conditions::whole_seconds,
+    context::OperatorContext,
+    failure::{ConditionReason, Failure},
+    help::in_objects,
+    secrets,
+};
+use advice::{Explain, FailureKind};
+use codec::{CodecError, Identities};
+use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
+use jiff::Timestamp;
+use kube::ResourceExt;
+use repository::{Manifest, Repository, RepositoryError};
+use std::sync::mpsc;
+use units::Revision;
+
+pub(super) async fn resolve_point(
+    context: &OperatorContext,
+    restore: &EtcdRestore,
+    asked: StorePoint,
+) -> Result<ResolvedSource, SourceError> {
+    let (status, now) = (restore.status.clone().unwrap_or_default(), Timestamp::now());
+    let is_confirmed = status.phase == Some(RestorePhase::Checking);
+    let kept = status.history.filter(|kept| {
+        kept.asked == asked
+            && (is_confirmed
+                || now.duration_since(kept.chosen_at.0).unsigned_abs() < SOURCE_REFRESH_INTERVAL)
+    });
+    let at = kept.as_ref().map_or(&asked.at, |kept| &kept.point);
+    let at: RestorePoint = at.parse().map_err(|error| refuse_field("at", &error))?;
+    let access = open_history(context, restore, &asked).await?;
+    let (warn, warnings) = mpsc::channel();
+    let chosen = access.choose_point(&at, now, &|warning| _ = warn.send(warning)).await;
+    let chosen = chosen.map_err(|error| classify_error(&error))?;
+    check_decryptable(&chosen.backup.manifest, &access.identities, &asked.name)?;
+    if is_confirmed && kept.is_none() {
+        // Nobody has to take the hold back, however the restore ends: it expires.
+        access.hold_point(&chosen).await;
+    }
+    let history = kept.or_else(|| {
+        let inexact = (!chosen.is_exact).then(|| format!("this is the nearest point before {at}"));
+        (chosen.recorded > Revision::UNSET).then(|| RestoredHistory {
+            asked: asked.clone(),
+            chosen_at: whole_seconds(now),
+            point: chosen.to_fixed_point().to_string(),
+            time: chosen.replay.as_ref().map(|replay| whole_seconds(replay.received)),
+            recorded_revision: chosen.recorded,
+            warnings: inexact.into_iter().chain(warnings.try_iter()).collect(),
+        })
+    });
+    Ok(describe_source(&chosen, asked, history))
+}
+
+async fn open_history(
+    context: &OperatorContext,
+    restore: &EtcdRestore,
+    point: &StorePoint,
+) -> Result<HistoryAccess, SourceError> {
+    let namespace = restore.namespace().unwrap_or_default();
+    let place = secrets::resolve_store_with_keys(context, &namespace, &point.name).await?;
+    let cluster = point.cluster.parse().map_err(|error| refuse_field("cluster", &error))?;
+    let repository =
+        Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error))?;
+    Ok(HistoryAccess {
+        repository,
+        cluster,
+        identities: place.identities,
+        spool_dir: context.settings.spool.clone(),
+    })
+}
+
+fn describe_source(
+    chosen: &ChosenPoint,
+    asked: StorePoint,
+    history: Option<RestoredHistory>,
+) -> ResolvedSource {
+    let id = chosen.backup.id().to_string();
+    let at = history.as_ref().map_or(&id, |history| &history.point).clone();
+    let members = chosen.backup.manifest.etcd.members.iter().map(|member| RestoredMember {
+        name: member.name.clone(),
+        peer_urls: member.peer_urls.clone(),
+    });
+    ResolvedSource {
+        source: RestoreSource {
+            store: Some(StorePoint { at, ..asked }),
+            ..RestoreSource::default()
+        },
+        backup: Some(id),
+        revision: Some(chosen.revision()),
+        members: members.collect(),
+        fallen: chosen
+            .fallen
+            .as_ref()
+            .map(|fallen| format!("{fallen}; {}", in_objects(&fallen.advice()))),
+        history,
+    }
+}
+
+fn refuse_field(field: &str, error: &(dyn std::error::Error + 'static)) -> SourceError {
+    SourceError::Permanent(Failure::of_setting(
+        &format!("spec.source.store.{field}"),
+        error,
+        "make an EtcdRestore with another",
+    ))
+}
+
+/// Tells a point that is not there from a store or a key that may still come.
+fn classify_error(error: &HistoryError) -> SourceError {
+    let command = match error {
+        HistoryError::Find(_) => "lifeboat list",
+        HistoryError::NoHistory { .. }
+        | HistoryError::NoSuchPoint { .. }
+        | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => "lifeboat history status",
+        HistoryError::Codec(CodecError::NotForUs { .. }) => {
+            return Failure { reason: ConditionReason::KeyMissing, ..Failure::caused_by(error) }
+                .into();
+        }
+        HistoryError::Repository(_) => return Failure::caused_by(error).into(),
+        _ if error.kind() == FailureKind::Damaged => {
+            return SourceError::Permanent(Failure::caused_by(error));
+        }
+        _ => return Failure::caused_by(error).into(),
+    };
+    let remedy = format!("make an EtcdRestore of another; `{command}` shows what is in the store");
+    SourceError::Permanent(Failure {
+        reason: ConditionReason::BackupMissing,
+        ..Failure::of_setting("spec.source", error, remedy)
+    })
+}
+
+/// Checks that one of the store's keys can decrypt the backup, while etcd is still running.
+fn check_decryptable(
+    manifest: &Manifest,
+    identities: &Identities,
+    store: &str,
+) -> Result<(), Failure> {
+    let Some(encryption) = &manifest.encryption else { return Ok(()) };
+    let ours = identities.recipients().keys();
+    if encryption.recipients.iter().any(|recipient| ours.contains(recipient)) {
+        return Ok(());
+    }
+    let recipients = encryption.recipients.join(", ");
+    Err(Failure {
+        reason: ConditionReason::KeyMissing,
+        ..Failure::settings(
+            format!(
+                "backup {} is encrypted to {recipients}, and no such key is known",
+                manifest.id
+            ),
+            format!("name its private key in spec.encryption.identities of BackupStore {store:?}"),
+        )
+    })
+}

@@ -1,0 +1,44 @@
+//! The section `history` of a cluster, as a capture takes it.
+
+use crate::{ClusterSettings, HistorySettings, Span};
+use data_dir::StoppedMember;
+use history::capture::CaptureOptions;
+use repository::retention::Size;
+
+impl ClusterSettings {
+    /// The name of the repository that gets the cluster's history, if any is recorded.
+    pub fn history_repository(&self) -> Option<&str> {
+        self.history.as_ref()?.repository.as_ref().or(self.repositories.first()).map(String::as_str)
+    }
+}
+
+impl HistorySettings {
+    /// The options of the capture. Whether they are in their ranges is part of the check of the settings.
+    pub fn to_capture_options(&self) -> CaptureOptions {
+        CaptureOptions {
+            segment_age: self.segment_age.0,
+            hash_every: self.hash_every.0,
+            base_every: self.base_every.0,
+            spool_bytes_max: self.max_spool_size.bytes(),
+            member: self
+                .fill_from
+                .as_ref()
+                .map(|dir| StoppedMember::new(dir, self.wal_dir.clone())),
+        }
+    }
+}
+
+impl Default for HistorySettings {
+    fn default() -> Self {
+        let options = CaptureOptions::default();
+        Self {
+            repository: None,
+            segment_age: Span(options.segment_age),
+            hash_every: Span(options.hash_every),
+            base_every: Span(options.base_every),
+            max_spool_size: Size::new(options.spool_bytes_max),
+            fill_from: None,
+            wal_dir: None,
+        }
+    }
+}
