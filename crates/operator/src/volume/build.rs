@@ -251,7 +251,12 @@ impl VolumeBuilder<'_> {
             }
             SnapshotSource::Object { store, path } => {
                 let from = FetchFrom::Object { store: store.clone(), path: path.clone() };
-                Ok(fetch(&from, self.identities, spool, &Watcher::none()).await?)
+                let watcher = Watcher::new(|event| {
+                    if let backup::Event::LeftOut(left) = event {
+                        eprintln!("note: {left}");
+                    }
+                });
+                Ok(fetch(&from, self.identities, spool, &watcher).await?)
             }
         }
     }
