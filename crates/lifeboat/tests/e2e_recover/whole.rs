@@ -60,12 +60,12 @@ fn all_members_of_3_4_are_lost_and_one_command_brings_them_back() {
     std::fs::copy("/usr/bin/zstd", scene.hosts[0].path("/usr/bin/zstd")).unwrap();
     scene.hosts[0].write_script(
         "/usr/local/bin/zstd",
-        "#!/bin/sh\n/usr/bin/zstd \"$@\" | tee /root/unpacked\n",
+        "#!/bin/sh\n/usr/bin/zstd \"$@\" | tee /var/tmp/unpacked\n",
     );
     scene.hosts[1].write_script("/usr/local/bin/zstd", "#!/bin/sh\nhead -c 1000; exit 1\n");
 
     let run = Run::of(&mut scene.recover("run", ["--bump-revision", "0"])).ok();
-    scene.hosts[0].ssh("cmp /root/unpacked /var/lib/lifeboat/bin/* && rm /root/unpacked");
+    scene.hosts[0].ssh("cmp /var/tmp/unpacked /var/lib/lifeboat/bin/* && rm /var/tmp/unpacked");
     assert!(run.stdout.contains(&hash.hash.to_string()), "{run}\n{hash:?}");
     scene.assert_serves_backup();
     assert_eq!(scene.cluster.client().common_hashkv(scene.revision).hash, hash.hash);
