@@ -436,16 +436,14 @@ def can_drop_caches():
     return not SMOKE and os.access("/proc/sys/vm/drop_caches", os.W_OK)
 
 
-def bench(options):
-    """Returns the rows of the table."""
-    rows = []
+def bench(options) -> Generator["Row", None, None]:
+    """Measures the rows of the table, one after the other."""
     for size in options.sizes:
         data = Data(size)
         with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as work:
             wanted = [case for case in cases(data, work, options) if not options.only or case.name in options.only]
             for case in wanted:
-                rows.append(Row(data, case, *measure(case, data, work, options.runs)))
-    return rows
+                yield Row(data, case, *measure(case, data, work, options.runs))
 
 
 # --- telling
@@ -584,10 +582,14 @@ def main():
     CACHE.mkdir(parents=True, exist_ok=True)
     disk = limits.describe_disk(CACHE)
     say(f"disk: {disk}")
-    rows = bench(options)
+    rows = []
+    for row in bench(options):
+        rows.append(row)
+        # A bench that is interrupted keeps what it has measured.
+        if not options.no_write:
+            PAGE.write_text(page(rows, disk))
     print(table(rows))
     if not options.no_write:
-        PAGE.write_text(page(rows, disk))
         say("wrote docs/performance.md")
 
 
