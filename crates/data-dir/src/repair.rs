@@ -101,10 +101,13 @@ pub fn repair(
     }
     let mut exchange = Exchange::begin(&folders, replaced)?;
     let (path, mut file) = exchange.create(&MemberFile::database())?;
+    let unwritten = |source| OfflineError::Write { path: path.clone(), source };
+    let syncing = durable::BackgroundSync::start([&file]).map_err(unwritten)?;
     write_database(member, &database, &mut file, &path, interrupted)?;
     Snapshot::of_file(&path, &file)
         .and_then(|built| built.check_records(on_finding))
         .map_err(OfflineError::Unsound)?;
+    syncing.finish().map_err(unwritten)?;
     new_log.iter().try_for_each(|log| log.write(&mut exchange))?;
     exchange.keep_old_files()?;
     // A full disk gets the room of the old files back only when nobody has them mapped.

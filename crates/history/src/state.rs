@@ -120,8 +120,12 @@ impl ReplayedDatabase {
             let checking = scope.spawn(|| check(&self));
             let compact = || Self::write(&self.db(), Some(compact_to), &self.dir, |_| Ok(()));
             let compacted = (compact_to.0 > self.compact_revision()?).then(compact).transpose()?;
-            let digests = Snapshot::of_temporary(name, &compacted.as_ref().unwrap_or(&self).file)?
-                .digests_with_trailer()?;
+            let (file, failed) =
+                (&compacted.as_ref().unwrap_or(&self).file, HistoryError::of_spool(&self.dir));
+            // This file becomes a member's database, so it goes to the disk while it is hashed.
+            let syncing = durable::BackgroundSync::start([file]).map_err(&failed)?;
+            let digests = Snapshot::of_temporary(name, file)?.digests_with_trailer()?;
+            syncing.finish().map_err(failed)?;
             Ok::<_, HistoryError>((
                 checking.join().expect("the check does not panic")?,
                 compacted,
