@@ -138,8 +138,15 @@ impl Capture<'_> {
         }
         // It is opened each time, so that nothing is written to where a disk is no longer mounted.
         let repository = self.open_history().await?.repository;
+        // The spool may have segments for another repository that has had this URL.
+        let mut own = Vec::new();
+        for names in names.chunk_by(|first, second| first.timeline == second.timeline) {
+            if repository.has_timeline(&self.job.cluster, names[0].timeline).await? {
+                own.extend(names);
+            }
+        }
         // They go one after the other, so that the repository never shows a gap that is no hole.
-        for name in &names {
+        for name in own {
             let stored =
                 repository.write_segment(&self.job.cluster, &self.spool.read(name)?).await?;
             self.spool.remove(name)?;

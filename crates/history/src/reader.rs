@@ -41,6 +41,9 @@ pub(crate) struct ChangeReader {
 pub(crate) struct ReadSummary {
     /// The answers for revisions that were read.
     pub(crate) checkpoints: Vec<Checkpoint>,
+    /// How far the cluster had compacted. Answers that were stored after the last revision do not count, so that hosts which
+    /// replay one point at different times build the same.
+    pub(crate) compacted: Revision,
     /// When users or roles last changed, before the last revision.
     pub(crate) auth_changed: Timestamp,
     /// The checksum of the revision before the first, and the segment that has it.
@@ -221,7 +224,13 @@ impl ChangeReader {
             let is_on_the_way = |checkpoint: &Checkpoint| {
                 after.0 < checkpoint.revision && checkpoint.revision <= last.0
             };
-            summary.checkpoints.extend(content.checkpoints.into_iter().filter(is_on_the_way));
+            for checkpoint in content.checkpoints.into_iter().filter(is_on_the_way) {
+                if index.after < last {
+                    summary.compacted =
+                        summary.compacted.max(Revision(checkpoint.compact_revision));
+                }
+                summary.checkpoints.push(checkpoint);
+            }
         }
         if !missing.is_empty() {
             let cause =

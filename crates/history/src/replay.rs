@@ -116,12 +116,10 @@ fn finish_point(
     base: &Manifest,
     name: &std::path::Path,
 ) -> Result<FetchedPoint, HistoryError> {
-    let compacted = summary.checkpoints.iter().map(|checkpoint| checkpoint.compact_revision).max();
     let guessed_leases = database.guessed_leases;
-    let (checked, snapshot) =
-        database.into_snapshot(Revision(compacted.unwrap_or(0)), name, |database| {
-            check_newest_answers(database, &summary.checkpoints, base.id)
-        })?;
+    let (checked, snapshot) = database.into_snapshot(summary.compacted, name, |database| {
+        check_newest_answers(database, &summary.checkpoints, base.id)
+    })?;
 
     let (mut warnings, has_old_auth) = (summary.damage, summary.auth_changed > base.started);
     if has_old_auth {

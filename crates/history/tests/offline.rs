@@ -349,6 +349,8 @@ async fn compactions_are_repeated_and_what_they_hide_from_every_hash_is_not_call
             "proved revisions 451 to 600"
         ]
     );
+    // An answer that comes later does not change what a point is.
+    archive.store_compacted(600, 600, 590).await;
     let restored = archive.restore("latest").await.unwrap();
     assert_eq!(restored.survey().meta.compact_revision(), Some(490));
     assert_eq!(restored.live_keys().unwrap(), archive.last_state.live_keys().unwrap());

@@ -153,7 +153,9 @@ impl Recording<'_> {
         };
         let stored = store_base(&backup, self.wait_for_end()).await;
         // Another writer's backup may be the base that is needed, which the next survey shows.
-        if stored.as_ref().is_err_and(|error| error.kind() == FailureKind::Lease) {
+        if stored.as_ref().is_err_and(|error| {
+            matches!(error.kind(), FailureKind::Lease | FailureKind::Interrupted)
+        }) {
             return Some(());
         }
         if let Some(manifest) = capture.report(CaptureActivity::Base, stored) {

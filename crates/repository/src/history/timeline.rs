@@ -58,7 +58,24 @@ impl TimelineStart {
     }
 }
 
+fn timeline_path(cluster: &ClusterName, id: TimelineId) -> String {
+    format!("{}timelines/{:04}.json", history_folder(cluster), id.number)
+}
+
 impl Repository {
+    /// Whether the timeline is one of this repository.
+    pub async fn has_timeline(
+        &self,
+        cluster: &ClusterName,
+        id: TimelineId,
+    ) -> Result<bool, RepositoryError> {
+        match read_json::<TimelineStart>(self.store(), &timeline_path(cluster, id)).await {
+            Ok(start) => Ok(start.id == id),
+            Err(RepositoryError::Store(error)) if !error.is_not_found() => Err(error.into()),
+            Err(_) => Ok(false),
+        }
+    }
+
     /// Begins a timeline. Of two who begin the same number, both get that of the first.
     pub async fn begin_timeline(
         &self,
@@ -66,7 +83,7 @@ impl Repository {
         start: &TimelineStart,
     ) -> Result<TimelineStart, RepositoryError> {
         let guard = serde_json::json!({"format": 2, "note": "This cluster has history, which needs its backups."});
-        let path = format!("{}timelines/{:04}.json", history_folder(cluster), start.id.number);
+        let path = timeline_path(cluster, start.id);
         for (path, json) in [
             (&format!("{cluster}/keep/{GUARD_PIN}.json"), guard),
             (&path, serde_json::json!(start)),
