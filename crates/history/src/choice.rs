@@ -1,11 +1,14 @@
 //! Chooses the backup, and the history on top of it, that come nearest to a point without passing it.
 
-use crate::{HistoryAccess, HistoryError, RestorePoint};
+use crate::{
+    HistoryAccess, HistoryError, RestorePoint,
+    doubts::{describe_gaps, list_doubts},
+};
 use data_dir::HistoryPoint;
 use jiff::Timestamp;
 use repository::{
     BackupId, RepositoryError,
-    history::{HistoryCatalog, HistoryStatus, Hole, RevisionRange, Stretch, TimelineId, Verdict},
+    history::{HistoryCatalog, HistoryStatus, RevisionRange, Stretch, TimelineId, Verdict},
     listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
@@ -139,12 +142,22 @@ impl HistoryAccess {
             (Some(target), _) => self.choose_nearest(target, &listing, &stretches, now).await?,
             (None, _) => {
                 self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
-                    status.holes().for_each(|hole| warn(describe_hole(hole, point)));
+                    status
+                        .timelines
+                        .iter()
+                        .flat_map(|timeline| {
+                            describe_gaps(
+                                timeline,
+                                RevisionRange { after: Revision::UNSET, last: Revision::MAX },
+                            )
+                        })
+                        .for_each(warn);
                 })?
             }
         };
         chosen.recorded = catalog.highest_revision();
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
+        self.describe_other_keys(&chosen, &catalog).await.into_iter().for_each(warn);
         Ok(chosen)
     }
 
@@ -336,41 +349,4 @@ impl HistoryAccess {
             FoundBackup { backup, is_exact: true, skipped: Vec::new(), fallen: None, next: None };
         Ok(ChosenPoint { replay: Some(replay), ..ChosenPoint::of_backup(found) })
     }
-}
-
-/// Says where the point that was meant may not be the one that was chosen.
-fn list_doubts(point: &RestorePoint, chosen: &ChosenPoint, status: &HistoryStatus) -> Vec<String> {
-    let (mut doubts, is_latest) = (Vec::new(), *point == RestorePoint::Latest);
-    let Some(replay) = &chosen.replay else { return doubts };
-    for timeline in &status.timelines {
-        if timeline.id == replay.timeline {
-            let holes = timeline.holes.iter().filter(|hole| match point.names_key() {
-                true => hole.after.revision >= replay.revision,
-                false => hole.after.revision == replay.revision && (is_latest || !chosen.is_exact),
-            });
-            doubts.extend(holes.map(|hole| describe_hole(hole, point)));
-        } else if let Some(end) = timeline.stretches.last().map(|last| last.until)
-            && (is_latest && end.time > replay.until
-                || end.revision > replay.revision
-                    && matches!(
-                        point,
-                        RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Revision(_))
-                    )
-                    && timeline.id < replay.timeline)
-        {
-            let (taken, other) = (replay.timeline.number, timeline.id.number);
-            doubts.push(format!("this is timeline {taken}, but timeline {other} goes up to {end}; that is the point time:{}", end.time));
-        }
-    }
-    doubts
-}
-
-fn describe_hole(hole: &Hole, point: &RestorePoint) -> String {
-    let doubt = if point.names_key() { "; the change that you mean may lie there" } else { "" };
-    let cure = if hole.is_damage {
-        ""
-    } else {
-        "; `lifeboat history fill` reads what is missing from a member's log"
-    };
-    format!("{hole}{doubt}{cure}")
 }

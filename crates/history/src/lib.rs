@@ -17,6 +17,7 @@ mod chain;
 mod changes;
 mod choice;
 mod content;
+mod doubts;
 mod error;
 mod fill;
 mod fixed_point;

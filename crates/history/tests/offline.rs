@@ -12,7 +12,8 @@ use history::{
 use jiff::Timestamp;
 use repository::{
     Repository,
-    history::{AuthState, BlockIndex, Mark, SegmentName, TimelineId, TimelineStart},
+    copy::{CopyOptions, CopyStorage},
+    history::{AuthState, BlockIndex, HistoryCopy, Mark, SegmentName, TimelineId, TimelineStart},
     prune::{PruneOptions, PrunePlan},
     retention::Policy,
 };
@@ -178,6 +179,13 @@ impl Archive {
 
     async fn choose(&self, point: &str) -> Result<ChosenPoint, HistoryError> {
         self.access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await
+    }
+
+    async fn list_warnings(&self, point: &str) -> String {
+        let warnings = std::sync::Mutex::new(Vec::new());
+        let warn = |warning| warnings.lock().unwrap().push(warning);
+        self.access.choose_point(&point.parse().unwrap(), Timestamp::now(), &warn).await.unwrap();
+        warnings.into_inner().unwrap().join("\n")
     }
 
     async fn restore(&self, point: &str) -> Result<Snapshot<Verified>, HistoryError> {
@@ -385,6 +393,9 @@ async fn pruning_keeps_the_span_the_marks_and_what_a_restore_holds() {
     }
     assert_eq!(archive.access.read_status().await.unwrap().holes().count(), 0);
 
+    assert!(archive.list_warnings("revision:405").await.contains("pruned between revision 380"));
+    assert_eq!(archive.list_warnings("revision:380").await, "");
+
     repository.remove_mark(cluster, &name).await.unwrap();
     assert_eq!(archive.prune(1, None, now + jiff::SignedDuration::from_hours(25)).await, [580]);
     assert_eq!(archive.access.read_status().await.unwrap().segments, 3);
@@ -485,4 +496,45 @@ async fn a_cluster_that_went_back_is_not_the_latest_until_it_is_said_to_have_beg
         .await
         .unwrap();
     assert_eq!(archive.reach("latest").await, 360);
+}
+
+#[tokio::test]
+async fn a_gap_after_the_change_of_a_key_and_other_recipients_are_warned_of() {
+    let mut archive = Archive::new("3.6.14").await;
+    archive.falsify(370);
+    archive.store(360, 400).await;
+    archive.target.encoding.recipients =
+        age::x25519::Identity::generate().to_public().to_string().parse().unwrap();
+    archive.store(400, 450).await;
+    archive.store(500, 600).await;
+    assert_eq!(archive.list_warnings("before:false@450").await, "");
+    assert!(archive.list_warnings("before:false@451").await.contains("may lie there"));
+    assert!(archive.list_warnings("revision:401").await.contains("other recipients"));
+}
+
+#[tokio::test]
+async fn open_history_is_not_copied_beside_encrypted_backups() {
+    let (mut from, to) = (Archive::new("3.6.14").await, Archive::new("3.6.14").await);
+    from.target.encoding = Encoding::default();
+    from.store(360, 400).await;
+    let backup::Options { holder, terms, clock, .. } = Default::default();
+    let options = CopyOptions {
+        storage: CopyStorage::AsIs,
+        read_back: false,
+        pins: false,
+        bandwidth: None,
+        holder,
+        terms,
+        clock,
+        progress: Arc::new(drop),
+    };
+    let copy = HistoryCopy {
+        from: &from.access.repository,
+        to: &to.access.repository,
+        cluster: &from.access.cluster,
+        until: Timestamp::MAX,
+        options: &options,
+    };
+    assert!(copy.run().await.unwrap_err().to_string().contains("would not be"));
+    assert_eq!(to.access.read_status().await.unwrap().segments, 0);
 }

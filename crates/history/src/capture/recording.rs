@@ -48,6 +48,7 @@ pub(super) struct Recording<'c> {
     pub(super) capture: &'c Capture<'c>,
     pub(super) timeline: TimelineId,
     pub(super) cluster_id: ClusterId,
+    pub(super) began: Timestamp,
     /// The last revision that the recorder has.
     pub(super) last: watch::Sender<Revision>,
     /// The members that are being watched.
@@ -73,6 +74,7 @@ impl<'c> Recording<'c> {
             capture,
             timeline: start.index.timeline,
             cluster_id: start.cluster_id,
+            began: Timestamp::now(),
             last: watch::Sender::new(start.index.revisions().last),
             watched: RefCell::default(),
             hole_end: Cell::default(),

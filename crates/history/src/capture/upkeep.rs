@@ -31,6 +31,7 @@ enum BaseNeed {
     First,
     Broken,
     Auth,
+    Keys,
     Age,
 }
 
@@ -40,6 +41,7 @@ impl BaseNeed {
             Self::First => "the timeline had none",
             Self::Broken => "history has a hole or is damaged since the last one",
             Self::Auth => "only a snapshot has the new users and roles",
+            Self::Keys => "the last one is encrypted to other recipients",
             Self::Age => "the last one was old",
         }
     }
@@ -119,6 +121,11 @@ impl Recording<'_> {
             Some(BaseNeed::Broken)
         } else if base.started < self.auth_changed.get() {
             Some(BaseNeed::Auth)
+        } else if base.started < self.began
+            && BTreeSet::from_iter(base.expected_db().recipients)
+                != BTreeSet::from_iter(self.capture.job.target.encoding.recipients.keys())
+        {
+            Some(BaseNeed::Keys)
         } else {
             (age > self.capture.job.options.base_every && base.etcd.revision < self.last_revision())
                 .then_some(BaseNeed::Age)

@@ -88,7 +88,7 @@ impl EncodingArgs {
 pub(crate) fn warn_unencrypted(encoding: &Encoding, place: &str) {
     if encoding.recipients.is_empty() {
         info_line!(
-            "note: backups in {place} are not encrypted; a snapshot of a Kubernetes cluster holds all its \
+            "note: what is stored in {place} now is not encrypted; a snapshot of a Kubernetes cluster holds all its \
              Secrets (--recipient)"
         );
     }

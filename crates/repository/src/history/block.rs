@@ -4,6 +4,7 @@
 //! one after the other, and a segment that has lost its end is read up to there.
 
 use super::{RevisionRange, TimelineId};
+use crate::Manifest;
 use bytes::{Buf, BufMut, Bytes};
 use codec::{CodecError, Encoding, Identities, Recipients, decode_block, encode_block};
 use crc32c::crc32c;
@@ -118,7 +119,7 @@ impl Block {
         head.put_u32(index.fingerprint);
         head.put_u32(index.auth.fingerprint);
         head.put_i64(index.auth.changed.as_microsecond());
-        head.put_u32(sum_recipients(&encoding.recipients));
+        head.put_u32(sum_recipients(encoding.recipients.keys()));
         head.put_u32(narrow(content.len())?);
         head.put_u32(narrow(index.times.len())?);
         index.times.iter().for_each(|time| head.put_i64(time.as_microsecond()));
@@ -150,7 +151,14 @@ impl Block {
 
     /// Whether these recipients can read its content, and no others.
     pub(super) fn is_sealed_for(&self, recipients: &Recipients) -> bool {
-        self.content_bytes == 0 || self.recipients_sum == sum_recipients(recipients)
+        self.content_bytes == 0 || self.recipients_sum == sum_recipients(recipients.keys())
+    }
+
+    /// Whether it is encrypted to other recipients than the backup.
+    pub fn has_other_keys(&self, backup: &Manifest) -> bool {
+        self.is_encrypted
+            && self.content_bytes > 0
+            && self.recipients_sum != sum_recipients(backup.expected_db().recipients)
     }
 
     /// Whether both are the same but for their keys, as far as that can be told without any.
@@ -212,8 +220,8 @@ impl Block {
 }
 
 /// age does not show whom it has encrypted to, and rekeying must know which blocks are done. It is 0 only for nobody.
-fn sum_recipients(recipients: &Recipients) -> u32 {
-    let keys = std::collections::BTreeSet::from_iter(recipients.keys());
+fn sum_recipients(keys: Vec<String>) -> u32 {
+    let keys = std::collections::BTreeSet::from_iter(keys);
     if keys.is_empty() { 0 } else { crc32c(String::from_iter(keys).as_bytes()).max(1) }
 }
 

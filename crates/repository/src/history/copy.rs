@@ -82,7 +82,9 @@ impl HistoryCopy<'_> {
                 verdict == Verdict::Damaged && !range.subtract(&proved).is_empty()
             })
             .await?;
-            self.copy_segments(original, &there, revisions, copied).await?;
+            let is_secret =
+                original.bases(&backups).iter().all(|base| base.manifest.encryption.is_some());
+            self.copy_segments(original, &there, revisions, is_secret, copied).await?;
 
             let there = self.list_copies(original).await?;
             let runs = there.runs();
@@ -134,6 +136,7 @@ impl HistoryCopy<'_> {
         original: &TimelineHistory,
         there: &TimelineHistory,
         revisions: RevisionRange,
+        is_secret: bool,
         copied: &mut CopiedHistory,
     ) -> Result<(), RewriteError> {
         let present: BTreeSet<_> =
@@ -148,6 +151,14 @@ impl HistoryCopy<'_> {
             if let CopyStorage::Anew { encoding, identities } = &self.options.storage {
                 blocks = reseal_blocks(name, &blocks, identities, encoding)?;
                 bandwidth = bandwidth.or(encoding.bandwidth.as_ref());
+            } else if is_secret
+                && blocks.iter().any(|block| {
+                    !block.is_encrypted
+                        && !block.index.times.is_empty()
+                        && block.index.revisions().last > revisions.after
+                })
+            {
+                return Err(RewriteError::Exposed { cluster: self.cluster.clone() });
             }
             let copy = self.to.rewrite_segment(self.cluster, &blocks, bandwidth).await?;
             if self.options.read_back {

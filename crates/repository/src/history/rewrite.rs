@@ -15,6 +15,10 @@ pub(super) const LISTINGS_MAX: usize = 10;
 #[expect(missing_docs, reason = "the message of each variant says what it and its fields are")]
 pub enum RewriteError {
     #[error(
+        "the backups of {cluster} in the destination are encrypted, and its history would not be"
+    )]
+    Exposed { cluster: ClusterName },
+    #[error(
         "the destination has another history of {cluster}: its timeline {number} is not this one"
     )]
     OtherHistory { cluster: ClusterName, number: u32 },
@@ -44,6 +48,7 @@ impl RewriteError {
 impl Explain for RewriteError {
     fn kind(&self) -> FailureKind {
         match self {
+            Self::Exposed { .. } => FailureKind::Refused,
             Self::Codec(error) => error.kind(),
             Self::Repository(error) => error.kind(),
             Self::Lease(LeaseError::Store { source, .. }) => source.kind(),
@@ -53,6 +58,7 @@ impl Explain for RewriteError {
 
     fn advice(&self) -> Advice {
         match self {
+            Self::Exposed { .. } => advise!("encrypt the copies" => Recipients),
             Self::OtherHistory { .. } => advise!(
                 "copy into another repository, or the backups alone by `lifeboat copy --no-history`"
             ),

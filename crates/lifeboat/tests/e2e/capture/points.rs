@@ -135,3 +135,12 @@ fn a_hole_is_filled_from_the_log_of_a_running_member() {
         .code_is(1)
         .stderr_has(&["of another cluster"]);
 }
+
+#[test]
+fn a_new_recipient_brings_a_new_base() {
+    let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    for reason in ["the timeline had none", "encrypted to other recipients"] {
+        let recipient = age::x25519::Identity::generate().to_public();
+        RunningCapture::start(&cluster, &format!("--recipient {recipient}")).wait_for_line(reason);
+    }
+}

@@ -1,0 +1,95 @@
+//! Warnings for a point that was chosen: it may not be the one that was meant, or take more keys than its base.
+
+use crate::{ChosenPoint, HistoryAccess, ReplayPlan, RestorePoint};
+use data_dir::HistoryPoint;
+use repository::history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineStatus};
+use units::Revision;
+
+pub(crate) fn list_doubts(
+    point: &RestorePoint,
+    chosen: &ChosenPoint,
+    status: &HistoryStatus,
+) -> Vec<String> {
+    let (mut doubts, after) = (Vec::new(), chosen.revision());
+    let Some(replay) = &chosen.replay else { return doubts };
+    // What was meant may lie anywhere up to this revision.
+    let last = match point {
+        RestorePoint::Past(HistoryPoint::Revision(wanted)) if !chosen.is_exact => {
+            doubts.push(format!(
+                "history does not have revision {wanted}; the nearest before it is {after}"
+            ));
+            *wanted
+        }
+        RestorePoint::Past(HistoryPoint::Time(_)) if !chosen.is_exact => after.saturating_add(1),
+        RestorePoint::Past(past) => past.search_key().map_or(after, |search| search.up_to()),
+        RestorePoint::Latest => Revision::MAX,
+        _ => after,
+    };
+    for timeline in &status.timelines {
+        match timeline.id == replay.timeline {
+            true => doubts.extend(describe_gaps(timeline, RevisionRange { after, last })),
+            false => doubts.extend(describe_other_timeline(timeline, point, replay)),
+        }
+    }
+    doubts
+}
+
+/// Describes the holes and the pruned gaps that begin among these revisions.
+pub(crate) fn describe_gaps(timeline: &TimelineStatus, revisions: RevisionRange) -> Vec<String> {
+    let describe = |at: usize| {
+        let end = Some(timeline.stretches[at].until)
+            .filter(|end| (revisions.after..revisions.last).contains(&end.revision))?;
+        let gap = match timeline.holes.iter().find(|hole| hole.after == end) {
+            Some(hole) if hole.is_damage => hole.to_string(),
+            Some(hole) => {
+                format!("{hole}, which `lifeboat history fill` can read from a member's log")
+            }
+            None => format!(
+                "history is pruned between {end} and {}",
+                timeline.stretches.get(at + 1)?.from
+            ),
+        };
+        Some(format!("{gap}; the point that you mean may lie there"))
+    };
+    (0..timeline.stretches.len()).filter_map(describe).collect()
+}
+
+fn describe_other_timeline(
+    timeline: &TimelineStatus,
+    point: &RestorePoint,
+    replay: &ReplayPlan,
+) -> Option<String> {
+    let end = timeline.stretches.last()?.until;
+    let went_further = timeline.id < replay.timeline && end.revision > replay.revision;
+    let may_be_meant = match point {
+        RestorePoint::Latest => went_further || end.time > replay.until,
+        RestorePoint::Past(HistoryPoint::Revision(_)) => went_further,
+        _ => false,
+    };
+    let (taken, other) = (replay.timeline.number, timeline.id.number);
+    may_be_meant.then(|| format!("this is timeline {taken}, but timeline {other} goes up to {end}; that is the point time:{}", end.time))
+}
+
+impl HistoryAccess {
+    /// Looks at the block with the last revision. If that cannot be read, the replay will say why.
+    pub(crate) async fn describe_other_keys(
+        &self,
+        chosen: &ChosenPoint,
+        catalog: &HistoryCatalog,
+    ) -> Option<String> {
+        let base = &chosen.backup.manifest;
+        let replay =
+            chosen.replay.as_ref().filter(|replay| replay.revision > base.etcd.revision)?;
+        let last = RevisionRange { after: Revision(replay.revision.0 - 1), last: replay.revision };
+        let segment = catalog
+            .timeline(replay.timeline)?
+            .segments
+            .iter()
+            .find(|segment| segment.name.revisions.contains(last))?;
+        let (blocks, _) = self.repository.read_segment(&self.cluster, segment.name).await.ok()?;
+        let block = blocks.iter().find(|block| block.index.revisions().contains(last))?;
+        block.has_other_keys(base).then(|| {
+            format!("history is encrypted to other recipients than backup {}, so it may take an identity for each; `lifeboat rekey --all` makes them the same", base.id)
+        })
+    }
+}
