@@ -68,9 +68,29 @@ struct ReplayEnd {
 }
 
 impl ChainAccess {
-    /// Replays the chain up to a point, or to its end. Returns `None` if the end is asked for and there is nothing to replay,
+    /// Replays the chain up to a point, or as far as it is whole. Returns `None` if the end is asked for and there is nothing to replay,
     /// so that the source is an ordinary snapshot.
     pub async fn fetch_point(
+        &self,
+        at: Option<&HistoryPoint>,
+    ) -> Result<Option<ChainPoint>, HistoryError> {
+        let error = match self.replay_to(at).await {
+            Err(HistoryError::Chain(error)) if at.is_none() => error,
+            replayed => return replayed,
+        };
+        // A broken delta must not keep anybody from the full snapshot and the deltas before it.
+        let reached = match error {
+            ChainError::Gap { missing } => missing.after,
+            ChainError::Damaged { reached, .. } => reached,
+            ChainError::Conflict { .. } => return Ok(None),
+            _ => return Err(error.into()),
+        };
+        let mut point = self.replay_to(Some(&HistoryPoint::Revision(reached))).await?;
+        point.iter_mut().for_each(|point| point.warnings.push(error.to_string()));
+        Ok(point)
+    }
+
+    async fn replay_to(
         &self,
         at: Option<&HistoryPoint>,
     ) -> Result<Option<ChainPoint>, HistoryError> {

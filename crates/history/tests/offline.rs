@@ -503,12 +503,12 @@ async fn a_gap_after_the_change_of_a_key_and_other_recipients_are_warned_of() {
     let mut archive = Archive::new("3.6.14").await;
     archive.falsify(370);
     archive.store(360, 400).await;
+    archive.store(500, 600).await;
+    assert_eq!(archive.list_warnings("before:false@400").await, "");
+    assert!(archive.list_warnings("before:false@401").await.contains("may lie there"));
     archive.target.encoding.recipients =
         age::x25519::Identity::generate().to_public().to_string().parse().unwrap();
     archive.store(400, 450).await;
-    archive.store(500, 600).await;
-    assert_eq!(archive.list_warnings("before:false@450").await, "");
-    assert!(archive.list_warnings("before:false@451").await.contains("may lie there"));
     assert!(archive.list_warnings("revision:401").await.contains("other recipients"));
 }
 

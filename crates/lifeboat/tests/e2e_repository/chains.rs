@@ -101,11 +101,11 @@ fn a_point_of_a_chain_is_found_by_time_or_key_and_replayed_from_the_nearest_snap
 fn a_gap_or_damage_in_a_chain_says_how_far_it_reaches_and_two_pasts_are_refused() {
     let chain = Chain::without(&[LATER_FULLS[0], LATER_FULLS[1], "Incr-00000012"]);
     chain
-        .export("latest")
+        .export("time:2100-01-01")
         .code_is(1)
         .stderr_has(&["no delta has revisions 12 to 16", "revision:11"]);
     assert!(!chain.0.path().join("out.db").exists());
-    chain.assert_gives("revision:11", 11);
+    chain.assert_gives("latest", 11).stderr_has(&["warning: the chain reaches revision 11"]);
 
     for (part, reached) in
         [("Incr-00000007", 6), ("Incr-00000012", 11), ("Incr-00000017", 16), ("Incr-00000022", 26)]
@@ -115,8 +115,12 @@ fn a_gap_or_damage_in_a_chain_says_how_far_it_reaches_and_two_pasts_are_refused(
         flipped[200] ^= 1;
         for spoilt in [&flipped[..], &flipped[..100], &[]] {
             fs::write(chain.find_file(part), spoilt).unwrap();
-            chain.export("latest").code_is(3).stderr_has(&[part, &format!("revision:{reached}")]);
+            chain
+                .export("time:2100-01-01")
+                .code_is(3)
+                .stderr_has(&[part, &format!("revision:{reached}")]);
         }
+        chain.assert_gives("latest", reached).stderr_has(&[part]);
     }
 
     let mut events = chain.read_plain_events();
