@@ -191,7 +191,7 @@ replay,loss` renews only those rows.
   spool is not used. The loss is the age, at that instant, of the oldest acknowledged write above the restored revision. A bucket adds
   the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
 - **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.runs} runs of {scale.seconds} s, in turn. CPU is
-  the share of one core, of all three members together. Neither a base nor HashKV falls into a run.
+  the share of one core, of all three members together. No base falls into a run; the first HashKV may, at its end.
 - **Heap** is the peak of anonymous memory (`RssAnon`). The long replay has values of {SMALL_VALUE_BYTES} bytes, {BATCH} to a revision.
 """
 
