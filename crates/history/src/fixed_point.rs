@@ -1,6 +1,6 @@
 //! A point that is chosen once and restored later, or by several hosts, while history goes on.
 
-use crate::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
+use crate::{ChosenPoint, HistoryAccess, HistoryError, ReplayPlan, RestorePoint};
 use jiff::Timestamp;
 use repository::{
     BackupId,
@@ -24,9 +24,12 @@ impl HistoryAccess {
     /// Keeps pruning away from a point of history for a day, or until the returned mark is removed. Who may only read the
     /// repository gets none, and restores all the same.
     pub async fn hold_point(&self, chosen: &ChosenPoint) -> Option<PinName> {
-        let replay = chosen.replay.as_ref()?;
+        self.hold_replay(chosen.backup.id(), chosen.replay.as_ref()?).await
+    }
+
+    pub(crate) async fn hold_replay(&self, base: BackupId, replay: &ReplayPlan) -> Option<PinName> {
         let point = Mark::new(replay.timeline, replay.revision, Timestamp::now());
-        self.repository.hold_history(&self.cluster, chosen.backup.id(), point).await.ok()
+        self.repository.hold_history(&self.cluster, base, point).await.ok()
     }
 
     pub(crate) async fn choose_fixed(

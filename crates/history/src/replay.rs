@@ -7,10 +7,9 @@ use crate::{
 use backup::{Event, Watcher, fetch};
 use data_dir::GUESSED_TTL_SECONDS;
 use etcd_schema::{Crc32c, RecordRevision, bucket};
-use jiff::Timestamp;
 use repository::{
     Manifest,
-    history::{Mark, RevisionRange, TimelineId},
+    history::{RevisionRange, TimelineId},
 };
 use snapshot::{DigestRule, Fetched, Snapshot, Verified};
 use std::path::PathBuf;
@@ -46,10 +45,9 @@ impl HistoryAccess {
             });
         };
         // Who may only read the repository must be able to restore too, so a hold that fails stops nothing.
-        let point = Mark::new(plan.timeline, plan.revision, Timestamp::now());
-        let hold = self.repository.hold_history(&self.cluster, base.id, point).await;
+        let hold = self.hold_replay(base.id, plan).await;
         let replayed = self.replay(base, plan.timeline, plan.revision, watcher).await;
-        if let Ok(hold) = hold {
+        if let Some(hold) = hold {
             // One that is left behind expires.
             let _ = self.repository.remove_mark(&self.cluster, &hold).await;
         }

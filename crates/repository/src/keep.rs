@@ -12,7 +12,7 @@ use crate::{
     history::GUARD_PIN,
     layout::backup_folder,
     manifest::manifest_generation,
-    repository::{FORMAT, Repository, RepositoryError, create_json, read_json},
+    repository::{FORMAT, Repository, RepositoryError, create_json, delete_existing, read_json},
 };
 use futures::stream::{self, StreamExt};
 use jiff::Timestamp;
@@ -131,14 +131,9 @@ impl Repository {
         cluster: &ClusterName,
         name: &PinName,
     ) -> Result<(), RepositoryError> {
-        let path = pin_path(cluster, name);
-        match self.store().size(&path).await {
-            Ok(_) => Ok(self.store().delete(&path).await?),
-            Err(StoreError::NotFound { .. }) => {
-                Err(RepositoryError::NoSuchPin { cluster: cluster.clone(), name: name.to_string() })
-            }
-            Err(error) => Err(error.into()),
-        }
+        let absent =
+            RepositoryError::NoSuchPin { cluster: cluster.clone(), name: name.to_string() };
+        delete_existing(self.store(), &pin_path(cluster, name), absent).await
     }
 
     /// All pins of a cluster, sorted by name.

@@ -24,7 +24,7 @@ use crate::{
     history::{OldHistory, plan_retention},
     lease::read_current_claim,
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
-    repository::{FORMAT, Repository, RepositoryError, create_json},
+    repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
 use futures::stream::{self, StreamExt};
@@ -284,12 +284,9 @@ impl PrunePlan {
 
     async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
         for path in &self.history_notes {
-            match create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
+            create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
                 .await
-            {
-                Err(error) if !error.is_exists() => return Err(error.into()),
-                _ => {}
-            }
+                .or_else(accept_existing)?;
         }
         Ok(())
     }

@@ -360,6 +360,24 @@ pub(crate) async fn create_json(
     store.create(path, json.into()).await
 }
 
+/// Takes an object that is there already for one that was created.
+pub(crate) fn accept_existing(error: StoreError) -> Result<(), StoreError> {
+    if error.is_exists() { Ok(()) } else { Err(error) }
+}
+
+/// Deletes an object, or fails with `absent`. Stores themselves do not tell whether there was anything to delete.
+pub(crate) async fn delete_existing(
+    store: &Store,
+    path: &str,
+    absent: RepositoryError,
+) -> Result<(), RepositoryError> {
+    match store.size(path).await {
+        Ok(_) => Ok(store.delete(path).await?),
+        Err(StoreError::NotFound { .. }) => Err(absent),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// 128 random bits; the time, should the system have none yet. Nothing is secret about them.
 pub(crate) fn random_id(now: Timestamp) -> String {
     let mut bytes = [0; 16];

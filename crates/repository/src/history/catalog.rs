@@ -9,7 +9,7 @@ use crate::{
     keep::PinName,
     layout::history_folder,
     listing::{ListedBackup, Listing},
-    repository::{FORMAT, create_json, read_json},
+    repository::{FORMAT, accept_existing, create_json, read_json},
 };
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -393,8 +393,4 @@ impl SegmentName {
     pub fn path(&self, cluster: &ClusterName) -> String {
         format!("{}{self}", history_folder(cluster))
     }
-}
-
-pub(super) fn accept_existing(error: StoreError) -> Result<(), StoreError> {
-    if error.is_exists() { Ok(()) } else { Err(error) }
 }

@@ -6,7 +6,7 @@ use crate::{
     keep::PinName,
     layout::history_folder,
     listing::ListedBackup,
-    repository::{FORMAT, create_json, random_id, read_json},
+    repository::{FORMAT, accept_existing, create_json, delete_existing, random_id, read_json},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,7 @@ impl Repository {
         mark: &Mark,
     ) -> Result<(), RepositoryError> {
         let path = mark_path(cluster, name);
-        create_json(self.store(), &path, mark).await.or_else(super::catalog::accept_existing)?;
+        create_json(self.store(), &path, mark).await.or_else(accept_existing)?;
         match read_json(self.store(), &path).await? {
             Mark { timeline, revision, .. }
                 if (timeline, revision) == (mark.timeline, mark.revision) =>
@@ -96,15 +96,9 @@ impl Repository {
         cluster: &ClusterName,
         name: &PinName,
     ) -> Result<(), RepositoryError> {
-        let path = mark_path(cluster, name);
-        match self.store().size(&path).await {
-            Ok(_) => Ok(self.store().delete(&path).await?),
-            Err(error) if error.is_not_found() => Err(RepositoryError::NoSuchMark {
-                cluster: cluster.clone(),
-                name: name.to_string(),
-            }),
-            Err(error) => Err(error.into()),
-        }
+        let absent =
+            RepositoryError::NoSuchMark { cluster: cluster.clone(), name: name.to_string() };
+        delete_existing(self.store(), &mark_path(cluster, name), absent).await
     }
 }
 

@@ -4,7 +4,7 @@ use super::segment_name::{format_time, parse_time};
 use crate::{
     ClusterName, Repository, RepositoryError,
     layout::history_folder,
-    repository::{FORMAT, create_json, read_json},
+    repository::{FORMAT, accept_existing, create_json, read_json},
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -88,9 +88,7 @@ impl Repository {
             (&format!("{cluster}/keep/{GUARD_PIN}.json"), guard),
             (&path, serde_json::json!(start)),
         ] {
-            create_json(self.store(), path, &json)
-                .await
-                .or_else(super::catalog::accept_existing)?;
+            create_json(self.store(), path, &json).await.or_else(accept_existing)?;
         }
         read_json(self.store(), &path).await
     }
