@@ -105,14 +105,17 @@ fn a_backup_lives_in_fake_gcs_server() {
         &[],
         "rot",
     );
-    let export = || {
+    let export = |point| {
         observed(
-            lifeboat().command(["export", "-", "--from", &gcs.url("backups/v2")]).envs(gcs.env()),
+            lifeboat()
+                .command(["export", "-", "--at", point, "--from", &gcs.url("backups/v2")])
+                .envs(gcs.env()),
         )
     };
-    export().code_is(3).stderr_has(&["reaches revision 360"]);
+    export("revision:400").code_is(3).stderr_has(&["reaches revision 360"]);
+    export("latest").ok().stderr_has(&["warning: ", "reaches revision 360", "taking revision 360"]);
     gcs.send("PATCH", &format!("storage/v1/b/backups/o/{delta}"), &[], excluded);
-    export().ok().stderr_has(&["Incr-361-400-1 is marked", "taking revision 360"]);
+    export("latest").ok().stderr_has(&["Incr-361-400-1 is marked", "taking revision 360"]);
 }
 
 #[test]
