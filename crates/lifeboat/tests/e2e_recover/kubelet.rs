@@ -95,7 +95,7 @@ fn a_control_plane_whose_kubelet_reaches_no_api_server_is_recovered() {
     scene.cluster.lay_out_kube(host);
     host.ssh("systemctl disable --quiet kube-apiserver kube-scheduler kube-controller-manager");
     host.ssh("mkdir -p /usr/local/lib/pods && cp /usr/local/lib/kube/* /usr/local/lib/pods/");
-    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../etcd-launch/fixtures/kubeadm-1.37");
+    let fixtures = "../etcd-launch/fixtures/kubeadm-1.37";
     let manifest = |name: &str| std::fs::read_to_string(format!("{fixtures}/{name}.yaml")).unwrap();
     for name in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
         host.write(&format!("{MANIFESTS}/{name}.yaml"), manifest(name));
