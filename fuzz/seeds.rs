@@ -1,4 +1,4 @@
-//! Writes the corpus that the fuzz targets start from: `cargo run --bin seeds -- corpus`.
+//! Writes the corpus that the fuzz targets start from: `cargo run --bin seeds -- corpus`, in this folder.
 //!
 //! Small files with everything in them that the parsers know. libFuzzer makes the rest of them.
 
@@ -159,7 +159,7 @@ fn schema_values(corpus: &Corpus) {
 /// each length class.
 fn requests(corpus: &Corpus) {
     for version in ["3.4.23", "3.5.30", "3.6.14"] {
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures").join(version);
+        let archive = Path::new("../fixtures").join(version);
         let unpacked = Command::new("tar")
             .args(["-I", "zstd", "-xOf"])
             .arg(archive.join("killed.tar.zst"))
@@ -219,6 +219,7 @@ fn segments(corpus: &Corpus, sealed: &codec::Encoding) {
         after: Default::default(),
         times: Vec::new(),
         until: time,
+        caught_up: time,
         fingerprint: 7,
         auth: AuthState::default(),
     };

@@ -56,7 +56,8 @@ fn mend_checksums(mut rest: &mut [u8]) -> Option<()> {
         mend(rest.get_mut(..16)?);
         let length = u32::from_be_bytes(*rest[8..].first_chunk()?);
         let (block, later) = rest.split_at_mut_checked(length as usize)?;
-        block.get_mut(64..66).unwrap_or_default().fill(0);
+        let content_length = if block.get(7) == Some(&1) { 64 } else { 72 };
+        block.get_mut(content_length..content_length + 2).unwrap_or_default().fill(0);
         mend(block.get_mut(16..)?);
         rest = later;
     }

@@ -1,7 +1,6 @@
 //! Sets marks, on points that can be restored.
 
 use crate::{HistoryAccess, HistoryError, RestorePoint};
-use data_dir::HistoryPoint;
 use jiff::Timestamp;
 use repository::{history::Mark, keep::PinName};
 use std::time::Duration;
@@ -10,31 +9,53 @@ use tokio::time::{Instant, sleep};
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 impl HistoryAccess {
-    /// Waits until a capture has stored the moment of this call, and returns that point.
-    pub async fn wait_for_present(&self, patience: Duration) -> Result<RestorePoint, HistoryError> {
-        // Changes are dated when the capture receives them, which is a moment after their writers were answered.
-        let (present, began) = (Timestamp::now() + LOOK_EVERY, Instant::now());
+    /// Marks a state that the cluster has during this call, once a capture has stored it.
+    pub async fn mark_present(
+        &self,
+        name: &PinName,
+        patience: Duration,
+    ) -> Result<Mark, HistoryError> {
+        let (present, began) = (Timestamp::now(), Instant::now());
         loop {
-            let (catalog, cluster) =
-                (self.repository.history(&self.cluster).await?, self.cluster.clone());
-            if catalog.timelines.is_empty() {
-                return Err(HistoryError::NoHistory { cluster });
-            }
-            let is_stored = catalog
-                .timelines
-                .iter()
-                .filter_map(|timeline| timeline.last_segment())
-                .any(|last| last.until >= present);
-            if is_stored
-                && self.read_status().await?.latest.is_some_and(|latest| latest.time >= present)
-            {
-                return Ok(RestorePoint::Past(HistoryPoint::Time(present)));
+            if let Some(mark) = self.find_state_after(present).await? {
+                self.repository.set_mark(&self.cluster, name, &mark).await?;
+                return Ok(mark);
             }
             if began.elapsed() >= patience {
-                return Err(HistoryError::NotCaptured { cluster, waited: patience });
+                return Err(HistoryError::NotCaptured {
+                    cluster: self.cluster.clone(),
+                    waited: patience,
+                });
             }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Finds a state that can be restored, and has every write that etcd had acknowledged by this time. The times of changes
+    /// cannot tell that: they are those of their arrival, however late it was.
+    async fn find_state_after(&self, time: Timestamp) -> Result<Option<Mark>, HistoryError> {
+        let catalog = self.repository.history(&self.cluster).await?;
+        if catalog.timelines.is_empty() {
+            return Err(HistoryError::NoHistory { cluster: self.cluster.clone() });
+        }
+        for timeline in catalog.timelines.iter().rev() {
+            let Some(last) = timeline.last_segment().filter(|last| last.until >= time) else {
+                continue;
+            };
+            let (blocks, _) = self.repository.read_segment(&self.cluster, last).await?;
+            if blocks.iter().any(|block| block.index.caught_up >= time) {
+                let (listing, revision) =
+                    (self.repository.backups(&self.cluster).await?, last.revisions.last);
+                let has_base = timeline
+                    .stretches(&listing)
+                    .iter()
+                    .any(|stretch| stretch.revisions.reaches(revision));
+                return Ok(
+                    has_base.then(|| Mark::new(timeline.start.id, revision, Timestamp::now()))
+                );
+            }
+        }
+        Ok(None)
     }
 
     /// Marks a point of history.

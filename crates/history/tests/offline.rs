@@ -18,7 +18,7 @@ use repository::{
     retention::Policy,
 };
 use snapshot::{DigestRule, Snapshot, Verified};
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use stores::Store;
 use testbed::fixtures::{VERSIONS, expected, fixture};
 use units::Revision;
@@ -130,6 +130,7 @@ impl Archive {
             after: Revision(after),
             times: Vec::new(),
             until: time_of(after),
+            caught_up: time_of(after),
             fingerprint: 0,
             auth: AuthState::default(),
         };
@@ -537,4 +538,22 @@ async fn open_history_is_not_copied_beside_encrypted_backups() {
     };
     assert!(copy.run().await.unwrap_err().to_string().contains("would not be"));
     assert_eq!(to.access.read_status().await.unwrap().segments, 0);
+}
+
+#[tokio::test]
+async fn the_present_is_not_marked_while_a_capture_still_catches_up() {
+    let (archive, name) = (Archive::new(VERSIONS[0]).await, "now".parse().unwrap());
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    let (blocks, _) =
+        repository.read_segment(cluster, archive.store(360, 400).await).await.unwrap();
+    let mut draft = BlockDraft::after(&blocks[0].index);
+    let received = Timestamp::now() + Duration::from_hours(1);
+    for (revision, caught_up, marked) in [(401, time_of(400), None), (402, received, Some(402))] {
+        draft.push(archive.watch[&revision].clone(), received);
+        draft.index.caught_up = caught_up;
+        let block = draft.take().seal(&archive.target.encoding).unwrap();
+        repository.write_segment(cluster, &[block]).await.unwrap();
+        let mark = archive.access.mark_present(&name, Duration::ZERO).await;
+        assert_eq!(mark.ok().map(|mark| mark.revision.0), marked);
+    }
 }

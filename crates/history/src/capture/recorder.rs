@@ -31,6 +31,8 @@ pub(super) struct Recorder<'r> {
     /// The revision that the recording began after, and its fingerprint.
     joint: (Revision, u32),
     checksums: BTreeMap<Revision, u32>,
+    /// A revision that has not arrived yet, and a time at which the cluster had no later one.
+    awaited: Option<(Revision, Timestamp)>,
 }
 
 impl<'r> Recorder<'r> {
@@ -43,6 +45,7 @@ impl<'r> Recorder<'r> {
             is_spool_full: false,
             joint: (previous.revisions().last, previous.fingerprint),
             checksums: BTreeMap::new(),
+            awaited: None,
         }
     }
 
@@ -114,9 +117,10 @@ impl<'r> Recorder<'r> {
                 }
             }
             Observation::Newest(revision, time) if revision <= self.last_revision() => {
-                self.draft.extend_until(time);
-                self.has_news = true;
+                self.note_caught_up(time);
             }
+            // The oldest is kept: a capture of a busy cluster might never reach the newest.
+            Observation::Newest(revision, time) => _ = self.awaited.get_or_insert((revision, time)),
             Observation::Lost(revision) if revision > self.last_revision() => {
                 self.skip_hole(revision).await?;
             }
@@ -132,10 +136,20 @@ impl<'r> Recorder<'r> {
                 self.recording.auth_changed.set(self.draft.index.auth.changed);
                 self.ask_for_base(CaptureEvent::AuthChanged);
             }
-            Observation::Newest(..) | Observation::Lost(_) | Observation::AuthFingerprint(_) => {}
+            Observation::Lost(_) | Observation::AuthFingerprint(_) => {}
         }
-        self.recording.last.send_replace(self.last_revision());
+        let last = self.last_revision();
+        if let Some((_, time)) = self.awaited.take_if(|(revision, _)| *revision <= last) {
+            self.note_caught_up(time);
+        }
+        self.recording.last.send_replace(last);
         Ok(ControlFlow::Continue(()))
+    }
+
+    fn note_caught_up(&mut self, time: Timestamp) {
+        self.draft.extend_until(time);
+        self.draft.index.caught_up = self.draft.index.caught_up.max(time);
+        self.has_news = true;
     }
 
     /// Compares a revision with what another watcher, or an earlier capture, has delivered under its number.

@@ -52,7 +52,11 @@ impl Capture<'_> {
         };
         // A clock that was once far ahead must not date all that follows.
         Ok(RecordingStart {
-            index: BlockIndex { until: index.until.min(live.time), ..index },
+            index: BlockIndex {
+                until: index.until.min(live.time),
+                caught_up: index.caught_up.min(live.time),
+                ..index
+            },
             cluster_id: live.header.cluster_id,
         })
     }
@@ -214,6 +218,14 @@ impl LiveState {
     fn index_at(&self, timeline: TimelineId, after: Revision, until: Timestamp) -> BlockIndex {
         let auth =
             AuthState { fingerprint: self.auth_fingerprint.unwrap_or(0), ..AuthState::default() };
-        BlockIndex { timeline, after, times: Vec::new(), until, fingerprint: 0, auth }
+        BlockIndex {
+            timeline,
+            after,
+            times: Vec::new(),
+            until,
+            caught_up: until,
+            fingerprint: 0,
+            auth,
+        }
     }
 }

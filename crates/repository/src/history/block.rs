@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use units::Revision;
 
 const MAGIC: &[u8; 4] = b"LBHS";
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// Magic, format, the length of the block, and the checksum of these three. Every later format begins with the same.
 const FRAME_BYTES: usize = 16;
@@ -41,6 +41,9 @@ pub struct BlockIndex {
     pub times: Vec<Timestamp>,
     /// Nothing else was received until this time.
     pub until: Timestamp,
+    /// No write that etcd had acknowledged by this time has a later revision than the block. It is far before `until` while a
+    /// capture is behind.
+    pub caught_up: Timestamp,
     /// By this a capture that goes on from here recognises the last revision. It is 0 if that is not known.
     pub fingerprint: u32,
     /// Users and roles at its end.
@@ -116,6 +119,7 @@ impl Block {
         head.put_i64(index.timeline.began.as_microsecond());
         head.put_i64(index.after.0);
         head.put_i64(index.until.as_microsecond());
+        head.put_i64(index.caught_up.as_microsecond());
         head.put_u32(index.fingerprint);
         head.put_u32(index.auth.fingerprint);
         head.put_i64(index.auth.changed.as_microsecond());
@@ -133,7 +137,7 @@ impl Block {
         whole.put_slice(&head);
         whole.put_slice(&payload);
         whole.put_u32(crc32c(&whole[FRAME_BYTES..]));
-        Ok(Self::parse_body(whole.into()).expect("it was just written"))
+        Ok(Self::parse_body(whole.into(), FORMAT).expect("it was just written"))
     }
 
     /// Decrypts and decompresses the content. Errors call the block `object`.
@@ -186,28 +190,30 @@ impl Block {
             .and_then(|frame| frame.strip_prefix(MAGIC))
             .ok_or(BlockError::Damaged(offset))?;
         match (fields.get_u32(), fields.get_u32() as usize) {
-            (FORMAT, length) if length > rest.len() => Err(BlockError::CutShort(offset)),
-            (FORMAT, length) => {
-                Self::parse_body(rest.slice(..length)).ok_or(BlockError::Damaged(offset))
+            (1..=FORMAT, length) if length > rest.len() => Err(BlockError::CutShort(offset)),
+            (format @ 1..=FORMAT, length) => {
+                Self::parse_body(rest.slice(..length), format).ok_or(BlockError::Damaged(offset))
             }
             (format, _) => Err(BlockError::Format(format)),
         }
     }
 
-    fn parse_body(whole: Bytes) -> Option<Self> {
+    fn parse_body(whole: Bytes, format: u32) -> Option<Self> {
         let body = &mut strip_checksum(whole.get(FRAME_BYTES..)?)?;
         let number = |body: &mut &[u8]| body.try_get_u32().ok();
         let time = |body: &mut &[u8]| Timestamp::from_microsecond(body.try_get_i64().ok()?).ok();
 
         let timeline = TimelineId { number: number(body)?, began: time(body)? };
         let after = Revision(body.try_get_i64().ok().filter(|after| *after >= 0)?);
-        let (until, fingerprint) = (time(body)?, number(body)?);
+        let until = time(body)?;
+        let caught_up = if format == 1 { until } else { time(body)? };
+        let fingerprint = number(body)?;
         let auth = AuthState { fingerprint: number(body)?, changed: time(body)? };
         let recipients_sum = number(body)?;
         let content_bytes =
             Some(number(body)? as usize).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?;
         let times = (0..number(body)?).map(|_| time(body)).collect::<Option<_>>()?;
-        let index = BlockIndex { timeline, after, times, until, fingerprint, auth };
+        let index = BlockIndex { timeline, after, times, until, caught_up, fingerprint, auth };
         Some(Self {
             index,
             is_encrypted: recipients_sum != 0,

@@ -16,6 +16,7 @@ fn make_block(after: i64, revisions: usize, second: i64) -> Block {
         after: Revision(after),
         times: vec![at(second); revisions],
         until: at(second + 9),
+        caught_up: at(second + 8),
         fingerprint: 7,
         auth: AuthState::default(),
     };
@@ -55,9 +56,9 @@ fn a_cut_at_any_byte_and_any_flipped_bit_are_found_and_the_blocks_before_are_rea
 
 #[test]
 fn a_later_format_is_called_newer_and_not_damaged() {
-    let mut frame = b"LBHS\0\0\0\x02\0\0\0\x10".to_vec();
+    let mut frame = b"LBHS\0\0\0\x03\0\0\0\x10".to_vec();
     frame.extend(crc32c::crc32c(&frame).to_be_bytes());
-    assert_eq!(read_blocks(&frame.into()).1, Some(BlockError::Format(2)));
+    assert_eq!(read_blocks(&frame.into()).1, Some(BlockError::Format(3)));
 }
 
 #[tokio::test]

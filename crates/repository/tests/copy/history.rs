@@ -48,6 +48,7 @@ async fn make_history(began: Timestamp, encoding: &Encoding) -> Place {
             after,
             times: vec![days_ago(1)],
             until: days_ago(1),
+            caught_up: days_ago(1),
             fingerprint: 0,
             auth: AuthState::default(),
         };

@@ -11,8 +11,9 @@ use settings::Span;
 
 /// Give a name to this moment, for `restore --at mark:NAME`
 ///
-/// It returns when the running capture has stored the moment, so a script can go on
-/// with what is risky. `prune` keeps what a mark needs until the mark is removed.
+/// The mark has every write from before this command, and none from after it has
+/// returned. It returns when the running capture has stored that, so a script can go
+/// on with what is risky. `prune` keeps what a mark needs until it is removed.
 ///
 /// Examples:
 ///   lifeboat history mark before-upgrade --repo s3://backups/etcd
@@ -61,14 +62,13 @@ impl MarkArgs {
                 return Ok((json!({"cluster": cluster, "name": name.to_string(), "removed": true}), format!("removed the mark {name} of {cluster}\n")));
             }
             let access = HistoryAccess { repository, cluster: cluster.clone(), identities, spool_dir: std::env::temp_dir() };
-            let point = match self.at {
-                Some(point) => point,
+            let mark = match self.at {
+                Some(point) => access.mark_point(name, &point).await?,
                 None => {
                     info_line!("waiting until the capture has stored this moment");
-                    access.wait_for_present(self.wait.0).await?
+                    access.mark_present(name, self.wait.0).await?
                 }
             };
-            let mark = access.mark_point(name, &point).await?;
             let json = json!({"cluster": cluster, "name": name.to_string(), "timeline": mark.timeline.number, "revision": mark.revision});
             Ok((json, format!("marked revision {} of {cluster}; restore it with --at mark:{name}\n", mark.revision)))
         })?;

@@ -1,7 +1,11 @@
 //! From a capture to a running cluster: marks, deletions, leases, users and timelines.
 
-use super::{RunningCapture, read_status, run};
-use std::collections::BTreeSet;
+use super::{RunningCapture, make_command, read_status, run};
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader},
+    process::Stdio,
+};
 use testbed::{Cluster, Etcd, Run, Security};
 
 fn restore_in_place(cluster: &mut Cluster, point: &str) -> Run {
@@ -143,4 +147,19 @@ fn a_new_recipient_brings_a_new_base() {
         let recipient = age::x25519::Identity::generate().to_public();
         RunningCapture::start(&cluster, &format!("--recipient {recipient}")).wait_for_line(reason);
     }
+}
+
+#[test]
+fn a_mark_has_the_writes_that_its_capture_was_behind_with() {
+    let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    RunningCapture::start(&cluster, "--segment-age 1s").wait_until_stored(&cluster, 1);
+    cluster.put("written", "while no capture ran");
+    let mut marking = make_command(&cluster, "history mark late --wait 4m");
+    let mut marking = marking.stderr(Stdio::piped()).spawn().unwrap();
+    BufReader::new(marking.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    run(&cluster, "history mark impatient --wait 1s").code_is(1);
+
+    let _capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    assert!(marking.wait().unwrap().success());
+    assert_eq!(read_status(&cluster)["marks"]["late"]["revision"], cluster.revision());
 }
