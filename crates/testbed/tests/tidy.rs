@@ -44,6 +44,8 @@ fn no_file_names_a_place_of_one_machine() {
         ["/ro", "ot/"].concat(),
         ["/ho", "me/"].concat(),
         ["../sha", "red"].concat(),
+        // A build is used again by later checkouts, when the one that it was made in is gone.
+        ["env!(\"CARGO_MANI", "FEST_DIR"].concat(),
     ];
     let mut complaints = Vec::new();
     for (file, text) in texts(&[""]) {
