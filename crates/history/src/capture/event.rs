@@ -42,6 +42,8 @@ pub enum CaptureEvent {
         revisions: RevisionRange,
     },
     StoppedBehind(Revision),
+    /// The capture was stopped with all revisions up to this one, but before etcd had computed their hash.
+    StoppedUnproved(Revision),
     Hole(RevisionRange),
     Filled(RevisionRange),
     AuthChanged,
@@ -88,6 +90,7 @@ impl CaptureEvent {
             | Self::LeftInSpool { .. }
             | Self::Behind { .. }
             | Self::StoppedBehind(_)
+            | Self::StoppedUnproved(_)
             | Self::Hole(_)
             | Self::Failed { .. } => true,
             _ => false,
@@ -145,6 +148,10 @@ impl fmt::Display for CaptureEvent {
             Self::StoppedBehind(revision) => write!(
                 f,
                 "etcd has not confirmed in time that revision {revision} is its last; the next capture goes on from there"
+            ),
+            Self::StoppedUnproved(revision) => write!(
+                f,
+                "all is recorded up to revision {revision}, but etcd has not told its hash in time; the next capture or backup brings one"
             ),
             Self::Hole(revisions) => write!(
                 f,

@@ -1,9 +1,6 @@
 //! The capture of one timeline: what its parts share, and what they tell the recorder.
 
-use super::{
-    Capture, CaptureActivity, CaptureEvent, STOP_PATIENCE, recorder::Recorder,
-    resume::RecordingStart,
-};
+use super::{Capture, CaptureActivity, recorder::Recorder, resume::RecordingStart};
 use crate::{Checkpoint, RevisionChanges};
 use etcd_live::Connection;
 use etcd_schema::{ClusterId, MemberId};
@@ -13,10 +10,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
 };
-use tokio::{
-    sync::{Notify, mpsc, watch},
-    time::timeout,
-};
+use tokio::sync::{Notify, mpsc, watch};
 use units::Revision;
 
 /// A member that hangs during a compaction loses its watch the changes in between. A second member has delivered them by then.
@@ -96,9 +90,7 @@ impl<'c> Recording<'c> {
         let stopping = async {
             stop.await;
             is_stopped.set(true);
-            if timeout(STOP_PATIENCE, recording.take_last_samples()).await.is_err() {
-                (capture.tell)(CaptureEvent::StoppedBehind(recording.last_revision()));
-            }
+            recording.take_last_samples().await;
             recording.end(RecordingEnd::Stopped);
         };
         let writing = async {

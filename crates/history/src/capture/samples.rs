@@ -1,14 +1,14 @@
 //! Asks the watched members now and then for what no watch shows: their HashKV, and whether users or roles have changed.
 
 use super::{
-    CaptureActivity,
+    CaptureActivity, CaptureEvent, STOP_PATIENCE,
     recording::{Observation, Recording},
 };
 use crate::Checkpoint;
 use etcd_live::{Connection, Refusal};
 use jiff::Timestamp;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 use units::Revision;
 
 /// etcd answers this question through its raft log, so it is not asked more often.
@@ -44,14 +44,26 @@ impl Recording<'_> {
 
     /// Waits for all that was written before the stop, and asks for the hashes that prove it.
     pub(super) async fn take_last_samples(&self) {
+        let deadline = Instant::now() + STOP_PATIENCE;
+        let has_caught_up = timeout_at(deadline, self.catch_up()).await.unwrap_or(false);
+        let last = self.last_revision();
+        if !has_caught_up {
+            (self.capture.tell)(CaptureEvent::StoppedBehind(last));
+        } else if timeout_at(deadline, self.ask_hashes(last)).await.is_err() {
+            (self.capture.tell)(CaptureEvent::StoppedUnproved(last));
+        }
+    }
+
+    /// Waits for the revision that the cluster has now. Returns whether a member has told it.
+    async fn catch_up(&self) -> bool {
         for connection in self.list_watched() {
             let asked = Timestamp::now();
             let Ok(newest) = self.ask_newest(&connection).await else { continue };
             let _ = self.last.subscribe().wait_for(|last| *last >= newest.revision).await;
             self.observe(Observation::Newest(newest.revision, asked)).await;
-            self.ask_hashes(self.last_revision()).await;
-            return;
+            return true;
         }
+        false
     }
 
     /// A hash reads the whole database, so the members are asked one after the other. Returns whether one has answered.
