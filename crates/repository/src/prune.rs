@@ -21,7 +21,7 @@ pub use error::PruneError;
 
 use crate::{
     BackupId, ClusterName,
-    history::{OldHistory, plan_retention},
+    history::{OldHistory, RevisionRange, plan_retention},
     lease::read_current_claim,
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
@@ -64,6 +64,8 @@ pub struct PrunePlan {
     pub over_size: Option<u64>,
     /// The objects of history that go.
     pub old_history: Vec<StoredObject>,
+    /// The changes that go with them, and the number of their timeline.
+    pub old_revisions: Vec<(u32, RevisionRange)>,
     history_notes: Vec<String>,
     policy: Policy,
     options: PruneOptions,
@@ -182,7 +184,7 @@ impl PrunePlan {
         if let Some(source) = history.unreadable.pop() {
             return Err(source.into());
         }
-        let OldHistory { objects: old_history, notes: history_notes } =
+        let OldHistory { objects: old_history, revisions: old_revisions, notes: history_notes } =
             plan_retention(&history, &listing, policy, now, &mut decisions);
         // Both are sorted the same way.
         let planned = listing.backups.iter().zip(decisions).map(|(backup, decision)| {
@@ -210,6 +212,7 @@ impl PrunePlan {
             fallen,
             over_size,
             old_history,
+            old_revisions,
             history_notes,
             policy,
             options,

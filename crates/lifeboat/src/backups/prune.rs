@@ -155,6 +155,7 @@ impl PruneArgs {
         let mut decisions = decisions(&plan);
         let (to_free, over_size) = (plan.bytes_to_free(), plan.over_size);
         let (fallen, old_history_objects) = (plan.fallen.clone(), plan.old_history.len());
+        let old_revisions = plan.old_revisions.clone();
         let report = match self.dry_run {
             true => None,
             false => Some(plan.execute(repository, |_| {}).await?),
@@ -178,9 +179,9 @@ impl PruneArgs {
             }))?;
         } else {
             output::print_result(&explain(context.format, cluster, &decisions))?;
-            if old_history_objects > 0 {
+            for (timeline, revisions) in old_revisions {
                 output::print_result(&format!(
-                    "{cluster}: no point that is kept needs {old_history_objects} of the objects of history\n"
+                    "{cluster}: history is no longer kept for {revisions} of timeline {timeline}\n"
                 ))?;
             }
             let would = if self.dry_run { "would free" } else { "freed" };

@@ -18,6 +18,8 @@ use units::Revision;
 /// What goes of history.
 pub(crate) struct OldHistory {
     pub(crate) objects: Vec<StoredObject>,
+    /// The changes that are in no segment afterwards, with the number of their timeline.
+    pub(crate) revisions: Vec<(u32, RevisionRange)>,
     /// The paths of the notes that keep the gaps from being taken for holes.
     pub(crate) notes: Vec<String>,
 }
@@ -43,7 +45,7 @@ pub(crate) fn plan_retention(
         .iter()
         .map(|(name, _)| StoredObject { path: mark_path(cluster, name), bytes: 0, etag: None })
         .collect();
-    let mut notes = Vec::new();
+    let (mut notes, mut revisions) = (Vec::new(), Vec::new());
 
     for timeline in &catalog.timelines {
         let (id, stretches) = (timeline.start.id, timeline.stretches(listing));
@@ -108,6 +110,9 @@ pub(crate) fn plan_retention(
         }));
         let kept = RevisionRange::join(kept.iter().map(|segment| segment.name.revisions));
         let gone = RevisionRange::join(segments.iter().map(|segment| segment.name.revisions));
+        let lost =
+            gone.iter().flat_map(|range| range.subtract(&kept)).filter(|range| !range.is_empty());
+        revisions.extend(lost.map(|range| (id.number, range)));
         let gaps = kept.iter().take(1).flat_map(|first| {
             RevisionRange { last: timeline.highest_revision(), ..*first }.subtract(&kept)
         });
@@ -125,7 +130,7 @@ pub(crate) fn plan_retention(
             etag: None,
         }));
     }
-    OldHistory { objects: unneeded, notes }
+    OldHistory { objects: unneeded, revisions, notes }
 }
 
 /// A revision that is not above the one which the timeline had at that time, unless it had ended before.
