@@ -8,7 +8,12 @@ mod reader;
 
 pub use error::ChainError;
 
-use crate::{HistoryError, replay::sum_last_revision, run_blocking, state::ReplayedDatabase};
+use crate::{
+    HistoryError,
+    replay::sum_last_revision,
+    run_blocking,
+    state::{ReplayPurpose, ReplayedDatabase},
+};
 use backup::{
     Event, Watcher,
     fetch::{self, ChainFile, drop_excluded, list_chain},
@@ -231,22 +236,30 @@ impl ChainReplay {
             reader.expect_revision(after, checksum, &full.name);
         }
         let (mut last, mut received, mut bytes) = (after, full.written, 0);
-        let database = ReplayedDatabase::build(&base.db(), dir, |writer| {
-            warnings.extend(reader.visit(&mut |next| {
-                if next.received > end.time {
-                    return Ok(ControlFlow::Break(()));
-                }
-                (last, received) = (next.revision, next.received);
-                bytes +=
-                    next.changes.changes.iter().map(|change| change.record.len()).sum::<usize>();
-                writer.append(next.revision, &next.changes).map(ControlFlow::Continue)
-            })?);
-            Ok(())
-        })?;
+        let mut compact_to = Revision::UNSET;
+        let database =
+            ReplayedDatabase::build(&base.db(), dir, ReplayPurpose::Snapshot, |writer| {
+                warnings.extend(reader.visit(&mut |next| {
+                    if next.received > end.time {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    (last, received) = (next.revision, next.received);
+                    bytes += next
+                        .changes
+                        .changes
+                        .iter()
+                        .map(|change| change.record.len())
+                        .sum::<usize>();
+                    if bytes > UNCOMPACTED_BYTES_MAX {
+                        // The records of the last revision stay, even if they are tombstones.
+                        compact_to = Revision(last.0 - 1);
+                        writer.expect_compaction(compact_to);
+                    }
+                    writer.append(next.revision, &next.changes).map(ControlFlow::Continue)
+                })?);
+                Ok(())
+            })?;
         drop(base);
-        // The records of the last revision stay, even if they are tombstones.
-        let compact_to =
-            if bytes > UNCOMPACTED_BYTES_MAX { Revision(last.0 - 1) } else { Revision::UNSET };
         if database.guessed_leases > 0 {
             warnings.push(format!("deltas have no TTLs, so {} of the leases get {GUESSED_TTL_SECONDS} s; their keys go unless a client keeps them alive", database.guessed_leases));
         }

@@ -72,7 +72,7 @@ impl HistoryAccess {
     ) -> Result<ChangePage, HistoryError> {
         let reading = self.read_changes(timeline, revisions, move |reader| {
             let mut page = ChangePage::default();
-            let summary = reader.visit(&mut |revision, changes| {
+            let summary = reader.visit(|revision, changes, _| {
                 for change in &changes.changes {
                     let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
                     page.add_change(&query, revision, &kv, change.is_delete);

@@ -28,7 +28,7 @@ impl HistoryAccess {
             let (revisions, mut search) =
                 (RevisionRange { after: starts[starts.len() - bases_back], last }, search.clone());
             let reading = self.read_changes(stretch.timeline.start.id, revisions, move |reader| {
-                reader.visit(&mut |revision, changes| {
+                reader.visit(|revision, changes, _| {
                     changes.changes.iter().try_for_each(|change| {
                         search.observe(
                             revision,

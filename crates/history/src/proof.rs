@@ -3,7 +3,10 @@
 //! An answer at revision R of a member that had compacted to C covers every change after C, and of those before only what was
 //! still alive at R. So it proves the revisions from C to R, and a row of answers proves a stretch.
 
-use crate::{Checkpoint, HistoryAccess, HistoryError, run_blocking, state::ReplayedDatabase};
+use crate::{
+    Checkpoint, HistoryAccess, HistoryError, run_blocking,
+    state::{ReplayPurpose, ReplayedDatabase},
+};
 use backup::Watcher;
 use etcd_schema::{
     compaction::{TombstoneAtRevision, dropped_by_compaction},
@@ -160,21 +163,23 @@ impl HistoryAccess {
         revisions: RevisionRange,
         warnings: &mut Vec<String>,
     ) -> Result<Findings, HistoryError> {
-        let (database, mut summary) =
-            match self.replay(base, timeline, revisions.last, &Watcher::none()).await {
-                Ok(replayed) => replayed,
-                Err(HistoryError::Unreadable { missing, why }) => {
-                    return Ok(vec![(missing, ProofOutcome::Damaged(why))]);
-                }
-                Err(error @ HistoryError::Conflict { revision, .. }) => {
-                    let last = revision.max(revisions.first());
-                    return Ok(vec![(
-                        RevisionRange { after: Revision(last.0 - 1), last },
-                        ProofOutcome::Damaged(error.to_string()),
-                    )]);
-                }
-                Err(error) => return Err(error),
-            };
+        let (database, mut summary) = match self
+            .replay(base, timeline, revisions.last, ReplayPurpose::Proof, &Watcher::none())
+            .await
+        {
+            Ok(replayed) => replayed,
+            Err(HistoryError::Unreadable { missing, why }) => {
+                return Ok(vec![(missing, ProofOutcome::Damaged(why))]);
+            }
+            Err(error @ HistoryError::Conflict { revision, .. }) => {
+                let last = revision.max(revisions.first());
+                return Ok(vec![(
+                    RevisionRange { after: Revision(last.0 - 1), last },
+                    ProofOutcome::Damaged(error.to_string()),
+                )]);
+            }
+            Err(error) => return Err(error),
+        };
         warnings.append(&mut summary.damage);
         // A backup is as good as an answer: it came from etcd, or from history that was proved.
         summary.checkpoints.extend(next.map(|next| Checkpoint {

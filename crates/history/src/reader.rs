@@ -178,10 +178,10 @@ fn decode_segments(
 }
 
 impl ChangeReader {
-    /// Shows each revision once, in order. Those that several segments have are compared.
+    /// Shows each revision once, in order, with what is known so far. Those that several segments have are compared.
     pub(crate) fn visit(
         mut self,
-        visit: &mut dyn FnMut(Revision, &RevisionChanges) -> Result<(), HistoryError>,
+        mut visit: impl FnMut(Revision, &RevisionChanges, &ReadSummary) -> Result<(), HistoryError>,
     ) -> Result<ReadSummary, HistoryError> {
         let RevisionRange { after, last } = self.revisions;
         let (mut summary, mut seen, mut damage) =
@@ -215,7 +215,7 @@ impl ChangeReader {
                 } else if revision <= missing.after {
                     seen.compare(revision, changes, name)?;
                 } else if revision <= last {
-                    visit(revision, changes)?;
+                    visit(revision, changes, &summary)?;
                     seen.add(revision, changes, name);
                     unopened = None;
                     (missing.after, summary.auth_changed) = (revision, index.auth.changed);

@@ -1,8 +1,11 @@
 //! The snapshot of a point: a backup, and the history after it replayed on top.
 
 use crate::{
-    HistoryAccess, HistoryError, ReplayPlan, proof::check_newest_answers, reader::ReadSummary,
-    run_blocking, state::ReplayedDatabase,
+    HistoryAccess, HistoryError, ReplayPlan,
+    proof::check_newest_answers,
+    reader::ReadSummary,
+    run_blocking,
+    state::{ReplayPurpose, ReplayedDatabase},
 };
 use backup::{Event, Watcher, fetch};
 use data_dir::GUESSED_TTL_SECONDS;
@@ -20,6 +23,8 @@ use units::Revision;
 pub struct FetchedPoint {
     /// An ordinary snapshot in a temporary file, whose pages are still to be walked.
     pub snapshot: Snapshot<Fetched>,
+    /// What is to be expected of its digest.
+    pub rule: DigestRule,
     /// The revision on the way at which the replay was found to have the HashKV that etcd had answered.
     pub checked_at: Option<Revision>,
     /// What a person should know of it.
@@ -35,10 +40,32 @@ impl HistoryAccess {
         plan: Option<&ReplayPlan>,
         watcher: &Watcher,
     ) -> Result<FetchedPoint, HistoryError> {
+        self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher).await
+    }
+
+    /// The same for a restore on this machine. A replayed database gets no digest then: that would take a fifth of the time, and
+    /// be compared with nothing but itself.
+    pub async fn fetch_point_to_restore(
+        &self,
+        base: &Manifest,
+        plan: Option<&ReplayPlan>,
+        watcher: &Watcher,
+    ) -> Result<FetchedPoint, HistoryError> {
+        self.fetch_for(ReplayPurpose::Database, base, plan, watcher).await
+    }
+
+    async fn fetch_for(
+        &self,
+        purpose: ReplayPurpose,
+        base: &Manifest,
+        plan: Option<&ReplayPlan>,
+        watcher: &Watcher,
+    ) -> Result<FetchedPoint, HistoryError> {
         let Some(plan) = plan.filter(|plan| plan.revision > base.etcd.revision) else {
             let snapshot = self.fetch_backup(base, watcher).await?;
             return Ok(FetchedPoint {
                 snapshot,
+                rule: DigestRule::Required,
                 checked_at: None,
                 warnings: Vec::new(),
                 has_old_auth: false,
@@ -46,7 +73,7 @@ impl HistoryAccess {
         };
         // Who may only read the repository must be able to restore too, so a hold that fails stops nothing.
         let hold = self.hold_replay(base.id, plan).await;
-        let replayed = self.replay(base, plan.timeline, plan.revision, watcher).await;
+        let replayed = self.replay(base, plan.timeline, plan.revision, purpose, watcher).await;
         if let Some(hold) = hold {
             // One that is left behind expires.
             let _ = self.repository.remove_mark(&self.cluster, &hold).await;
@@ -75,6 +102,7 @@ impl HistoryAccess {
         base: &Manifest,
         timeline: TimelineId,
         last: Revision,
+        purpose: ReplayPurpose,
         watcher: &Watcher,
     ) -> Result<(ReplayedDatabase, ReadSummary), HistoryError> {
         let fetched = self.fetch_backup(base, watcher).await?;
@@ -88,9 +116,11 @@ impl HistoryAccess {
                 return Err(HistoryError::WrongBase(id));
             }
             let mut summary = ReadSummary::default();
-            let database = ReplayedDatabase::build(&base.db(), &dir, |writer| {
-                summary =
-                    reader.visit(&mut |revision, changes| writer.append(revision, changes))?;
+            let database = ReplayedDatabase::build(&base.db(), &dir, purpose, |writer| {
+                summary = reader.visit(|revision, changes, so_far| {
+                    writer.expect_compaction(so_far.compacted);
+                    writer.append(revision, changes)
+                })?;
                 Ok(())
             })?;
             match summary.joint.zip(sum_last_revision(&base)) {
@@ -130,6 +160,7 @@ fn finish_point(
         warnings.push(format!("the TTL of {guessed_leases} of the leases is not known, as they had ended before they were recorded; they get {GUESSED_TTL_SECONDS} s"));
     }
     Ok(FetchedPoint {
+        rule: snapshot.stored_digest().map_or(DigestRule::Skip, |_| DigestRule::Required),
         snapshot,
         checked_at: checked.map(|range| range.last),
         warnings,

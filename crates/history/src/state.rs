@@ -11,6 +11,7 @@
 use crate::{HistoryError, RevisionChanges};
 use bolt::{Bucket, Builder, Db, Mapped, Options};
 use data_dir::GUESSED_TTL_SECONDS;
+use durable::BackgroundSync;
 use etcd_schema::{
     KeyValue, Lease, Meta, ReadError, RecordRevision, RevisionKey, bucket,
     compaction::{Dropped, TombstoneAtRevision, dropped_by_compaction},
@@ -26,11 +27,24 @@ use std::{
 };
 use units::Revision;
 
+/// What a database is built for, which decides how much is done with it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReplayPurpose {
+    /// It is compared with hashes and thrown away, so it need not reach the disk.
+    Proof,
+    /// It becomes a member's database, which has no digest.
+    Database,
+    /// It becomes a snapshot with a digest.
+    Snapshot,
+}
+
 /// A database in a temporary file without a name.
 pub(crate) struct ReplayedDatabase {
     file: File,
     mapped: Mapped,
     dir: PathBuf,
+    purpose: ReplayPurpose,
+    syncing: Option<BackgroundSync>,
     /// How many leases got [`GUESSED_TTL_SECONDS`].
     pub(crate) guessed_leases: usize,
 }
@@ -38,6 +52,9 @@ pub(crate) struct ReplayedDatabase {
 /// Takes the revisions that follow the base.
 pub(crate) struct RecordWriter {
     builder: Builder<Output>,
+    syncing: Option<BackgroundSync>,
+    /// How far the base is compacted.
+    compacted: Revision,
     /// The lease of each living key that has one, and its TTL if a change has told it.
     leased_keys: HashMap<Box<[u8]>, (i64, i64)>,
     /// The leases of the base that no living key has had since. A watch does not show whether they have ended.
@@ -49,24 +66,35 @@ impl ReplayedDatabase {
     pub(crate) fn build(
         base: &Db<'_>,
         dir: &Path,
+        purpose: ReplayPurpose,
         append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
     ) -> Result<Self, HistoryError> {
-        Self::write(base, None, dir, append)
+        Self::write(base, None, dir, purpose, append)
     }
 
     fn write(
         base: &Db<'_>,
         compact_to: Option<Revision>,
         dir: &Path,
+        purpose: ReplayPurpose,
         append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
     ) -> Result<Self, HistoryError> {
         let failed = HistoryError::of_spool(dir);
         let file = tempfile::tempfile_in(dir).map_err(&failed)?;
         let output = Output::of_temporary(file.try_clone().map_err(&failed)?, base.size());
+        let syncing = (purpose != ReplayPurpose::Proof)
+            .then(|| output.sync_in_background())
+            .transpose()
+            .map_err(&failed)?;
         let builder =
             Builder::new(output, Options { page_size: base.page_size(), ..Options::default() })?;
-        let mut writer =
-            RecordWriter { builder, leased_keys: HashMap::new(), unused_leases: HashSet::new() };
+        let mut writer = RecordWriter {
+            builder,
+            syncing,
+            compacted: Revision(read_compact_revision(base)?),
+            leased_keys: HashMap::new(),
+            unused_leases: HashSet::new(),
+        };
         let (mut append, mut guessed_leases) = (Some(append), 0);
         // Buckets come in the order of their names, so all records are known before the leases.
         for source in base.buckets() {
@@ -89,6 +117,8 @@ impl ReplayedDatabase {
             mapped: Mapped::open(&file).map_err(failed)?,
             file,
             dir: dir.to_owned(),
+            purpose,
+            syncing: writer.syncing,
             guessed_leases,
         })
     }
@@ -104,10 +134,10 @@ impl ReplayedDatabase {
 
     /// How far it is compacted, or 0.
     pub(crate) fn compact_revision(&self) -> Result<i64, HistoryError> {
-        Ok(Meta::of(&self.db()).map_err(HistoryError::of_records)?.compact_revision().unwrap_or(0))
+        read_compact_revision(&self.db())
     }
 
-    /// Makes it a snapshot with a digest, which messages call `name`. What a compaction to `compact_to` deletes is left out: hours
+    /// Makes it a snapshot, which messages call `name`. What a compaction to `compact_to` deletes is left out: hours
     /// of changes that etcd had long dropped would count against the quota of the restored cluster. `check` looks at the whole
     /// database meanwhile, on another core.
     pub(crate) fn into_snapshot<T: Send>(
@@ -118,29 +148,43 @@ impl ReplayedDatabase {
     ) -> Result<(T, Snapshot<Fetched>), HistoryError> {
         let (checked, compacted, digests) = std::thread::scope(|scope| {
             let checking = scope.spawn(|| check(&self));
-            let compact = || Self::write(&self.db(), Some(compact_to), &self.dir, |_| Ok(()));
+            let compact =
+                || Self::write(&self.db(), Some(compact_to), &self.dir, self.purpose, |_| Ok(()));
             let compacted = (compact_to.0 > self.compact_revision()?).then(compact).transpose()?;
-            let (file, failed) =
-                (&compacted.as_ref().unwrap_or(&self).file, HistoryError::of_spool(&self.dir));
-            // This file becomes a member's database, so it goes to the disk while it is hashed.
-            let syncing = durable::BackgroundSync::start([file]).map_err(&failed)?;
-            let digests = Snapshot::of_temporary(name, file)?.digests_with_trailer()?;
-            syncing.finish().map_err(failed)?;
+            let unhashed = Snapshot::of_temporary(name, &compacted.as_ref().unwrap_or(&self).file)?;
+            let digests = (self.purpose == ReplayPurpose::Snapshot)
+                .then(|| unhashed.digests_with_trailer())
+                .transpose()?;
             Ok::<_, HistoryError>((
                 checking.join().expect("the check does not panic")?,
                 compacted,
                 digests,
             ))
         })?;
-        let Self { file, mapped, dir, .. } = compacted.unwrap_or(self);
+        let Self { file, mapped, dir, syncing, .. } = compacted.unwrap_or(self);
         let end = mapped.len() as u64;
         drop(mapped);
+        syncing.map(BackgroundSync::finish).transpose().map_err(HistoryError::of_spool(&dir))?;
+        let Some(digests) = digests else {
+            return Ok((checked, Snapshot::of_temporary(name, &file)?));
+        };
         file.write_all_at(&digests.database.0, end).map_err(HistoryError::of_spool(dir))?;
         Ok((checked, Snapshot::of_temporary(name, &file)?.with_digests(digests)))
     }
 }
 
+fn read_compact_revision(db: &Db<'_>) -> Result<i64, HistoryError> {
+    Ok(Meta::of(db).map_err(HistoryError::of_records)?.compact_revision().unwrap_or(0))
+}
+
 impl RecordWriter {
+    /// Notes that the result will be compacted at least so far. If that takes a second file, this one is no longer synced.
+    pub(crate) fn expect_compaction(&mut self, revision: Revision) {
+        if revision > self.compacted {
+            self.syncing = None;
+        }
+    }
+
     /// Adds the next revision.
     pub(crate) fn append(
         &mut self,

@@ -230,7 +230,12 @@ impl Archive {
         let plan = PrunePlan::new(repository, cluster, &policy, now, PruneOptions::default())
             .await
             .unwrap();
+        let list_runs = async || repository.history(cluster).await.unwrap().timelines[0].runs();
+        let (before, announced) = (list_runs().await, plan.old_revisions.clone());
         assert!(plan.execute(repository, drop).await.unwrap().is_complete());
+        let left = list_runs().await;
+        let gone = before.iter().flat_map(|run| run.subtract(&left));
+        assert_eq!(announced, Vec::from_iter(gone.map(|revisions| (1, revisions))));
         repository
             .backups(cluster)
             .await
@@ -555,5 +560,26 @@ async fn the_present_is_not_marked_while_a_capture_still_catches_up() {
         repository.write_segment(cluster, &[block]).await.unwrap();
         let mark = archive.access.mark_present(&name, Duration::ZERO).await;
         assert_eq!(mark.ok().map(|mark| mark.revision.0), marked);
+    }
+}
+
+#[tokio::test]
+async fn a_point_for_a_restore_lacks_only_the_digest_and_a_backup_needs_its_own() {
+    let archive = Archive::new(VERSIONS[0]).await;
+    archive.store(360, 400).await;
+    archive.store_compacted(400, 500, 450).await;
+    for (revision, rule) in
+        [(360, DigestRule::Required), (400, DigestRule::Skip), (500, DigestRule::Skip)]
+    {
+        let (point, watcher) = (format!("revision:{revision}"), Watcher::none());
+        let ChosenPoint { backup, replay, .. } = archive.choose(&point).await.unwrap();
+        let fetched = archive
+            .access
+            .fetch_point_to_restore(&backup.manifest, replay.as_ref(), &watcher)
+            .await
+            .unwrap();
+        assert_eq!(fetched.rule, rule);
+        let database = fetched.snapshot.verify(rule, &mut drop).unwrap();
+        assert_eq!(Some(database.digest()), archive.restore(&point).await.unwrap().stored_digest());
     }
 }

@@ -30,7 +30,7 @@ use std::{
     io,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 /// Nothing in the file can be believed yet.
@@ -51,7 +51,8 @@ pub struct Walked {
 #[derive(Debug)]
 pub struct Verified {
     survey: Survey,
-    digests: Digests,
+    /// Those of a file without a digest are computed when they are asked for.
+    digests: OnceLock<Digests>,
 }
 
 /// Digests on their way.
@@ -59,13 +60,16 @@ pub struct Verified {
 enum Computation {
     Known(Digests),
     Running(DigestThread),
+    /// The file has no digest to compare them with.
+    Unneeded,
 }
 
 impl Computation {
-    fn finish(self) -> Digests {
+    fn finish(self) -> Option<Digests> {
         match self {
-            Self::Known(digests) => digests,
-            Self::Running(thread) => thread.finish(),
+            Self::Known(digests) => Some(digests),
+            Self::Running(thread) => Some(thread.finish()),
+            Self::Unneeded => None,
         }
     }
 }
@@ -231,13 +235,12 @@ impl Snapshot<Fetched> {
         digests: Digests,
         on_finding: &mut dyn FnMut(Finding),
     ) -> Result<Snapshot<Verified>, SnapshotError> {
-        let digest = digests.database;
-        if let Some(finding) = DigestRule::Required.finding(self.stored_digest(), digest) {
+        if let Some(finding) = DigestRule::Required.finding(self.stored_digest(), Some(digests)) {
             on_finding(finding);
             return Err(SnapshotError::Damaged { path: self.path, findings: 1 });
         }
         let survey = self.survey(Depth::Records, on_finding)?;
-        Ok(self.into_state(Verified { survey, digests }))
+        Ok(self.into_state(Verified { survey, digests: digests.into() }))
     }
 
     /// The same file, with digests that whoever wrote it has computed over just these bytes: they are
@@ -291,8 +294,7 @@ impl Snapshot<Fetched> {
         match self.survey(Depth::Records, on_finding) {
             Ok(survey) => self.into_state(Walked { survey, digests }).prove(rule, on_finding),
             Err(SnapshotError::Damaged { path, findings }) => {
-                let computed = digests.finish().database;
-                let finding = rule.finding(self.stored_digest(), computed);
+                let finding = rule.finding(self.stored_digest(), digests.finish());
                 let findings = findings + u64::from(finding.is_some());
                 finding.into_iter().for_each(on_finding);
                 Err(SnapshotError::Damaged { path, findings })
@@ -302,10 +304,11 @@ impl Snapshot<Fetched> {
     }
 
     fn begin_digests(&self) -> Computation {
-        if let Some(known) = self.state.known {
-            return Computation::Known(known);
+        match (self.state.known, self.stored_digest()) {
+            (Some(known), _) => Computation::Known(known),
+            (None, Some(_)) => Computation::Running(DigestThread::start(Arc::clone(&self.mapped))),
+            (None, None) => Computation::Unneeded,
         }
-        Computation::Running(DigestThread::start(Arc::clone(&self.mapped)))
     }
 
     fn survey(
@@ -334,10 +337,10 @@ impl Snapshot<Fetched> {
 }
 
 impl DigestRule {
-    fn finding(self, stored: Option<Sha256Digest>, computed: Sha256Digest) -> Option<Finding> {
-        match (self, stored) {
+    fn finding(self, stored: Option<Sha256Digest>, computed: Option<Digests>) -> Option<Finding> {
+        match (self, stored.zip(computed.map(|digests| digests.database))) {
             (Self::Required, None) => Some(Finding::DigestMissing),
-            (Self::Required, Some(stored)) if stored != computed => {
+            (Self::Required, Some((stored, computed))) if stored != computed => {
                 Some(Finding::DigestWrong { stored, computed })
             }
             _ => None,
@@ -355,9 +358,10 @@ impl Snapshot<Walked> {
         let stored = self.stored_digest();
         let Self { path, file, mapped, temporary, state: Walked { survey, digests } } = self;
         let digests = digests.finish();
-        match rule.finding(stored, digests.database) {
+        match rule.finding(stored, digests) {
             None => {
-                let state = Verified { survey, digests };
+                let state =
+                    Verified { survey, digests: digests.map(OnceLock::from).unwrap_or_default() };
                 Ok(Snapshot { path, file, mapped, temporary, state })
             }
             Some(finding) => {
@@ -375,12 +379,12 @@ impl Snapshot<Walked> {
 impl Snapshot<Verified> {
     /// SHA-256 of the database.
     pub fn digest(&self) -> Sha256Digest {
-        self.state.digests.database
+        self.digests().database
     }
 
     /// SHA-256 of the database, and of the whole file.
     pub fn digests(&self) -> Digests {
-        self.state.digests
+        *self.state.digests.get_or_init(|| DigestThread::start(Arc::clone(&self.mapped)).finish())
     }
 
     /// HashKV at `revision`, or at the newest when `None`.

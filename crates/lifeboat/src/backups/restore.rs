@@ -195,12 +195,12 @@ impl RestoreArgs {
         }
         let watcher = Show::reading(manifest.db.bytes).watcher();
         let point = context.block_on(interrupt.cut_short(async {
-            access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await.map_err(|error| {
-                match error {
+            access.fetch_point_to_restore(manifest, chosen.replay.as_ref(), &watcher).await.map_err(
+                |error| match error {
                     HistoryError::Fetch(error) => name_next_backup(error.into(), &chosen),
                     error => error.into(),
-                }
-            })
+                },
+            )
         }))?;
         drop(watcher);
         point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
@@ -215,7 +215,7 @@ impl RestoreArgs {
             context,
             planned,
             point.snapshot,
-            DigestRule::Required,
+            point.rule,
             chosen.widen_bump(self.bump()),
             &interrupt,
         )
