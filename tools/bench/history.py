@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 import statistics
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -35,9 +36,12 @@ class Scale:
     kills: int = 100
     runs: int = 3
     seconds: float = 10
+    # A capture asks for its first hash after 10 s.
+    warm_up_seconds: float = 11
+    latency_runs: int = 6
 
 
-SMOKE = Scale(base_keys=250, events=500, small_events=2_500, kills=1, runs=1, seconds=0.1)
+SMOKE = Scale(base_keys=250, events=500, small_events=2_500, kills=1, runs=1, seconds=0.1, warm_up_seconds=0.1, latency_runs=1)
 
 
 def record_puts(rig: Rig, requests: int, *flags: str) -> tuple[float, int]:
@@ -45,6 +49,8 @@ def record_puts(rig: Rig, requests: int, *flags: str) -> tuple[float, int]:
     capture, base = rig.start_capture("--segment-age=1s"), rig.read_live_revision()
     seconds = run(rig.make_puts_command(requests, *flags)).wall
     rig.wait_until("capture", capture, lambda: rig.read_stored_revision() == base + requests)
+    # The hash of a cold database takes etcd longer than a stopping capture waits.
+    rig.ask_etcd("endpoint", "hashkv")
     rig.stop_capture(capture)
     kill_all(rig.members)
     shutil.rmtree(rig.folder / "m0")
@@ -64,6 +70,8 @@ def measure_replay(scale: Scale) -> list[Row]:
     with start_rig() as rig:
         run(rig.make_puts_command(scale.base_keys // BATCH, f"--batch={BATCH}"))
         single, base = record_puts(rig, scale.events)
+        if b"unproved" in subprocess.check_output([LIFEBOAT, "verify", *rig.repository]):
+            raise SystemExit("the last revision has no hash, so its replay would be measured without the proof")
         alone, whole = (median([time_restore(rig, at) for _ in range(scale.runs)]).wall for at in (base, base + scale.events))
     replay = max(whole - alone, 0.001)
     parts = f"{whole:.2f} s, less {alone:.2f} s for the base"
@@ -103,11 +111,12 @@ def measure_loss(scale: Scale) -> list[Row]:
     ]
 
 
-def time_puts(rig: Rig, watched: int, seconds: float) -> tuple[float, float, float]:
+def time_puts(rig: Rig, watched: int, scale: Scale) -> tuple[float, float, float]:
     """Returns the p99 in milliseconds, and the share of a core that etcd and the capture have used."""
     captures = [rig.start_capture(watched=watched)] if watched else []
+    rig.write_steadily(LATENCY_RATE, scale.warm_up_seconds)
     began, of_etcd, of_capture = time.monotonic(), read_cpu_seconds(rig.members), read_cpu_seconds(captures)
-    latencies = [answer.latency * 1000 for answer in rig.write_steadily(LATENCY_RATE, seconds)]
+    latencies = [answer.latency * 1000 for answer in rig.write_steadily(LATENCY_RATE, scale.seconds)]
     wall = time.monotonic() - began
     of_etcd, of_capture = read_cpu_seconds(rig.members) - of_etcd, read_cpu_seconds(captures) - of_capture
     for capture in captures:
@@ -120,8 +129,8 @@ def measure_latency(scale: Scale) -> list[Row]:
     runs: list[list[tuple[float, float, float]]] = [[] for _ in titles]
     with start_rig(members=3) as rig:
         # The database grows, so each round begins with another of the three.
-        for watched in ((first + step) % 3 for first in range(scale.runs) for step in range(3)):
-            runs[watched].append(time_puts(rig, watched, scale.seconds))
+        for watched in ((first + step) % 3 for first in range(scale.latency_runs) for step in range(3)):
+            runs[watched].append(time_puts(rig, watched, scale))
     rows: list[Row] = []
     for watched, title in enumerate(titles):
         p99, of_etcd, of_capture = map(statistics.median, zip(*runs[watched], strict=True))
@@ -184,14 +193,15 @@ replay,loss` renews only those rows.
   writer and lifeboat {lifeboat_version()} (release build) share its cores and its disk. The repository is a folder there, not encrypted.
 - **Events** are puts to 100,000 keys in turn, each a revision of its own, with values of 1,000 bytes that compress to about a
   quarter. etcd is never compacted. It has one member, unless more are named.
-- **Replay**: `lifeboat restore` of the last revision, less that of the base of {scale.base_keys:,} keys; medians of {scale.runs} runs.
+- **Replay**: `lifeboat restore` of the last revision with its proof, less that of the base of {scale.base_keys:,} keys; medians of {scale.runs} runs.
   *Through etcd* is the time in which the events were written, 64 at once, with the capture beside it. A replay that has to keep their
   order would take longer. With {BATCH} to a revision and no capture, etcd is at its fastest, but the revisions are no longer the same.
 - **Loss**: {LOSS_RATE} puts a second, `--segment-age 1s`, {KILLS_AT_ONCE} clusters at once. etcd and the capture get SIGKILL at a random instant, and the
   spool is not used. The loss is the age, at that instant, of the oldest acknowledged write above the restored revision. A bucket adds
   the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
-- **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.runs} runs of {scale.seconds} s, in turn. CPU is
-  the share of one core, of all three members together. No base falls into a run; the first HashKV may, at its end.
+- **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.latency_runs} runs of {scale.seconds} s, in turn. CPU is
+  the share of one core, of all three members together. Each follows a warm-up of {scale.warm_up_seconds} s, so neither a base nor
+  [a HashKV](history-capture.md#limits), which comes once in four minutes, falls into it.
 - **Heap** is the peak of anonymous memory (`RssAnon`). The long replay has values of {SMALL_VALUE_BYTES} bytes, {BATCH} to a revision.
 """
 

@@ -86,9 +86,11 @@ class Rig:
         if capture.wait() != 0 or self.read_stored_revision() != self.read_live_revision():
             raise self.describe_failure("capture")
 
+    def ask_etcd(self, *words: str) -> bytes:
+        return subprocess.check_output([ETCD / "etcdctl", f"--endpoints={self.endpoints[0]}", "--command-timeout=5m", *words])
+
     def read_live_revision(self) -> int:
-        command = [str(ETCD / "etcdctl"), f"--endpoints={self.endpoints[0]}", "--command-timeout=1m", "get", "x", "-w", "json"]
-        return json.loads(subprocess.check_output(command))["header"]["revision"]
+        return json.loads(self.ask_etcd("get", "x", "-w", "json"))["header"]["revision"]
 
     def read_stored_revision(self) -> int:
         latest = json.loads(subprocess.check_output([LIFEBOAT, "-w", "json", "history", "status", *self.repository]))["latest"]
