@@ -198,6 +198,15 @@ impl Archive {
         Ok(fetched.snapshot.verify(DigestRule::Required, &mut |finding| panic!("{finding}"))?)
     }
 
+    async fn list_restorable(&self) -> Vec<i64> {
+        let mut revisions = Vec::new();
+        for revision in 360..=600 {
+            let chosen = self.choose(&format!("revision:{revision}")).await;
+            revisions.extend(chosen.is_ok_and(|chosen| chosen.is_exact).then_some(revision));
+        }
+        revisions
+    }
+
     async fn reach(&self, point: &str) -> i64 {
         self.restore(point).await.unwrap().survey().revision().0
     }
@@ -230,12 +239,12 @@ impl Archive {
         let plan = PrunePlan::new(repository, cluster, &policy, now, PruneOptions::default())
             .await
             .unwrap();
-        let list_runs = async || repository.history(cluster).await.unwrap().timelines[0].runs();
-        let (before, announced) = (list_runs().await, plan.old_revisions.clone());
+        let mut expected = self.list_restorable().await;
+        for (_, lost) in &plan.old_revisions {
+            expected.retain(|revision| !(lost.first().0..=lost.last.0).contains(revision));
+        }
         assert!(plan.execute(repository, drop).await.unwrap().is_complete());
-        let left = list_runs().await;
-        let gone = before.iter().flat_map(|run| run.subtract(&left));
-        assert_eq!(announced, Vec::from_iter(gone.map(|revisions| (1, revisions))));
+        assert_eq!(self.list_restorable().await, expected);
         repository
             .backups(cluster)
             .await

@@ -64,7 +64,7 @@ pub struct PrunePlan {
     pub over_size: Option<u64>,
     /// The objects of history that go.
     pub old_history: Vec<StoredObject>,
-    /// The changes that go with them, and the number of their timeline.
+    /// The revisions of history that can no longer be restored afterwards, with the number of their timeline.
     pub old_revisions: Vec<(u32, RevisionRange)>,
     history_notes: Vec<String>,
     policy: Policy,

@@ -179,9 +179,10 @@ impl PruneArgs {
             }))?;
         } else {
             output::print_result(&explain(context.format, cluster, &decisions))?;
+            let gives_up = if self.dry_run { "would give up" } else { "gave up" };
             for (timeline, revisions) in old_revisions {
                 output::print_result(&format!(
-                    "{cluster}: history is no longer kept for {revisions} of timeline {timeline}\n"
+                    "{cluster}: {gives_up} {revisions} of timeline {timeline}\n"
                 ))?;
             }
             let would = if self.dry_run { "would free" } else { "freed" };

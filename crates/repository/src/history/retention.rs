@@ -8,17 +8,18 @@
 use super::{HistoryCatalog, RevisionRange, TimelineHistory, Verdict, mark::mark_path};
 use crate::{
     BackupId,
-    listing::Listing,
+    listing::{ListedBackup, Listing},
     retention::{Policy, RetentionDecision, RetentionReason},
 };
 use jiff::Timestamp;
+use std::collections::BTreeSet;
 use stores::StoredObject;
 use units::Revision;
 
 /// What goes of history.
 pub(crate) struct OldHistory {
     pub(crate) objects: Vec<StoredObject>,
-    /// The changes that are in no segment afterwards, with the number of their timeline.
+    /// The revisions that can no longer be restored afterwards, with the number of their timeline.
     pub(crate) revisions: Vec<(u32, RevisionRange)>,
     /// The paths of the notes that keep the gaps from being taken for holes.
     pub(crate) notes: Vec<String>,
@@ -110,8 +111,14 @@ pub(crate) fn plan_retention(
         }));
         let kept = RevisionRange::join(kept.iter().map(|segment| segment.name.revisions));
         let gone = RevisionRange::join(segments.iter().map(|segment| segment.name.revisions));
-        let lost =
-            gone.iter().flat_map(|range| range.subtract(&kept)).filter(|range| !range.is_empty());
+        let reachable = find_reachable(&bases, decisions, &kept);
+        let lost = stretches.iter().flat_map(|stretch| {
+            let with_base = RevisionRange {
+                after: Revision(stretch.revisions.after.0 - 1),
+                ..stretch.revisions
+            };
+            with_base.subtract(&reachable)
+        });
         revisions.extend(lost.map(|range| (id.number, range)));
         let gaps = kept.iter().take(1).flat_map(|first| {
             RevisionRange { last: timeline.highest_revision(), ..*first }.subtract(&kept)
@@ -131,6 +138,21 @@ pub(crate) fn plan_retention(
         }));
     }
     OldHistory { objects: unneeded, revisions, notes }
+}
+
+/// The revisions that the bases which stay have, or lead to by these runs of history.
+fn find_reachable(
+    bases: &[&ListedBackup],
+    decisions: &[RetentionDecision],
+    runs: &[RevisionRange],
+) -> Vec<RevisionRange> {
+    let removed: BTreeSet<_> =
+        decisions.iter().filter(|decision| !decision.keep).map(|decision| decision.id).collect();
+    RevisionRange::join(bases.iter().filter(|base| !removed.contains(&base.id())).map(|base| {
+        let first = base.manifest.etcd.revision;
+        let last = runs.iter().find(|run| run.reaches(first)).map_or(first, |run| run.last);
+        RevisionRange { after: Revision(first.0 - 1), last }
+    }))
 }
 
 /// A revision that is not above the one which the timeline had at that time, unless it had ended before.
