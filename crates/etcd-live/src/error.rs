@@ -361,7 +361,10 @@ impl Explain for LiveError {
                 "allow more time for an answer" => CommandTimeout,
             ),
             Self::Broken { .. } => {
-                advise!("check that this is etcd's client port, and http or https in the endpoint")
+                advise!(
+                    "check that this is etcd's client port, and http or https in the endpoint",
+                    "see whether the member has stopped"
+                )
             }
             Self::Tls { source, .. } => source.advice(),
             Self::Refused { request, refusal, .. } => refusal.advice(*request),

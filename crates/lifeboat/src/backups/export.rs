@@ -3,7 +3,7 @@
 use super::{
     args::{IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
     encoding::usage,
-    events::Show,
+    events::{Show, print_replay_notes},
     list::warn_fallen,
     source::fetch_source,
 };
@@ -139,14 +139,15 @@ impl ExportArgs {
         for (id, unfit) in &chosen.skipped {
             stderr_line!("warning: passed over {id}: {unfit}");
         }
+        let nearest = if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
         if let Some(replay) = &chosen.replay {
-            let nearest =
-                if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
             info_line!(
                 "taking {}{nearest}: {}",
                 replay.describe(&self.at, now),
                 replay.describe_way(&chosen.backup.manifest)
             );
+        } else if !chosen.is_exact {
+            info_line!("taking {}{nearest}", chosen.backup.id());
         }
         if chosen.may_need_key() && access.identities.is_empty() {
             access.identities = place.configured_identities(&self.identities)?;
@@ -179,7 +180,7 @@ impl ExportArgs {
             None => {
                 let point = access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await?;
                 drop(watcher);
-                point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+                print_replay_notes(&point);
                 point.snapshot
             }
         };

@@ -5,7 +5,7 @@ mod plan;
 
 use super::{
     args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster},
-    events::Show,
+    events::{Show, print_replay_notes},
     show::plural,
     source::fetch_source,
 };
@@ -203,12 +203,7 @@ impl RestoreArgs {
             )
         }))?;
         drop(watcher);
-        point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
-        if let Some(revision) = point.checked_at {
-            info_line!(
-                "replayed history: at revision {revision} it has the HashKV that etcd had answered"
-            );
-        }
+        print_replay_notes(&point);
         // Before anything is put in place: whatever is wrong with them is known then.
         self.unpack_include(context, &access.repository, manifest, &access.identities)?;
         self.new_cluster.restore(

@@ -11,9 +11,10 @@ use settings::Span;
 
 /// Give a name to this moment, for `restore --at mark:NAME`
 ///
-/// The mark has every write from before this command, and none from after it has
-/// returned. It returns when the running capture has stored that, so a script can go
-/// on with what is risky. `prune` keeps what a mark needs until it is removed.
+/// The mark has every change of keys from before this command, and none from after
+/// it has returned, so a script can go on with what is risky. Users and roles are
+/// those of the backup before it. `prune` keeps what a mark needs until the mark
+/// is removed.
 ///
 /// Examples:
 ///   lifeboat history mark before-upgrade --repo s3://backups/etcd

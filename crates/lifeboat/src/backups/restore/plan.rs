@@ -193,9 +193,15 @@ impl Plan<'_> {
         if let Some(encryption) = &manifest.encryption {
             line("key", &format!("an identity of {}", encryption.recipients.join(" or ")));
         }
+        // History is counted as it is stored, compressed.
+        let at_least =
+            if self.chosen.revision() > manifest.etcd.revision { "at least " } else { "" };
         for room in &self.rooms {
             let [needed, free] = [room.needed, room.available].map(humanize_bytes);
-            line("space", &format!("{needed} of {free} that are free, {}", room.path.display()));
+            line(
+                "space",
+                &format!("{at_least}{needed} of {free} that are free, {}", room.path.display()),
+            );
         }
         if let Some(fallen) = self.chosen.fallen.as_ref() {
             let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
