@@ -12,7 +12,7 @@ use crate::{
     log::MemberLog,
     member::{BackupSupply, StoppedMember, UseLog},
     point::HistoryPoint,
-    report::{BaseOrigin, StateReport},
+    report::{BaseOrigin, DatabaseCheck, StateReport},
 };
 use bolt::Db;
 use etcd_apply::{
@@ -219,7 +219,14 @@ impl<'a> Search<'a> {
         // A state that was cut out of a newer database has the leases of that, so one that the log leads to is better.
         let is_cut_out = state.report.point.is_some() && state.stretch.is_none();
         let reaches_end = self.log.as_ref().is_none_or(|log| state.reach >= log.newest_index());
-        reaches_end && !is_cut_out && (progress.has_enough_history)(&state.applied)
+        // A commit of a torn file cannot be compared with a backup that is newer, so that backup is the safer base.
+        let may_have_safer = state.report.base == BaseOrigin::PreviousCommit
+            && state.report.check != DatabaseCheck::Complete
+            && !self.member.bases.is_empty();
+        reaches_end
+            && !is_cut_out
+            && !may_have_safer
+            && (progress.has_enough_history)(&state.applied)
     }
 
     /// Fetches backups from the newest on, and keeps the best one.

@@ -179,3 +179,43 @@ fn neither_backup_nor_log_of_an_earlier_life_with_the_same_ids_is_continued() {
     let joined = save(&StoppedMember { other_members, ..lay_out(&cluster, "anew", &image) });
     assert!(matches!(joined, Err(OfflineError::OtherCluster { .. })), "{joined:?}");
 }
+
+/// Writes the meta page of a next commit, none of whose other pages have arrived.
+fn add_torn_commit(database: &mut [u8]) {
+    let (first, second) = database.split_at_mut(4096);
+    let read_txid = |meta: &[u8]| u64::from_le_bytes(meta[64..72].try_into().unwrap());
+    let mut metas = [first, second];
+    metas.sort_by_key(|meta| read_txid(meta));
+    let [next, newest] = metas;
+    next[16..64].copy_from_slice(&newest[16..64]);
+    // Its root is the first page behind the database.
+    next.copy_within(56..64, 32);
+    next[64..72].copy_from_slice(&(read_txid(newest) + 1).to_le_bytes());
+    let add_fnv = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    let checksum = next[16..72].iter().fold(0xcbf2_9ce4_8422_2325, add_fnv);
+    next[72..80].copy_from_slice(&checksum.to_le_bytes());
+}
+
+#[test]
+fn a_named_backup_is_taken_before_an_older_commit_that_it_cannot_check() {
+    let (cluster, mut workload) = start(Etcd::V3_6, 1, 1);
+    workload.run(120);
+    let mut database =
+        DiskImage::take(&cluster.members()[0]).0.remove(DiskImage::DATABASE).unwrap();
+    add_torn_commit(&mut database);
+    workload.run(20);
+    let bases = vec![back_up(&cluster)];
+    workload.run(20);
+    let mut image = DiskImage::take(&cluster.members()[0]).purge_log(20);
+    image.0.insert(DiskImage::DATABASE.to_owned(), database);
+    let member = lay_out(&cluster, "torn", &image);
+
+    let alone = save(&member).unwrap().report;
+    assert_eq!(
+        (alone.base, alone.check),
+        (BaseOrigin::PreviousCommit, DatabaseCheck::NewestRecords)
+    );
+    let saved = save(&StoppedMember { bases, ..member }).unwrap();
+    assert_eq!(saved.report.check, DatabaseCheck::Complete, "{:?}", saved.report);
+    assert_eq!(assert_true_state(&saved, &workload, "by the backup"), workload.revision);
+}
