@@ -61,10 +61,14 @@ impl ChosenPoint {
         if bump == 0 { 0 } else { bump.saturating_add(self.recorded.writes_since(self.revision())) }
     }
 
+    /// Whether it has changes beyond its backup.
+    pub fn replays_changes(&self) -> bool {
+        self.revision() > self.backup.manifest.etcd.revision
+    }
+
     /// Whether it may take a key. History can be encrypted though its base is not.
     pub fn may_need_key(&self) -> bool {
-        self.backup.manifest.encryption.is_some()
-            || self.revision() > self.backup.manifest.etcd.revision
+        self.backup.manifest.encryption.is_some() || self.replays_changes()
     }
 
     /// The size of the backup's database and of the compressed history. The result is larger, unless compactions make up for it.

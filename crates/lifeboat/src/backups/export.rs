@@ -163,7 +163,7 @@ impl ExportArgs {
     ) -> Result<FetchedExport, Failure> {
         let manifest = &chosen.backup.manifest;
         let room = part.map(|_| self.check_room(chosen.estimate_bytes())).transpose()?;
-        let in_place = part.zip(room).filter(|_| chosen.revision() == manifest.etcd.revision);
+        let in_place = part.zip(room).filter(|_| !chosen.replays_changes());
         let watcher = Show::reading(manifest.db.bytes).watcher();
         let snapshot = match &in_place {
             Some((part, room)) => {

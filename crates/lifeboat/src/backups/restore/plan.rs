@@ -194,8 +194,7 @@ impl Plan<'_> {
             line("key", &format!("an identity of {}", encryption.recipients.join(" or ")));
         }
         // History is counted as it is stored, compressed.
-        let at_least =
-            if self.chosen.revision() > manifest.etcd.revision { "at least " } else { "" };
+        let at_least = if self.chosen.replays_changes() { "at least " } else { "" };
         for room in &self.rooms {
             let [needed, free] = [room.needed, room.available].map(humanize_bytes);
             line(
