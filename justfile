@@ -3,13 +3,13 @@
 _list:
     @just --list --unsorted
 
-# What must hold before a commit, without servers: format, lints, unit tests, docs
+# Without servers: format, lints, unit tests, docs
 check:
     ./test format lint unit docs
 
-# Everything that CI runs, real servers included
-test:
-    ./test
+# The quick level; or `just test system`, `release` or `all`
+test *levels:
+    ./test {{levels}}
 
 # The tests with real etcd clusters
 e2e:

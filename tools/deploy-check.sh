@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks what deploy/ holds with the tools that will read it: systemd-analyze, promtool, and the rules of this house.
-# Kubernetes' own opinion is asked by tools/kube-check.sh, which has a real API server.
+# Kubernetes' own opinion is asked by tools/kube/check.sh, which has a real API server.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../deploy"

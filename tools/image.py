@@ -51,8 +51,14 @@ def said_by(*command):
     return subprocess.run(command, check=False, capture_output=True, text=True).stdout
 
 
+def libraries_of(files: list[str]) -> list[str]:
+    return sorted({library for file in files for library in re.findall(r"/\S+\.so\S*", said_by("ldd", file))})
+
+
 def lifeboat(binary):
     yield entry("lifeboat", 0o755, read(binary))
+    # The released binary is static and has none; the one that the tests build has.
+    yield from (entry(library, 0o755, read(library)) for library in libraries_of([binary]))
     if os.path.exists(CERTIFICATES):
         yield from (entry(name, 0o755) for name in ("etc", "etc/ssl", "etc/ssl/certs"))
         yield entry(CERTIFICATES, 0o644, read(CERTIFICATES))
@@ -60,8 +66,8 @@ def lifeboat(binary):
 
 def programs(files):
     yield entry("tmp", 0o1777)
-    libraries = {library for file in files for library in re.findall(r"/\S+\.so\S*", said_by("ldd", file))}
-    for file in [*files, *sorted(libraries)]:
+    libraries = libraries_of(files)
+    for file in [*files, *libraries]:
         yield entry(file if file in libraries else f"bin/{os.path.basename(file)}", 0o755, read(file))
         if os.path.basename(file) == "busybox":
             tools = said_by(file, "--list").split()

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Hosts to play with, on this machine alone: sshds on 127.0.0.1, each with a port of its own. For ./demo recover and ./bench,
-# which shall run anywhere; the tests have real hosts (tools/hosts.sh). Does not need root: then one logs in as oneself.
+# which shall run anywhere; the tests have real hosts (tools/install/hosts.sh). Does not need root: then one logs in as oneself.
 #   tools/loopback.sh start FOLDER PORT...       makes hosts h1, h2, … : `ssh -F FOLDER/ssh/config h1`
 #   tools/loopback.sh stop FOLDER                ends their sshds and whatever runs in their sessions
 #   tools/loopback.sh service FILE COMMAND...    makes FILE a script that knows start, stop and running, as those of
@@ -8,6 +8,7 @@
 # A session there has a home of its own: what a person's .bashrc does takes time at each, and is no host's.
 # LIFEBOAT_SSHD: the sshd, if it is not the machine's own; LIFEBOAT_SSHD_LIBRARIES: where what it needs is, libnss_wrapper
 # included: an sshd that was never installed misses its user, and is shown accounts of its own instead.
+# With LIFEBOAT_SSHD=none no sshd is started: tools/demo/no-sshd/ssh runs the commands instead.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -20,6 +21,7 @@ start() {
   local folder=$1 number=0 port
   shift
   mkdir -p "$folder/ssh" "$folder/home"
+  [ "${LIFEBOAT_SSHD:-}" != none ] || { : >"$folder/ssh/config"; return; }
   ssh-keygen -q -t ed25519 -N '' -C loopback -f "$folder/ssh/host"
   ssh-keygen -q -t ed25519 -N '' -C loopback -f "$folder/ssh/key"
   if [ "$(id -u)" = 0 ] && mkdir "$empty" 2>/dev/null; then touch "$folder/ssh/made-$(basename "$empty")"; fi
@@ -46,10 +48,15 @@ CONFIG
 
 # listen NAME FOLDER PORT: an sshd, of which NAME.pid and NAME.log tell.
 listen() {
-  local pam=no sshd
+  local pam=no sshd helper program
   if [ -n "${LIFEBOAT_SSHD:-}" ]; then
     sshd=(env LD_LIBRARY_PATH="$LIFEBOAT_SSHD_LIBRARIES" LD_PRELOAD=libnss_wrapper.so NSS_WRAPPER_PASSWD="$2/ssh/passwd"
       NSS_WRAPPER_SHADOW="$2/ssh/shadow" NSS_WRAPPER_GROUP=/etc/group "$LIFEBOAT_SSHD")
+    # Since OpenSSH 9.8, sshd runs helper programs, and expects them where they would be installed.
+    for helper in Session Auth; do
+      program=${LIFEBOAT_SSHD%/sbin/sshd}/lib/openssh/sshd-${helper,}
+      [ ! -x "$program" ] || sshd+=(-o "Sshd${helper}Path=$program")
+    done
   else
     sshd=("$(PATH=$PATH:/usr/sbin command -v sshd)")
     # Without PAM, sshd turns root away on machines where root has no password.

@@ -4,7 +4,7 @@
 #
 # The packages are installed, used, upgraded and removed in a throwaway copy of the tests' Debian, the .rpm by this machine's rpm.
 # No systemd runs there: what it would be told to start or stop is written down. The image is unpacked into an empty root and run
-# as its configuration says; `./test kube` runs the same image in containerd. Needs root and LIFEBOAT_HOSTS (tools/install.sh test).
+# as its configuration says; `./test release` also runs the same image in containerd. Needs root and LIFEBOAT_HOSTS (tools/install.sh test).
 set -euo pipefail
 shopt -s inherit_errexit
 self=$(readlink -f "$0")

@@ -47,7 +47,7 @@ describe() {
 cluster: prod
 ssh: {config: $folder/ssh/config, sudo: false}   # who starts this demo owns everything
 etcd:
-  version: '3.4'
+  version: '$(etcd --version | sed -nE 's/^etcd Version: ([0-9]+\.[0-9]+).*/\1/p')'
   owner: $(id -un):$(id -gn)
   certificates: {ca: $folder/ca.pem, cert: $folder/client.pem, key: $folder/client-key.pem}
 hosts:
@@ -98,8 +98,9 @@ export LIFEBOAT_STATE_DIR=$folder/operator
 shown=''
 
 tell "1. Three hosts, h1 to h3: sshds on 127.0.0.1, with keys of their own. On each, a member: $(etcd --version | head -n 1), TLS."
+[ "${LIFEBOAT_SSHD:-}" != none ] || echo "   This machine has no sshd, so a stand-in for ssh runs the hosts' commands locally."
 make_hosts
-run ssh -F ssh/config h1 hostname
+run ssh -F ssh/config -- h1 uname -n
 run lifeboat member list -w table
 
 tell "2. Data: 121 keys. A backup. And something that is written too late for it."

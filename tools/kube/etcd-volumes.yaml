@@ -1,4 +1,4 @@
-# What tools/kube-restore.sh brings back: three members with a volume each, which are folders of the node below @FOLDER@. They run as
+# What tools/kube/restore.sh brings back: three members with a volume each, which are folders of the node below @FOLDER@. They run as
 # a user of their own, and their pods start together, as a member alone is never ready.
 apiVersion: v1
 kind: Service

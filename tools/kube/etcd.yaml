@@ -1,4 +1,4 @@
-# etcd with TLS, whose members are reached as @NAME@-0.@NAME@ and so on; their data is in memory. For begin_etcd of tools/kube-lib.sh,
+# etcd with TLS, whose members are reached as @NAME@-0.@NAME@ and so on; their data is in memory. For begin_etcd of tools/kube/lib.sh,
 # which fills in what stands between @.
 apiVersion: v1
 kind: Service

@@ -21,18 +21,11 @@ use std::{
     process::Command,
     time::{Duration, Instant},
 };
-use testbed::KubeApi;
+use testbed::{KubeApi, from_environment};
 
 /// The project's own folder.
 fn root() -> PathBuf {
     Path::new("../..").canonicalize().unwrap()
-}
-
-fn tool(variable: &str) -> PathBuf {
-    let found = std::env::var_os(variable);
-    found
-        .unwrap_or_else(|| panic!("{variable} is not set: run ./test, or tools/install.sh test"))
-        .into()
 }
 
 async fn client(server: &KubeApi) -> Client {
@@ -53,14 +46,17 @@ fn run(command: &mut Command) -> Result<String, String> {
 
 #[track_caller]
 fn apply(server: &KubeApi, how: &str, what: &str) {
-    let mut command = Command::new(tool("LIFEBOAT_KUBECTL"));
+    let mut command = Command::new(from_environment("LIFEBOAT_KUBECTL"));
     command.arg("--kubeconfig").arg(server.kubeconfig());
     run(command.args(["apply", "--server-side", how, what])).unwrap();
 }
 
 fn helm<'a>(server: &KubeApi, words: impl IntoIterator<Item = &'a str>) -> Result<String, String> {
     let mut command = Command::new("/usr/bin/python3");
-    command.env("PYTHONPATH", tool("LIFEBOAT_HELM")).arg("tools/helm.py").arg(server.kubeconfig());
+    command
+        .env("PYTHONPATH", from_environment("LIFEBOAT_HELM"))
+        .arg("tools/helm.py")
+        .arg(server.kubeconfig());
     run(command.args(words.into_iter().map(OsStr::new)))
 }
 

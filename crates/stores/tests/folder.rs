@@ -82,7 +82,10 @@ async fn only_the_owner_can_read_what_is_created() {
 /// Goal: a command that an administrator runs as root takes nothing from the service whose repository it is.
 #[tokio::test]
 async fn what_root_creates_belongs_to_whom_the_folder_belongs() {
-    assert!(rustix::process::geteuid().is_root(), "only root can give files away: run it as root");
+    assert!(
+        rustix::process::geteuid().is_root(),
+        "changing an owner needs root: run ./test system"
+    );
     let folder = tempfile::tempdir().unwrap();
     let service = folder.path().join("service");
     fs::create_dir(&service).unwrap();

@@ -184,7 +184,7 @@ impl Cluster {
     /// Three members with TLS, unless told otherwise.
     pub fn builder(version: Etcd) -> ClusterBuilder {
         ClusterBuilder {
-            version,
+            version: version.or_substitute(),
             members: 3,
             security: Security::Tls,
             flags: Vec::new(),

@@ -1,17 +1,31 @@
 //! Which etcd a test means, and where its binaries are.
 
 use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
 
-/// A version of etcd whose binaries `tools/install.sh test` brings in.
+use crate::command::Run;
+
+/// The etcd that replaces all others when `LIFEBOAT_TEST_ETCD` names its directory. This is how
+/// `./test features` runs with whichever release the machine has.
+static ONLY_ETCD: LazyLock<Option<(Etcd, PathBuf)>> = LazyLock::new(|| {
+    let directory = PathBuf::from(std::env::var_os("LIFEBOAT_TEST_ETCD")?);
+    let run = Run::of(Command::new(directory.join("etcd")).arg("--version")).ok();
+    let is_it = |etcd: &Etcd| run.stdout.contains(&format!("etcd Version: {}.", etcd.minor()));
+    let release = Etcd::RELEASES.into_iter().find(is_it);
+    Some((release.unwrap_or_else(|| panic!("LIFEBOAT_TEST_ETCD is unsupported: {run}")), directory))
+});
+
+/// A version of etcd whose binaries `tools/install.sh e2e` provides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Etcd {
     /// 3.4.23 of Debian bookworm; its `etcdctl` also does what `etcdutl` does later.
     V3_4,
     /// 3.5.16 of Debian trixie.
     V3_5,
-    /// The newest 3.5 there is (3.5.30 when this was written), of Debian sid.
+    /// 3.5.30 or later: 3.5.37, built from its Go modules.
     V3_5_30,
-    /// 3.6.17, built from its Go modules, as no suite has it.
+    /// 3.6.17, built in the same way.
     V3_6,
     /// 3.7.4, built in the same way.
     V3_7,
@@ -24,8 +38,17 @@ impl Etcd {
     /// All versions, for tests that go through them.
     pub const ALL: [Self; 5] = [Self::V3_4, Self::V3_5, Self::V3_5_30, Self::V3_6, Self::V3_7];
 
-    /// Runs the check with each of [`RELEASES`](Self::RELEASES), all at once: most of the time, such a check waits.
+    /// Returns this version, or the one that `LIFEBOAT_TEST_ETCD` substitutes for all.
+    pub(crate) fn or_substitute(self) -> Self {
+        ONLY_ETCD.as_ref().map_or(self, |(release, _)| *release)
+    }
+
+    /// Runs the check with each of [`RELEASES`](Self::RELEASES), all at once, since such a check
+    /// mostly waits. With `LIFEBOAT_TEST_ETCD`, runs it with that etcd only.
     pub fn for_each_release(check: impl Fn(Self) + Sync) {
+        if let Some((release, _)) = &*ONLY_ETCD {
+            return check(*release);
+        }
         std::thread::scope(|scope| {
             for release in Self::RELEASES {
                 let check = &check;
@@ -67,6 +90,9 @@ impl Etcd {
 
     /// Where its binaries are on this machine.
     pub(crate) fn folder(self) -> PathBuf {
+        if let Some((_, directory)) = ONLY_ETCD.as_ref().filter(|(release, _)| *release == self) {
+            return directory.clone();
+        }
         from_environment(match self {
             Self::V3_4 => "LIFEBOAT_ETCD_3_4",
             Self::V3_5 => "LIFEBOAT_ETCD_3_5",
@@ -89,10 +115,11 @@ impl Etcd {
 }
 
 /// The path that a variable of `tools/install.sh` holds.
-pub(crate) fn from_environment(variable: &str) -> PathBuf {
+pub fn from_environment(variable: &str) -> PathBuf {
     std::env::var_os(variable).map(PathBuf::from).unwrap_or_else(|| {
         panic!(
-            "{variable} is not set; run `./test`, or first: env=$(tools/install.sh test) && eval \"$env\""
+            "{variable} is not set: run `./test`, or get the servers for cargo with \
+             `eval \"$(tools/install.sh e2e)\"`"
         )
     })
 }

@@ -5,7 +5,7 @@
 //!       groups                           its control groups
 //!       ssh/  config  known_hosts  id    the test's own client: `ssh -F config h1`
 //!       h1/   disk/                      a tmpfs: all that the host has written, and the limit of its disk
-//!             root/                      the host's / : `disk` laid over the tree of tools/hosts.sh
+//!             root/                      the host's / : `disk` laid over the tree of tools/install/hosts.sh
 //!             console                    what systemd-nspawn and systemd said
 //!
 //!   bridge lbN   10.177.N.1 ─┬─ lbNh1 ═ eth0 10.177.N.11   h1    each host in a network namespace lbN-h1,

@@ -53,7 +53,7 @@ pub use cluster::{Cluster, ClusterBuilder, Member, Security};
 pub use command::{Run, Tool, bolt_check};
 pub use cut::CutStream;
 pub use emulator::Emulator;
-pub use etcd::Etcd;
+pub use etcd::{Etcd, from_environment};
 pub use fault_proxy::{Fault, FaultProxy, Request};
 pub use hosts::{EtcdOnHosts, EtcdOnHostsBuilder, Host, Hosts, HostsBuilder, UnitStyle};
 pub use kube_api::KubeApi;

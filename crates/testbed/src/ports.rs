@@ -43,7 +43,9 @@ impl Port {
     }
 
     fn take_number(number: u16) -> Option<Self> {
-        let folder = std::env::temp_dir().join("lifeboat-testbed-ports");
+        // One directory per user, since `./test` may run without root after `./test system`.
+        let user = rustix::process::geteuid().as_raw();
+        let folder = std::env::temp_dir().join(format!("lifeboat-testbed-ports-{user}"));
         std::fs::create_dir_all(&folder).expect("the folder for temporary files is writable");
         let lock = File::options()
             .create(true)

@@ -121,8 +121,7 @@ impl World {
 
     /// Runs `kubectl` as who may do all.
     pub(crate) fn kubectl(&self, words: &[&str]) -> String {
-        let kubectl = std::env::var_os("LIFEBOAT_KUBECTL").expect("tools/install.sh test says it");
-        let mut command = Command::new(kubectl);
+        let mut command = Command::new(testbed::from_environment("LIFEBOAT_KUBECTL"));
         command.arg("--kubeconfig").arg(self.kubeconfig()).args(words);
         let run = command.output().unwrap();
         assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));

@@ -1,10 +1,12 @@
-//! Keys that the stock `age` makes, and identities that a passphrase protects.
+//! Keys for age, and identities that a passphrase protects.
 
+use std::fs::File;
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use testbed::Run;
+use age::secrecy::ExposeSecret;
 
 use crate::{Repo, observed, reported, snapshot, text};
 
@@ -23,9 +25,14 @@ pub(crate) struct Keys {
 impl Keys {
     pub(crate) fn make_in(folder: &Path) -> Self {
         let identity = folder.join("identity.txt");
-        Run::of(Command::new("age-keygen").arg("-o").arg(&identity)).ok();
-        let recipient = Run::of(Command::new("age-keygen").arg("-y").arg(&identity)).ok().stdout;
-        Self { identity, recipient: recipient.trim().to_owned() }
+        // In the format of age-keygen, which `./test` does not require.
+        let key = age::x25519::Identity::generate();
+        let recipient = key.to_public().to_string();
+        let text = format!("# public key: {recipient}\n{}\n", key.to_string().expose_secret());
+        let mut file = File::options();
+        let mut file = file.write(true).create_new(true).mode(0o600).open(&identity).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        Self { identity, recipient }
     }
 
     /// The same with an identity that needs [`PASSPHRASE`]. `age -p` asks on a terminal, which `script` gives it.

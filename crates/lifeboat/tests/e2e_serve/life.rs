@@ -30,7 +30,7 @@ http: {{listen: '127.0.0.1:0'}}
 /// What Prometheus's own tool thinks of metrics.
 #[track_caller]
 fn assert_scrapable(metrics: &str) {
-    let promtool = std::env::var_os("LIFEBOAT_PROMTOOL").expect("tools/install.sh test says where");
+    let promtool = testbed::from_environment("LIFEBOAT_PROMTOOL");
     let mut promtool = Command::new(promtool)
         .args(["check", "metrics"])
         .stdin(Stdio::piped())

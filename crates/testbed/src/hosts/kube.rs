@@ -48,21 +48,25 @@ fn unit(name: &str) -> String {
     )
 }
 
-/// openssl serves whole answers from files: one of two is moved in place.
+/// openssl serves the response from a named pipe, so etcd is queried only when a request arrives:
+/// polling it on every host is expensive. Each request gets a new pipe, because
+/// its reader would not see the end of one that is opened again at once.
 fn apiserver(etcdctl: &str) -> String {
     format!(
         r#"#!/bin/bash
 mkdir -p /run/kube /var/log/kube && cd /run/kube || exit
-say() {{ printf 'HTTP/1.0 %s\r\n\r\n%s\n' "$1" "$2" >next && mv next readyz; }}
-say '500 not ready' 'etcd does not answer'
+say() {{ printf 'HTTP/1.0 %s\r\n\r\n%s\n' "$1" "$2"; }}
+new_pipe() {{ rm -f next && mkfifo next && mv next readyz; }}
+new_pipe
 if [ ! -e tls.pem ]; then
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=kube-apiserver \
     -addext subjectAltName=IP:127.0.0.1 -days 30 -keyout tls-key.pem -out tls.pem 2>/dev/null
 fi
 openssl s_server -quiet -accept 127.0.0.1:6443 -cert tls.pem -key tls-key.pem -HTTP </dev/null >/dev/null 2>&1 &
 {etcdctl} watch --prefix / >>/var/log/kube/watch 2>&1 &
-while sleep 0.2; do
+while exec >readyz && new_pipe; do
   if {etcdctl} get /ready >/dev/null 2>&1; then say '200 OK' ok; else say '500 not ready' 'etcd does not answer'; fi
+  exec >/dev/null
 done
 "#
     )

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# What many schedules cost the operator and the API server, measured on a Kubernetes of one node (tools/kube-lib.sh):
-#   SCHEDULES=200 tools/kube-many.sh BINARY
+# What many schedules cost the operator and the API server, measured on a Kubernetes of one node (tools/kube/lib.sh):
+#   SCHEDULES=200 tools/kube/many.sh BINARY
 #
 # One operator, installed from the kustomize base, follows that many EtcdBackupSchedules that are all due at the same minute, without
 # jitter, each of a cluster of its own whose endpoint is one small etcd with TLS; all write into one S3. Said are the memory of the
 # operator's process, and its calls by the API server's own audit log: while nothing is due, and from that minute to
 # the end of the last backup. Not a part of ./test, as it only measures. docs/kubernetes/monitoring.md has what it said.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 schedules=${SCHEDULES:-200}
 
 tell_all() {

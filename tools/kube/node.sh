@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A real host as kubeadm makes it: Debian with systemd, sshd, containerd and kubelet, a control plane of Kubernetes 1.37 with etcd 3.7,
-# and pods of other kinds beside it. tools/kube-lib.sh sources this.
+# and pods of other kinds beside it. tools/kube/lib.sh sources this.
 #
 #   apart WORDS...           runs the script once more, among processes and in a network of its own; the rest is for that one
 #   begin_node               a fresh node, in whose cluster nothing is yet; KUBECONFIG names it
@@ -13,8 +13,8 @@
 # There is no way from here to anywhere else. $NODE is the node's folder, which it has under the same name, so that pods can mount what
 # scripts write; $NODE/disk are its files. The folder goes when the script has ended, however that comes about.
 #
-# Needs root, cgroup v1 or hybrid, and what tools/install.sh test brings: LIFEBOAT_HOSTS, _KUBE_ASSETS, _CONTAINERD, _ETCD_3_7. A node takes 1 GB
-# of memory and as much of the disk.
+# Needs root, and what tools/install.sh kube brings: LIFEBOAT_HOSTS, _KUBE_ASSETS, _CONTAINERD, _ETCD_3_7. A node takes 1 GB
+# of memory and as much of the disk. cgroup v2 is supported but untested.
 
 programs=localhost/programs:node # an image with a shell, etcd 3.7 and etcdctl
 
@@ -37,9 +37,19 @@ apart() {
   exit "$code"
 }
 
-# The control groups of the node, below those that this shell is in: one for each hierarchy.
+# Prints the cgroups of the node, one for each hierarchy. With cgroup v1 they are below those of this
+# shell. With v2 the group is directly below the root, because no other group can both contain
+# processes and delegate the controllers that kubelet needs.
 own_groups() {
   local controllers path mount
+  if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+    echo '+cpu +cpuset +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control || {
+      echo "cannot enable the cgroup controllers for kubelet; in a container, use the host's cgroup namespace" >&2
+      return 1
+    }
+    echo "/sys/fs/cgroup/lifeboat-kube.$$"
+    return
+  fi
   while IFS=: read -r _ controllers path; do
     if [ -z "$controllers" ]; then
       mount=$(awk '$3 == "cgroup2" {print $2; exit}' /proc/mounts)
@@ -107,9 +117,10 @@ power_on() {
   done
   while read -r group; do
     remove_groups_in "$group" # from before the power was cut
+    rmdir "$group" 2>/dev/null || true # v2 admits no process while it delegates controllers
     mkdir -p "$group"
     for setting in cpuset.cpus cpuset.mems; do
-      [ ! -e "$group/$setting" ] || cat "${group%/*}/$setting" >"$group/$setting"
+      [ ! -e "${group%/*}/$setting" ] || cat "${group%/*}/$setting" >"$group/$setting"
     done
   done <"$NODE/groups"
   (

@@ -1,4 +1,4 @@
-// Debian has no such Kubernetes: tools/go-programs.sh builds it. It does not know its release by itself:
+// Debian has no such Kubernetes: tools/install/go-programs.sh builds it. It does not know its release by itself:
 // -X k8s.io/component-base/version.gitVersion=v1.37.2
 // -X k8s.io/component-base/version.gitMajor=1
 // -X k8s.io/component-base/version.gitMinor=37
@@ -17,9 +17,14 @@ tool (
 	k8s.io/kubernetes/cmd/kubeadm
 	k8s.io/kubernetes/cmd/kubectl
 	k8s.io/kubernetes/cmd/kubelet
+	sigs.k8s.io/cri-tools/cmd/crictl
 )
 
-require k8s.io/kubernetes v1.37.2
+// crictl is in this module so that it shares the compiled Kubernetes libraries.
+require (
+	k8s.io/kubernetes v1.37.2
+	sigs.k8s.io/cri-tools v1.37.0
+)
 
 // Its own go.mod names them at v0.0.0, which only its source tree has.
 replace (

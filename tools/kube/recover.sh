@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# The most ordinary disaster of a host that kubeadm has made, on a real one (tools/kube-node.sh):
-#   tools/kube-recover.sh BINARY
+# The most ordinary disaster of a host that kubeadm has made, on a real one (tools/kube/node.sh):
+#   tools/kube/recover.sh BINARY
 #
 # A backup is taken, and more is written. etcd's database is damaged, the power is cut, and the host boots: kubelet starts etcd in vain, and
 # has reached no API server since it runs. `lifeboat recover run` brings the cluster back over ssh, and `kubectl get nodes` answers; the script
 # says after how many seconds. The API server has what was in the backup, and pods run again. Before that, the member's
 # log must give back a deleted namespace without any backup, and date it by the leases of this very Kubernetes.
-# Needs ssh, and what the header of tools/kube-node.sh says.
+# Needs ssh, and what the header of tools/kube/node.sh says.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 
 tell_all() {
   tail -n 20 "$work"/*.log

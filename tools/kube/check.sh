@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Runs the CronJobs of deploy/kubernetes for real, on a Kubernetes of one node (tools/kube-lib.sh):
-#   tools/kube-check.sh BINARY
+# Runs the CronJobs of deploy/kubernetes for real, on a Kubernetes of one node (tools/kube/lib.sh):
+#   tools/kube/check.sh BINARY
 #
 # 1. The API server takes every manifest.
 # 2. backup-pvc.yaml, with nothing changed but image and schedule, backs up an etcd of three members with TLS into
 #    a volume, once when Kubernetes finds it is time and once by hand; both backups are there, and verified.
 # 3. control-plane.yaml, with nothing changed but image and store, backs up the etcd that kubeadm made into a real S3.
-# Needs root, LIFEBOAT_WEED (tools/install.sh test) and what the header of tools/kube-node.sh says.
+# Needs root, LIFEBOAT_WEED (tools/install.sh kube) and what the header of tools/kube/node.sh says.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 
 tell_all() {
   kubectl get all -o wide

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The operator as pods, on a Kubernetes of one node (tools/kube-lib.sh):
-#   tools/kube-operator.sh BINARY
+# The operator as pods, on a Kubernetes of one node (tools/kube/lib.sh):
+#   tools/kube/operator.sh BINARY
 #
 # It is installed from the kustomize base, by the overlay that deploy/operator/README.md shows, with two replicas.
 # 1. Backups of a real etcd 3.4 and a real etcd 3.7 with TLS into a real S3, by StatefulSet and Service, in the operator and in pods of
@@ -10,11 +10,11 @@
 # 4. Its ServiceAccount can do nothing else.
 # 5. It is removed as README.md says: clusters, backups, kinds and objects stay. The chart, installed by Helm's own engine with rights
 #    in one namespace alone, goes on where it stopped; is upgraded, and removed. Without kinds, the backups are still there.
-# Needs root, LIFEBOAT_WEED, LIFEBOAT_ETCD_3_4, LIFEBOAT_HELM, age-keygen (tools/install.sh test) and what the
-# header of tools/kube-node.sh says. Not shown: that the NetworkPolicy holds, as this node's network knows none.
+# Needs root, LIFEBOAT_WEED, LIFEBOAT_ETCD_3_4, LIFEBOAT_HELM, age-keygen (tools/install.sh kube) and what the
+# header of tools/kube/node.sh says. Not shown: that the NetworkPolicy holds, as this node's network knows none.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 : "${LIFEBOAT_ETCD_3_4:?}" "${LIFEBOAT_HELM:?}"
 
 tell_all() {

@@ -1,31 +1,23 @@
 #!/usr/bin/env bash
 # The tree that the tests' Debian hosts are booted from (crates/testbed/src/hosts.rs), and what boots it:
-#   tools/hosts.sh build     prints the tree's folder in the cache, after making it if it is not there
-# Debian bookworm by debootstrap from apt's own mirror, with a running systemd in mind: dbus, sshd, sudo, and Debian's
-# etcd 3.4 with its unit; other releases are mounted when a host boots. tools/kube-node.sh makes a node of Kubernetes of it.
+#   tools/install/hosts.sh MIRROR DIRECTORY
+# Debian bookworm by debootstrap, with a running systemd in mind: dbus, sshd, sudo, and Debian's
+# etcd 3.4 with its unit; other releases are mounted when a host boots. tools/kube/node.sh makes a node of Kubernetes of it.
 # systemd-nspawn comes from the tree as well, so that nothing is installed here. The tree is never written to again: every
 # host lays its own files over it.
-# Needs root, debootstrap, and about a minute; 230 MB stay in the cache folder, named by what makes them.
+# Needs root, debootstrap, and about a minute; the tree takes 230 MB.
 set -euo pipefail
 shopt -s inherit_errexit
 
 die() { echo "hosts: $*" >&2; exit 1; }
-[ "$*" = build ] || die "usage: tools/hosts.sh build"
+[ $# = 2 ] || die "usage: $0 MIRROR DIRECTORY"
+mirror=$1 work=$2
 [ "$(id -u)" = 0 ] || die "only root can make a Debian tree"
 
 packages=systemd,systemd-sysv,systemd-container,dbus,openssh-server,sudo,iproute2,curl,openssl,ca-certificates
 packages+=,etcd-server,etcd-client
-packages+=,runc,containernetworking-plugins,iptables,procps,busybox-static # for tools/kube-node.sh
-key=$(sha256sum "$0" | cut -c1-12)
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/lifeboat/hosts
-tree=$folder/$key
-if [ -d "$tree" ]; then echo "$tree"; exit; fi
+packages+=,runc,containernetworking-plugins,iptables,procps,busybox-static # for tools/kube/node.sh
 
-mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | grep -m1 '/debian/$') ||
-  die "apt knows no Debian mirror"
-mkdir -p "$folder"
-rm -rf "$folder"/unfinished.* # left by a run that was stopped; tools/install.sh lets one run at a time
-work=$(mktemp -d "$folder/unfinished.XXXXXX")
 echo "hosts: making a Debian tree, once; this takes a minute" >&2
 debootstrap --variant=minbase --include="$packages" bookworm "$work" "$mirror" >"$work.log" 2>&1 ||
   { tail -n 20 "$work.log" >&2; die "debootstrap failed"; }
@@ -59,7 +51,4 @@ chown 1000:1000 "$work/var/ops/.ssh"
 mkdir -p "$work/etc/systemd/journald.conf.d"
 printf '[Journal]\nStorage=volatile\nRuntimeMaxUse=16M\n' >"$work/etc/systemd/journald.conf.d/small.conf"
 
-chmod 755 "$work"
 rm -f "$work.log"
-mv "$work" "$tree"
-echo "$tree"

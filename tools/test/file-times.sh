@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Runs a command that builds, and lets a new checkout use what an older one has built: cargo compares times, and the
 # files of a checkout are all new.
-#   tools/file-times.sh FOLDER COMMAND...
+#   tools/test/file-times.sh FOLDER COMMAND...
 # FOLDER is where cargo builds. Each file gets the time at which it was first seen with its content, and one that has
 # changed since the last call gets the present. Nobody else may build in FOLDER meanwhile.
 set -euo pipefail
 shopt -s inherit_errexit
-cd "$(dirname "$0")/.."
-folder=${1:?usage: tools/file-times.sh FOLDER COMMAND...}
+cd "$(dirname "$0")/../.."
+folder=${1:?usage: tools/test/file-times.sh FOLDER COMMAND...}
 seen=$folder/file-times built=$folder/file-times.built
 mkdir -p "$folder"
 

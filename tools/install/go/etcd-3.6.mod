@@ -1,4 +1,4 @@
-// Debian has no such etcd: tools/go-programs.sh builds it.
+// Debian has no such etcd: tools/install/go-programs.sh builds it.
 module lifeboat/etcd
 
 go 1.26.0

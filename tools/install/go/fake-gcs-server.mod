@@ -1,4 +1,4 @@
-// Debian has no emulator of Google Cloud Storage: tools/go-programs.sh builds this one.
+// Debian has no emulator of Google Cloud Storage: tools/install/go-programs.sh builds this one.
 module lifeboat/fake-gcs-server
 
 go 1.26.0

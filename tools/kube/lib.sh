@@ -1,21 +1,21 @@
 # shellcheck shell=bash
 # What the checks on a Kubernetes of one node have in common. They source it, from the project's folder:
-#   tools/kube-check.sh, kube-recover.sh, kube-restore.sh, kube-operator.sh, and kube.sh, which runs all of them on one node
+#   tools/kube/check.sh, recover.sh, restore.sh, operator.sh, and all.sh, which runs all of them on one node
 #
-#   begin_kube BINARY            the node (tools/kube-node.sh), our image in it, and kubectl for it; both end with the script
+#   begin_kube BINARY            the node (tools/kube/node.sh), our image in it, and kubectl for it; both end with the script
 #   own_namespace NAME           a namespace, which kubectl is in from then on
 #   begin_s3                     a real S3 beside the node, with the bucket `backups`; `s3` asks it, by curl
 #   store_secret, store          its credentials as a Secret, and BackupStores in it
 #   until_true SECONDS WHAT COMMAND...
 # Functions of a script that are called if they are there: tell_all, what a person would ask for when it fails.
 #
-# Alone, a script has a node of its own. With KUBE_SHARED it goes to the one of the script that called it. BINARY must need no libraries.
+# Alone, a script has a node of its own. With KUBE_SHARED it goes to the one of the script that called it. BINARY must run on Debian 12.
 set -euo pipefail
 shopt -s inherit_errexit
 
 image=localhost/lifeboat:test
 host=10.200.0.1 # where the script and S3 are, as pods see it
-me=$(basename "$0" .sh)
+me=kube-$(basename "$0" .sh)
 
 say() { printf '%s: [%3ds] %s\n' "$me" "$SECONDS" "$*"; }
 fail() { say "$*"; exit 1; }
@@ -32,7 +32,7 @@ until_true() {
   say "$what"
 }
 
-. tools/kube-node.sh
+. tools/kube/node.sh
 [ -n "${NODE:-}" ] || apart "$@"
 
 clean_up() {
@@ -48,12 +48,12 @@ clean_up() {
 }
 
 begin_kube() {
-  [ $# = 1 ] || { echo "usage: tools/$me.sh BINARY" >&2; exit 2; }
+  [ $# = 1 ] || { echo "usage: $0 BINARY" >&2; exit 2; }
   binary=$(readlink -f "$1")
   work=$(mktemp -d "$NODE/$me.XXXXXX")
   chmod 755 "$work" # pods with another user look into it
   trap clean_up EXIT
-  PATH=${LIFEBOAT_KUBE_ASSETS:?run: env=\$(tools/install.sh test) && eval \"\$env\"}:$PATH
+  PATH=${LIFEBOAT_KUBE_ASSETS:?run: env=\$(tools/install.sh kube) && eval \"\$env\"}:$PATH
   [ -z "${KUBE_SHARED:-}" ] || return 0
   begin_node
   tools/image.py "$work/image.tar" "$image" --lifeboat "$binary"
@@ -72,7 +72,7 @@ own_namespace() {
 
 # Pods reach it too; its keys are `key` and `a-secret`. Each script writes below a prefix of its own.
 begin_s3() {
-  : "${LIFEBOAT_WEED:?run: env=\$(tools/install.sh test) && eval \"\$env\"}"
+  : "${LIFEBOAT_WEED:?run: env=\$(tools/install.sh kube) && eval \"\$env\"}"
   [ -z "${KUBE_SHARED:-}" ] || return 0
   start_s3
   until_true 60 'S3 is ready' takes_objects
@@ -81,7 +81,7 @@ begin_s3() {
 # Its volumes come a moment after its port. The second time, the bucket is there.
 takes_objects() {
   s3 http://$host:8333/backups || s3 -X PUT http://$host:8333/backups
-  s3 -T tools/kube-lib.sh http://$host:8333/backups/ready
+  s3 -T tools/kube/lib.sh http://$host:8333/backups/ready
 }
 
 # has PATTERN [WORDS of grep]: whether a pipe has it. It reads all: `grep -q` ends who writes by a signal, which counts as a failure here.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# EtcdRestore for real, on a Kubernetes of one node (tools/kube-lib.sh):
-#   tools/kube-restore.sh BINARY
+# EtcdRestore for real, on a Kubernetes of one node (tools/kube/lib.sh):
+#   tools/kube/restore.sh BINARY
 #
 # The operator runs as a pod, with the rights of deploy/operator/base and no other. An etcd of three members, with a volume each, is
 # backed up to a real S3; then it loses two databases.
@@ -9,10 +9,10 @@
 # 2. A cluster that does not come up is taken back: the data from before serve again. The operator is killed in these phases too.
 # 3. A backup that is damaged in the store changes nothing.
 # 4. The data directories, and the snapshot itself, are written into a volume that nothing uses.
-# Needs root, LIFEBOAT_WEED (tools/install.sh test) and what the header of tools/kube-node.sh says.
+# Needs root, LIFEBOAT_WEED (tools/install.sh kube) and what the header of tools/kube/node.sh says.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 killer=''
 
 tell_all() {

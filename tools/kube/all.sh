@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # All checks on a Kubernetes of one node, which is begun once:
-#   tools/kube.sh BINARY [PART...]       parts: check operator restore recover
+#   tools/kube/all.sh BINARY [PART...]       parts: check operator restore recover
 #
-# Each is a script of its own, tools/kube-PART.sh, and says what it shows. `check`, which waits more than it works, runs beside `restore`;
+# Each is a script of its own, tools/kube/PART.sh, and says what it shows. `check`, which waits more than it works, runs beside `restore`;
 # `recover`, after which the cluster is an earlier one, comes last.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. tools/kube-lib.sh
+cd "$(dirname "$0")/../.."
+. tools/kube/lib.sh
 parts=" ${*:2} "
 [ $# -gt 1 ] || parts=' check operator restore recover '
 
@@ -14,12 +14,12 @@ begin_kube "${@:1:1}"
 begin_s3
 
 wanted() { [[ $parts = *" $1 "* ]]; }
-run() { ! wanted "$1" || KUBE_SHARED=yes tools/kube-"$1".sh "$binary"; }
+run() { ! wanted "$1" || KUBE_SHARED=yes tools/kube/"$1".sh "$binary"; }
 
 run operator
 beside=''
 if wanted check; then
-  KUBE_SHARED=yes tools/kube-check.sh "$binary" &
+  KUBE_SHARED=yes tools/kube/check.sh "$binary" &
   beside=$!
 fi
 failed=0

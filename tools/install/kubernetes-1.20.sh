@@ -1,30 +1,23 @@
 #!/usr/bin/env bash
 # The API server of Kubernetes 1.20, the oldest that the operator is for, and which takes some objects otherwise than today's:
-#   tools/kube-old.sh            prints a folder with it, an etcd and kubectl, as KUBEBUILDER_ASSETS names one
-# Built from Debian bookworm's source package with its Go, once; that takes three minutes. `./test old` runs the operator's tests on it.
-# Needs what tools/install.sh test brings.
+#   tools/install/kubernetes-1.20.sh MIRROR DIRECTORY
+# Built from Debian bookworm's source package with its Go, in about three minutes. `./test old` runs
+# the operator's tests on it.
 set -euo pipefail
 shopt -s inherit_errexit
-cd "$(dirname "$0")/.."
+mirror=$1 directory=$2
 
-key=$(sha256sum "$0" | cut -c1-12)
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/lifeboat/kubernetes/1.20-$key
-if [ -d "$folder" ]; then echo "$folder"; exit; fi
-
-mkdir -p "${folder%/*}"
-work=$(mktemp -d "${folder%/*}/unfinished.XXXXXX")
+work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-for package in golang-1.19-go golang-1.19-src golang-github-modern-go-reflect2-dev; do
-  tools/debian-package.sh bookworm "$package" "$work" >/dev/null
-done
-mirror=$(apt-get indextargets --format "\$(REPO_URI)" 'Created-By: Packages' | grep -m1 '/debian/$')
-curl -fsS --retry 5 -o "$work/source.tar.gz" "${mirror}pool/main/k/kubernetes/kubernetes_1.20.5+really1.20.2.orig.tar.gz"
+"$(dirname "$0")/debian-package.sh" "$mirror" bookworm "$work" \
+  golang-1.19-go golang-1.19-src golang-github-modern-go-reflect2-dev
+curl -fsSL --retry 5 -o "$work/source.tar.gz" "${mirror}pool/main/k/kubernetes/kubernetes_1.20.5+really1.20.2.orig.tar.gz"
 echo "b83c0780efb182d928dc63d46488a847f161f04e40a94b96bf5247dd671ecdfc  $work/source.tar.gz" | sha256sum --check --quiet
 
 export GOROOT=$work/usr/lib/go-1.19 GOPATH=$work/go GOCACHE=$work/cache GO111MODULE=off CGO_ENABLED=0 GOFLAGS=
 PATH=$GOROOT/bin:$PATH
 source=$GOPATH/src/k8s.io/kubernetes
-mkdir -p "$source" "$work/assets"
+mkdir -p "$source"
 tar xzf "$work/source.tar.gz" -C "$source" --strip-components=1
 # The reflect2 in the tree corrupts memory when built by Go 1.18 or newer.
 rm "$source"/vendor/github.com/modern-go/reflect2/*.{go,s}
@@ -41,9 +34,6 @@ cp "$work"/usr/share/gocode/src/github.com/modern-go/reflect2/*.{go,s} "$source/
   "$work/openapi-gen" --logtostderr -i "$packages" -p k8s.io/kubernetes/pkg/generated/openapi -O zz_generated.openapi \
     -h vendor/k8s.io/code-generator/hack/boilerplate.go.txt -r /dev/null
   version=k8s.io/kubernetes/vendor/k8s.io/component-base/version
-  go build -tags providerless -trimpath -o "$work/assets/" \
+  go build -tags providerless -trimpath -o "$directory/" \
     -ldflags "-s -w -X $version.gitVersion=v1.20.2 -X $version.gitMajor=1 -X $version.gitMinor=20" ./cmd/kube-apiserver
 ) >&2
-ln -s "${LIFEBOAT_ETCD_3_4:?run: env=\$(tools/install.sh test) && eval \"\$env\"}/etcd" "${LIFEBOAT_KUBECTL:?}" "$work/assets/"
-mv "$work/assets" "$folder"
-echo "$folder"

@@ -1,0 +1,46 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+env:
+  CARGO_INCREMENTAL: "0"
+
+jobs:
+  # As a contributor runs it: on Ubuntu, without root.
+  quick:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: ./test
+
+  # The test hosts need Debian 12 and control over cgroups, mounts and network namespaces.
+  debian:
+    strategy:
+      fail-fast: false
+      matrix:
+        level: ${{ fromJSON(github.event_name == 'workflow_dispatch' && '["system", "release"]' || '["system"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.95-bookworm
+      # An overlay cannot have its upper directory on the container's own overlay.
+      options: --privileged --cgroupns=host --init --volume /cache
+    env:
+      XDG_CACHE_HOME: /cache
+      LEVEL: ${{ matrix.level }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ./test "$LEVEL"

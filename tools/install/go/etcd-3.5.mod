@@ -1,0 +1,18 @@
+// No stable Debian release has this etcd: tools/install/go-programs.sh builds it.
+module lifeboat/etcd
+
+go 1.26.0
+
+toolchain go1.26.11
+
+tool (
+	go.etcd.io/etcd/etcdctl/v3
+	go.etcd.io/etcd/etcdutl/v3
+	go.etcd.io/etcd/server/v3
+)
+
+require (
+	go.etcd.io/etcd/etcdctl/v3 v3.5.37
+	go.etcd.io/etcd/etcdutl/v3 v3.5.37
+	go.etcd.io/etcd/server/v3 v3.5.37
+)

@@ -1,0 +1,93 @@
+# shellcheck shell=bash
+# Runs the parts of ./test and summarises them. A part is a function `part_NAME`, which runs in a
+# subshell with the environment that tools/install.sh prints for it, and records its results with
+# `check` or `nextest`. ./test defines `cargo_for_tests`.
+
+scratch=$(mktemp -d)
+background='' # the process ID of the part in the background
+touch "$scratch"/{results,failures}
+
+clean_up() {
+  # The subshell's child has servers to stop, so it is the one that gets the signal.
+  [ -z "$background" ] || { pkill -P "$background" && wait "$background"; } || true
+  rm -rf "$scratch"
+}
+trap clean_up EXIT
+
+# record NAME PASSED FAILED: adds a line to the summary, with the time since the previous one.
+record() {
+  printf '%-14s %5d passed %3d failed %5d s\n' "$1" "$2" "$3" $((SECONDS - started)) >>"$scratch/results"
+  started=$SECONDS
+}
+
+# check NAME COMMAND...: one check, which passes if the command exits with 0.
+check() {
+  local log=$scratch/$1.log
+  if "${@:2}" 2>&1 | tee "$log"; then record "$1" 1 0; return; fi
+  { echo "$1 failed. Its output ends with:"; tail -n 20 "$log" | cut -c-300; } >>"$scratch/failures"
+  record "$1" 0 1
+}
+
+# quietly COMMAND...: prints its output only if it fails.
+quietly() {
+  local output=$scratch/output.$BASHPID
+  "$@" >"$output" 2>&1 || { cat "$output"; return 1; }
+}
+
+# nextest NAME ARGUMENT...: runs the selected Rust tests, and counts each.
+nextest() {
+  local log=$scratch/$1.log code=0 passed failed
+  cargo_for_tests nextest run --workspace --locked --color never "${@:2}" 2>&1 | tee "$log" || code=$?
+  sed -n '/^ *Summary /,$p' "$log" | awk '/ panicked at / { left = 12 } /^ +[A-Z-]+ \[/ || left-- > 0' |
+    cut -c-300 >>"$scratch/failures"
+  passed=$(sed -nE 's/^ *Summary .* ([0-9]+) passed.*/\1/p' "$log")
+  failed=$(sed -nE 's/^ *Summary .* ([0-9]+) failed.*/\1/p' "$log")
+  # A build error or a timeout also counts as a failure.
+  [ "$code" = 0 ] || [ "${failed:-0}" -gt 0 ] || failed=1
+  record "$1" "${passed:-0}" "${failed:-0}"
+}
+
+# enter_part NAME: call this in a subshell.
+enter_part() {
+  local environment
+  started=$SECONDS
+  environment=$(tools/install.sh "$1")
+  eval "$environment"
+  "part_$1"
+}
+
+# run_part NAME
+run_part() {
+  printf '\n=== %s\n' "$1"
+  (
+    # The part in the background has deadlines, so it gets the processor first.
+    [ -z "$background" ] || renice -n 19 "$BASHPID" >/dev/null
+    enter_part "$1"
+  )
+}
+
+# start_in_background NAME: its output is printed by finish_background.
+start_in_background() {
+  printf '\n=== %s, in the background\n' "$1"
+  enter_part "$1" >"$scratch/background" 2>&1 &
+  background=$! background_part=$1
+}
+
+finish_background() {
+  local code=0
+  [ -n "$background" ] || return 0
+  printf '\n=== %s, the output from the background\n' "$background_part"
+  wait "$background" || code=$?
+  background=''
+  cat "$scratch/background"
+  [ "$code" = 0 ] || record "$background_part" 0 1
+}
+
+# Prints the summary, and fails if any check did. Failures are repeated, since often only the end of
+# a long log is kept.
+summarise() {
+  [ ! -s "$scratch/failures" ] || printf '\n=== failures\n%s\n' "$(head -n 100 "$scratch/failures")"
+  printf '\n=== summary, after %d:%02d minutes\n' $((SECONDS / 60)) $((SECONDS % 60))
+  awk '{ print; passed += $2; failed += $4 }
+    END { printf "%d passed, %d failed\n", passed, failed; exit (failed > 0) }' "$scratch/results"
+}
