@@ -106,7 +106,7 @@ class Hosts:
         return {
             "cluster": "bench",
             "ssh": {"config": str(self.config), "sudo": False},
-            "etcd": {"version": "3.5"},
+            "etcd": {"version": "3.5", "owner": f"{os.getuid()}:{os.getgid()}"},
             "hosts": [
                 {
                     "host": f"h{n}",

@@ -34,6 +34,9 @@ const TOOLS: [&str; 8] =
 pub struct HostFacts {
     /// Whether commands run as root.
     pub root: bool,
+    /// Whether commands run as the user in `etcd.owner`. Only checked with `ssh.sudo: false`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub runs_as_owner: bool,
     /// The processor, as `uname -m` prints it.
     pub machine: String,
     /// By how many seconds the host's clock is ahead of ours.
@@ -122,9 +125,17 @@ pub(crate) fn inspection_script(host: &ResolvedHost, frame: &ScriptFrame<'_>) ->
     text
 }
 
-/// Asks whether the host knows the owner of the new data. Numbers are always valid.
+/// Asks whether the host knows the owner of the new data, and whether commands run as that user.
+/// Numbers are always valid.
 fn check_owner(text: &mut String, host: &ResolvedHost) {
     let Some(owner) = &host.owner else { return };
+    if host.ssh.sudo == Some(false) {
+        let user = quote(owner.split(':').next().unwrap_or_default());
+        let _ = writeln!(
+            text,
+            "case {user} in \"$(id -u)\" | \"$(id -un 2>/dev/null)\") say runs-as-owner yes ;; esac"
+        );
+    }
     for (name, kind) in owner.split(':').zip(["user", "group"]) {
         let ask = match kind {
             "user" => "id -u --",
@@ -254,6 +265,7 @@ pub(crate) fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts
         let value = value.trim();
         match key {
             "uid" => facts.root = value == "0",
+            "runs-as-owner" => facts.runs_as_owner = true,
             "machine" => facts.machine = value.to_owned(),
             "clock" => {
                 facts.clock_ahead = parse_clock_offset(value, asked, answered).unwrap_or(0.0);

@@ -94,7 +94,7 @@ impl RecoveryPlan {
     fn check_host(&self, host: &ResolvedHost, machine: &str, findings: &mut PreflightFindings) {
         let (facts, label) = (self.host_facts(host), &host.label);
         let mut problem = |text: String| findings.problems.push(format!("{label}: {text}"));
-        if !facts.root {
+        if !facts.root && !can_recover_without_root(host, facts) {
             let user = host.ssh.user.as_deref().unwrap_or("the user of ssh");
             problem(match host.ssh.sudo {
                 Some(false) => format!(
@@ -335,6 +335,12 @@ fn check_certificate_names(
     }
 }
 
+/// The owner of etcd's data needs no root as long as no systemd unit or static pod is controlled.
+fn can_recover_without_root(host: &ResolvedHost, facts: &HostFacts) -> bool {
+    let mut services = host.clients.iter().map(|client| &client.service).chain([&host.service]);
+    facts.runs_as_owner && services.all(|service| matches!(service, Service::Command(_)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -373,6 +379,28 @@ mod tests {
             assert!(problems.contains(part), "{part} not in\n{problems}");
         }
         assert_eq!(findings.warnings, ["m2: its clock is -30.0 s from ours"]);
+    }
+
+    #[test]
+    fn the_owner_of_the_data_needs_root_only_for_units_and_pods() {
+        let is_refused = |runs_as_owner, service: &str, clients: &str| {
+            let mut plan = example_plan();
+            plan.spec = crate::spec::ClusterSpec::parse(&format!(
+                "cluster: prod\nssh: {{sudo: false}}\nclients: {clients}\n\
+                 etcd: {{owner: 'etcd:etcd', service: {service}}}\n\
+                 hosts: [{{host: h, member: {{name: m1, peer-urls: ['http://h:2380']}}}}]"
+            ))
+            .unwrap();
+            let facts = plan.facts.get_mut("m1").unwrap();
+            (facts.root, facts.runs_as_owner) = (false, runs_as_owner);
+            let problems = plan.run_preflight("x86_64").problems;
+            problems.iter().any(|problem| problem.contains("is not root there"))
+        };
+        let command = "{command: {start: up, stop: down, running: runs}}";
+        assert!(!is_refused(true, command, "[]"));
+        assert!(is_refused(false, command, "[]"));
+        assert!(is_refused(true, "{systemd: etcd}", "[]"));
+        assert!(is_refused(true, command, "[{systemd: kubelet}]"));
     }
 
     #[test]
