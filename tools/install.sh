@@ -2,23 +2,26 @@
 # Fetches what parts of ./test, ./demo or ./bench need, and prints variables for the shell:
 #   env=$(tools/install.sh PART...) && eval "$env"
 # PART is a part of ./test (see ./test --help), or `test` for every server that a test can use.
+# ./demo requests `etcd`, `sshd` and `compiler` separately.
 #
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
-# starts and several versions can coexist. Only the parts that need root anyway install system
-# packages, and they list them first. Progress goes to stderr.
+# starts and several versions can coexist. System packages are installed only for the parts that
+# need root anyway, or if the C compiler is missing, and are listed first. Progress goes to stderr.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 . tools/install/common.sh
 . tools/install/programs.sh
 
-[ $# -gt 0 ] || { echo "usage: tools/install.sh PART..." >&2; exit 2; }
+trap 'exit 130' INT
+
+[[ $# -gt 0 && $1 != -* ]] || { sed -n '2,/^set /s/^# \?//p' tools/install.sh >&2; exit 2; }
 parts=("$@")
 [ "$*" != test ] || parts=(lint deny deploy e2e kube packages fuzz demo)
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench '
+known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -60,7 +63,10 @@ apt_install() {
 }
 
 install_system_packages() {
-  if ! wanted format || [ ${#parts[@]} -gt 1 ]; then want_package cc gcc libc6-dev; fi
+  if wanted lint unit features docs e2e kube packages fuzz old demo bench compiler; then
+    # Rust needs the C library's start files too, which gcc only recommends.
+    [[ $(cc -print-file-name=Scrt1.o 2>/dev/null) = /* ]] || packages+=(gcc libc6-dev)
+  fi
   ! wanted fuzz || want_package c++ g++
   ! wanted e2e old kube packages fresh || want_package debootstrap debootstrap
   if wanted deploy e2e old kube packages; then
@@ -176,27 +182,30 @@ fi
 mkdir -p "$cache"
 # One install at a time: two would both find the same things missing.
 exec 9>"$cache/install.lock"
-flock 9
+flock --nonblock 9 || { say "waiting for another install to finish"; flock 9; }
 # Left by an interrupted run. Only root can remove an unfinished Debian tree.
 rm -rf "$cache"/unfinished.* 2>/dev/null || as_root rm -rf "$cache"/unfinished.*
 
 install_system_packages
 
 unavailable=()
-! wanted lint unit features e2e old || provide git git
+if wanted lint unit e2e; then
+  [ -e .git ] || die "the tests read the list of files from git, so run them in a git clone"
+  provide git git
+fi
 ! wanted lint unit features deny deploy e2e old kube packages bench || provide python3 python3
-! wanted unit features e2e old kube demo bench || provide openssl openssl
+! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
 ! wanted unit features e2e old bench || provide zstd zstd
 ! wanted features deploy e2e old kube packages fresh bench || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
 ! wanted unit deploy e2e old kube packages bench || provide xz-utils xz
 ! wanted lint || [ "$(uname -m)" = x86_64 ] || provide shellcheck shellcheck
-! wanted features demo bench || provide_sshd
+! wanted features demo bench sshd || provide_sshd
 [ ${#unavailable[@]} = 0 ] ||
   die "missing programs: ${unavailable[*]}. Install them with this machine's package manager."
 
-! wanted features demo || put LIFEBOAT_ANY_ETCD any_etcd
+! wanted features demo etcd || put LIFEBOAT_ANY_ETCD any_etcd
 ! wanted unit features e2e old || add_to_path below bin wheels nextest
 ! wanted deny || add_to_path below bin wheels deny
 if wanted lint deploy; then

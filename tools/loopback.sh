@@ -55,7 +55,7 @@ listen() {
     # Since OpenSSH 9.8, sshd runs helper programs, and expects them where they would be installed.
     for helper in Session Auth; do
       program=${LIFEBOAT_SSHD%/sbin/sshd}/lib/openssh/sshd-${helper,}
-      [ ! -x "$program" ] || sshd+=(-o "Sshd${helper}Path=$program")
+      [ ! -x "$program" ] || sshd+=(-o "Sshd${helper}Path=\"$program\"")
     done
   else
     sshd=("$(PATH=$PATH:/usr/sbin command -v sshd)")

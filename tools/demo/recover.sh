@@ -124,11 +124,11 @@ describe >prod.yaml
 run cat prod.yaml
 
 tell "6. Is a data directory left that holds more than the backup? Its database is what was overwritten:"
-runbook left >left.txt 2>&1
+runbook left >left.txt 2>&1 || { tail left.txt >&2; exit 1; }
 sed -n '/^What there is/,/^Before/p' left.txt | sed '$d'
 
 tell "7. What would be done. The plan has every command on every host; this is its beginning:"
-runbook plan >plan.txt 2>&1
+runbook plan >plan.txt 2>&1 || { tail plan.txt >&2; exit 1; }
 head -n 45 plan.txt
 echo "   … and $(($(wc -l <plan.txt) - 45)) lines more."
 

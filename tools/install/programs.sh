@@ -2,15 +2,19 @@
 # Provides programs without root: from PATH, from this machine's apt sources, from Python wheels or
 # from Go modules. Everything that is fetched is stored in the cache; nothing is installed.
 
+export GOMODCACHE=$cache/go/modules GOCACHE=$cache/go/build
+
 # unpack_packages PACKAGE... DIRECTORY: unpacks packages of this machine's distribution, and those
 # of their dependencies that are not installed.
 unpack_packages() {
   local packages=("${@:1:$#-1}") directory=${!#} file
   say "unpacking into the cache: ${packages[*]}"
   update_private_apt
-  private_apt apt-get install --simulate -qq "${packages[@]}" >/dev/null ||
-    die "apt cannot provide ${packages[*]}. Check its sources (Ubuntu needs 'universe')," \
-      "or put the program on PATH."
+  if ! private_apt apt-get install --simulate -qq "${packages[@]}" >/dev/null; then
+    rm -f "$cache/apt/updated" # so that the next attempt reads the corrected sources
+    die "apt cannot provide ${packages[*]}. Check the network and apt's sources" \
+      "(Ubuntu needs 'universe'), or put the program on PATH."
+  fi
   rm -f "$cache"/apt/archives/*.deb
   retry private_apt apt-get install -qq --download-only --reinstall --no-install-recommends \
     "${packages[@]}" >/dev/null
@@ -84,7 +88,14 @@ modern_go() {
   update_private_apt
   package=$(private_apt apt-cache pkgnames golang-1. |
     sed -nE '/^golang-1\.(2[1-9]|[3-9][0-9])-go$/p' | sort -V | tail -n 1)
-  if [ -n "$package" ]; then root=$(unpacked "$package"); else root=$(from_suite trixie golang-1.24-go); fi
+  if [ -n "$package" ]; then
+    root=$(unpacked "$package")
+  else
+    say "apt has no Go 1.21 or later; using the one in Debian 13. Installing Go also works."
+    provide curl curl
+    provide xz-utils xz
+    root=$(from_suite trixie golang-1.24-go)
+  fi
   echo "$root"/usr/lib/go-1.*/bin
 }
 
@@ -92,8 +103,9 @@ modern_go() {
 build_go_programs() {
   local go
   go=$(modern_go)
-  say "building $1 from its Go modules; etcd takes a minute or two, Kubernetes about ten"
+  say "building $1 from its Go modules (about $([[ $1 = kubernetes* ]] && echo ten minutes || echo a minute))"
   PATH=$go:$PATH retry tools/install/go-programs.sh "tools/install/go/$1.mod" "$2"
+  find "$GOMODCACHE" -type d ! -writable -exec chmod u+w {} + # so that `rm -r` can delete the cache
   [ ! -e "$2/server" ] || mv "$2/server" "$2/etcd" # Go names a program after its package
 }
 

@@ -68,9 +68,8 @@ inside() {
     git ls-files -z | tar -c --null --ignore-failed-read -T - | tar -x -C "$root$checkout"
     (cd "$root$checkout" && git init --quiet && git add --force .)
     chown -R "$user" "$root$checkout"
-    bind "$rustup" /opt/rustup ro
-    bind "$cargo/bin" /opt/cargo/bin ro
-    variables=(HOME=/srv/user RUSTUP_HOME=/opt/rustup PATH="/opt/cargo/bin:$path")
+    bind "$(rustc --print sysroot)" /opt/rust ro
+    variables=(HOME=/srv/user PATH="/opt/rust/bin:$path")
   else
     for directory in "$PWD" "$target" "$rustup" "$cargo"; do bind "$directory"; done
     variables=(HOME="$HOME" RUSTUP_HOME="$rustup" CARGO_HOME="$cargo" CARGO_TARGET_DIR="$target"

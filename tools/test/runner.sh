@@ -7,16 +7,30 @@ scratch=$(mktemp -d)
 background='' # the process ID of the part in the background
 touch "$scratch"/{results,failures}
 
+# descendants PID
+descendants() {
+  local child
+  for child in $(cat /proc/"$1"/task/*/children 2>/dev/null); do
+    echo "$child"
+    descendants "$child"
+  done
+}
+
+# If the run is interrupted, stops the parts that are still running and lets them clean up.
 clean_up() {
-  # The subshell's child has servers to stop, so it is the one that gets the signal.
-  [ -z "$background" ] || { pkill -P "$background" && wait "$background"; } || true
+  local processes process
+  mapfile -t processes < <(descendants $$)
+  kill "${processes[@]}" 2>/dev/null || true
+  for process in "${processes[@]}"; do
+    timeout 60 tail --pid="$process" --sleep-interval=0.1 --follow /dev/null || true
+  done
   rm -rf "$scratch"
 }
 trap clean_up EXIT
 
 # record NAME PASSED FAILED: adds a line to the summary, with the time since the previous one.
 record() {
-  printf '%-14s %5d passed %3d failed %5d s\n' "$1" "$2" "$3" $((SECONDS - started)) >>"$scratch/results"
+  printf '%-16s %5d passed %3d failed %5d s\n' "$1" "$2" "$3" $((SECONDS - started)) >>"$scratch/results"
   started=$SECONDS
 }
 
