@@ -195,7 +195,7 @@ if wanted lint unit e2e; then
 fi
 ! wanted lint unit features deny deploy e2e old kube packages bench || provide python3 python3
 ! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
-! wanted unit features e2e old bench || provide zstd zstd
+! wanted unit features e2e old bench || provide zstd zstd pzstd
 ! wanted features deploy e2e old kube packages fresh bench || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
