@@ -5,8 +5,8 @@
 # ./demo requests `etcd`, `sshd` and `compiler` separately.
 #
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
-# starts and several versions can coexist. System packages are installed only for the parts that
-# need root anyway, or if the C compiler is missing, and are listed first. Progress goes to stderr.
+# starts and several versions can coexist. System packages are listed before they are installed;
+# ./demo and plain ./test need none but the C compiler. Progress goes to stderr.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
@@ -68,6 +68,7 @@ install_system_packages() {
     [[ $(cc -print-file-name=Scrt1.o 2>/dev/null) = /* ]] || packages+=(gcc libc6-dev)
   fi
   ! wanted fuzz || want_package c++ g++
+  ! wanted bench || want_package scp openssh-client # scp runs ssh from its installed path
   ! wanted e2e old kube packages fresh || want_package debootstrap debootstrap
   if wanted deploy e2e old kube packages; then
     want_library python3-yaml
