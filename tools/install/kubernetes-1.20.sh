@@ -33,7 +33,10 @@ cp "$work"/usr/share/gocode/src/github.com/modern-go/reflect2/*.{go,s} "$source/
   )
   "$work/openapi-gen" --logtostderr -i "$packages" -p k8s.io/kubernetes/pkg/generated/openapi -O zz_generated.openapi \
     -h vendor/k8s.io/code-generator/hack/boilerplate.go.txt -r /dev/null
-  version=k8s.io/kubernetes/vendor/k8s.io/component-base/version
-  go build -tags providerless -trimpath -o "$directory/" \
-    -ldflags "-s -w -X $version.gitVersion=v1.20.2 -X $version.gitMajor=1 -X $version.gitMinor=20" ./cmd/kube-apiserver
+  # --version reads the first of these packages, and the /version endpoint the second.
+  ldflags='-s -w'
+  for version in k8s.io/kubernetes/vendor/k8s.io/{component-base,client-go/pkg}/version; do
+    ldflags+=" -X $version.gitVersion=v1.20.2 -X $version.gitMajor=1 -X $version.gitMinor=20"
+  done
+  go build -tags providerless -trimpath -o "$directory/" -ldflags "$ldflags" ./cmd/kube-apiserver
 ) >&2
