@@ -9,7 +9,7 @@ use etcd_apply::{Applied, ApplyError};
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use std::{fmt, str::FromStr};
-use units::{Moment, Revision};
+use units::{InvalidPoint, Point, Revision};
 
 /// A state that a cluster has had.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,10 +30,10 @@ pub enum HistoryPoint {
     },
 }
 
-/// Text that names no point.
+/// Lists the kinds of [`HistoryPoint`], for a point of another kind.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "write revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m (so long ago)"
+    "write revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m"
 )]
 pub struct NotAPoint;
 
@@ -138,36 +138,42 @@ impl KeySearch {
     }
 }
 
-impl FromStr for HistoryPoint {
-    type Err = NotAPoint;
+impl TryFrom<Point> for HistoryPoint {
+    type Error = InvalidPoint;
 
-    fn from_str(text: &str) -> Result<Self, NotAPoint> {
-        let parse_revision = |number: &str| {
-            number.parse().ok().filter(|number| *number > 0).map(Revision).ok_or(NotAPoint)
-        };
-        match text.split_once(':').filter(|(_, rest)| !rest.is_empty()).ok_or(NotAPoint)? {
-            ("revision", number) => parse_revision(number).map(Self::Revision),
-            ("time", time) => {
-                time.parse().map(|Moment(time)| Self::Time(time)).map_err(|_| NotAPoint)
-            }
-            ("before-delete", key) => Ok(Self::BeforeDelete(key.to_owned())),
-            ("before", change) => {
-                let (key, number) = change.rsplit_once('@').ok_or(NotAPoint)?;
-                Ok(Self::BeforeChange { key: key.to_owned(), revision: parse_revision(number)? })
-            }
-            _ => Err(NotAPoint),
+    fn try_from(point: Point) -> Result<Self, InvalidPoint> {
+        match point {
+            Point::Revision(revision) => Ok(Self::Revision(revision)),
+            Point::Time(time) => Ok(Self::Time(time)),
+            Point::BeforeDelete(key) => Ok(Self::BeforeDelete(key)),
+            Point::BeforeChange { key, revision } => Ok(Self::BeforeChange { key, revision }),
+            point => Err(InvalidPoint::Unsupported { point, hint: NotAPoint.to_string() }),
         }
+    }
+}
+
+impl From<HistoryPoint> for Point {
+    fn from(point: HistoryPoint) -> Self {
+        match point {
+            HistoryPoint::Revision(revision) => Self::Revision(revision),
+            HistoryPoint::Time(time) => Self::Time(time),
+            HistoryPoint::BeforeDelete(key) => Self::BeforeDelete(key),
+            HistoryPoint::BeforeChange { key, revision } => Self::BeforeChange { key, revision },
+        }
+    }
+}
+
+impl FromStr for HistoryPoint {
+    type Err = InvalidPoint;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPoint> {
+        text.parse::<Point>()?.try_into()
     }
 }
 
 impl fmt::Display for HistoryPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Revision(revision) => write!(f, "revision:{revision}"),
-            Self::Time(time) => write!(f, "time:{time}"),
-            Self::BeforeDelete(key) => write!(f, "before-delete:{key}"),
-            Self::BeforeChange { key, revision } => write!(f, "before:{key}@{revision}"),
-        }
+        Point::from(self.clone()).fmt(f)
     }
 }
 
@@ -180,34 +186,5 @@ impl serde::Serialize for HistoryPoint {
 impl<'de> serde::Deserialize<'de> for HistoryPoint {
     fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_may_have_any_character_and_a_point_prints_as_it_is_written() {
-        for text in [
-            "revision:7",
-            "time:2026-11-22T16:44:24Z",
-            "before-delete:/a:b@3",
-            "before:me@example.org:1@12",
-        ] {
-            assert_eq!(text.parse::<HistoryPoint>().unwrap().to_string(), text);
-        }
-        for text in [
-            "",
-            "7",
-            "revision:0",
-            "revision:x",
-            "before:key",
-            "before-delete:",
-            "time:noon",
-            "mark:a",
-        ] {
-            assert_eq!(text.parse::<HistoryPoint>(), Err(NotAPoint), "{text}");
-        }
     }
 }

@@ -33,7 +33,7 @@ pub use chain::{ChainAccess, ChainError, ChainPoint};
 pub use choice::{ChosenPoint, ReplayPlan};
 pub use content::{BlockContent, BlockDraft, Change, Checkpoint, RevisionChanges};
 pub use error::HistoryError;
-pub use point::{NotARestorePoint, RestorePoint};
+pub use point::RestorePoint;
 pub use proof::{ProofOptions, ProofOutcome, ProofReport};
 pub use replay::FetchedPoint;
 

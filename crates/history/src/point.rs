@@ -4,7 +4,7 @@ use data_dir::HistoryPoint;
 use repository::{BackupId, keep::PinName, listing::Target};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{fmt, str::FromStr};
-use units::Revision;
+use units::{InvalidPoint, Point, Revision};
 
 /// What is to be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,13 +20,6 @@ pub enum RestorePoint {
     /// A revision, a time, or the state before a change of a key.
     Past(HistoryPoint),
 }
-
-/// Text that names no point.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} names no backup and no point of history: write latest, revision:N, time:2026-11-22T16:00:00Z, time:2026-11-22T16:00 (local time), time:90m (so long ago), mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name"
-)]
-pub struct NotARestorePoint(String);
 
 impl RestorePoint {
     /// The backup that comes nearest where there is no history, if one can.
@@ -57,30 +50,49 @@ impl From<Target> for RestorePoint {
     }
 }
 
-impl FromStr for RestorePoint {
-    type Err = NotARestorePoint;
+impl TryFrom<Point> for RestorePoint {
+    type Error = InvalidPoint;
 
-    fn from_str(text: &str) -> Result<Self, NotARestorePoint> {
-        text.split_once('@')
-            .and_then(|(base, revision)| {
-                Some(Self::Fixed(base.parse().ok()?, Revision(revision.parse().ok()?)))
-            })
-            .or_else(|| text.parse::<Target>().ok().map(Self::from))
-            .or_else(|| text.parse().ok().map(Self::Past))
-            .or_else(|| text.strip_prefix("mark:")?.parse().ok().map(Self::Mark))
-            .ok_or_else(|| NotARestorePoint(text.to_owned()))
+    fn try_from(point: Point) -> Result<Self, InvalidPoint> {
+        match &point {
+            Point::Latest => Ok(Self::Latest),
+            Point::Backup(name) => Ok(Self::Backup(name.clone())),
+            // With anything but a complete name, the error is that no backup has this name.
+            Point::Fixed(base, revision) => Ok(match base.parse() {
+                Ok(base) => Self::Fixed(base, *revision),
+                Err(_) => Self::Backup(point.to_string()),
+            }),
+            Point::Mark(name) => {
+                name.parse().map(Self::Mark).map_err(|_| InvalidPoint::Syntax(point.to_string()))
+            }
+            _ => point.try_into().map(Self::Past),
+        }
+    }
+}
+
+impl From<RestorePoint> for Point {
+    fn from(point: RestorePoint) -> Self {
+        match point {
+            RestorePoint::Latest => Self::Latest,
+            RestorePoint::Backup(name) => Self::Backup(name),
+            RestorePoint::Fixed(base, revision) => Self::Fixed(base.to_string(), revision),
+            RestorePoint::Mark(name) => Self::Mark(name.to_string()),
+            RestorePoint::Past(point) => point.into(),
+        }
+    }
+}
+
+impl FromStr for RestorePoint {
+    type Err = InvalidPoint;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPoint> {
+        text.parse::<Point>()?.try_into()
     }
 }
 
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Latest => f.write_str("latest"),
-            Self::Backup(name) => f.write_str(name),
-            Self::Fixed(base, revision) => write!(f, "{base}@{revision}"),
-            Self::Mark(name) => write!(f, "mark:{name}"),
-            Self::Past(point) => point.fmt(f),
-        }
+        Point::from(self.clone()).fmt(f)
     }
 }
 

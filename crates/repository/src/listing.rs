@@ -30,7 +30,7 @@ mod index;
 pub mod order;
 mod window;
 
-pub use find::{FindError, FoundBackup, Target, TargetError, UnfitReason};
+pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
 
 /// All that lies in the repository for one cluster.

@@ -1,3 +1,10 @@
+use jiff::Timestamp;
+
+/// How long before `now`: `35s`, `12m`, `7h`, `3d`.
+pub fn age(then: Timestamp, now: Timestamp) -> String {
+    humanize_age(now.as_second() - then.as_second())
+}
+
 /// How long ago something was, in the one unit that says enough: `35s`, `12m`, `7h`, `3d`.
 pub fn humanize_age(seconds: i64) -> String {
     match seconds {

@@ -1,77 +1,143 @@
-//! Points in time, as people write them and as they like to read them.
+//! The time parser, for `time:` points and for every flag that takes a time.
 
-use jiff::{Span, Timestamp, civil, tz::TimeZone};
-use std::{fmt, str::FromStr};
+mod calendar;
+#[cfg(test)]
+mod tests;
 
-/// A point in time on the command line: RFC 3339, a date, a date and time of the local zone, or so
-/// long ago (`90m`, `7d`).
+use calendar::CalendarTime;
+use jiff::{SignedDuration, Span, Timestamp, tz::TimeZone};
+use std::str::FromStr;
+
+/// An instant on the command line. `docs/points.md` lists the accepted formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment(pub Timestamp);
 
-/// Nothing of these.
-#[derive(Debug, PartialEq, Eq)]
-pub struct NotAMoment;
+/// Why a text is not accepted as a time.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidTime {
+    /// The text has none of the accepted formats.
+    #[error(
+        "unknown time format; write 2026-11-22T16:44:24Z, 2026-11-22, '2026-11-22 16:44 UTC', \
+         16:44 (local time), 'yesterday 16:44', '26h ago' or epoch seconds"
+    )]
+    UnknownFormat,
+    /// The text could mean several instants, or none.
+    #[error("{reason}; write {}", quote_all(spellings))]
+    Ambiguous {
+        /// What is unclear about it.
+        reason: String,
+        /// Accepted spellings of what may have been meant.
+        spellings: Vec<String>,
+    },
+}
 
-impl fmt::Display for NotAMoment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("write 2026-11-22T16:44:24Z, 2026-11-22, 2026-11-22T16:44 (local time), or 36h, 7d (so long ago)")
+impl InvalidTime {
+    fn ambiguous(reason: impl Into<String>, spellings: impl IntoIterator<Item = String>) -> Self {
+        Self::Ambiguous { reason: reason.into(), spellings: spellings.into_iter().collect() }
+    }
+
+    /// Puts `prefix` before each suggested spelling, so that it can be pasted as it is.
+    pub(crate) fn with_prefix(mut self, prefix: &str) -> Self {
+        if let Self::Ambiguous { spellings, .. } = &mut self {
+            for spelling in spellings {
+                spelling.insert_str(0, prefix);
+            }
+        }
+        self
     }
 }
 
-impl std::error::Error for NotAMoment {}
+fn quote_all(spellings: &[String]) -> String {
+    spellings.iter().map(|spelling| format!("'{spelling}'")).collect::<Vec<_>>().join(" or ")
+}
 
 impl FromStr for Moment {
-    type Err = NotAMoment;
+    type Err = InvalidTime;
 
-    fn from_str(text: &str) -> Result<Self, NotAMoment> {
-        Self::parse(text, Timestamp::now(), &TimeZone::system()).ok_or(NotAMoment)
+    fn from_str(text: &str) -> Result<Self, InvalidTime> {
+        TimeSpec::parse(text)?.resolve(Timestamp::now(), &TimeZone::system()).map(Self)
     }
 }
 
-impl Moment {
-    fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Option<Self> {
-        if let Ok(timestamp) = text.parse() {
-            return Some(Self(timestamp));
+/// A time as it was written, before the current time and the local zone are applied.
+pub(crate) enum TimeSpec {
+    Epoch(Timestamp),
+    Ago(Span),
+    Calendar(CalendarTime),
+}
+
+impl TimeSpec {
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidTime> {
+        let text = text.trim();
+        if let Some(time) = parse_epoch(text) {
+            return Ok(Self::Epoch(time));
         }
-        if let Ok(local) = text.parse::<civil::DateTime>() {
-            return local.to_zoned(zone.clone()).ok().map(|zoned| Self(zoned.timestamp()));
+        match parse_ago(text) {
+            Some(_) if text.starts_with('+') => Err(InvalidTime::ambiguous(
+                format!("{text} could be in the past or in the future"),
+                [text[1..].to_owned()],
+            )),
+            Some(span) => Ok(Self::Ago(span)),
+            None => CalendarTime::parse(text).map(Self::Calendar),
         }
-        let ago: Span = text.parse().ok()?;
-        let then = now.to_zoned(zone.clone()).checked_sub(ago).ok()?.timestamp();
-        (then <= now).then_some(Self(then))
+    }
+
+    /// Returns true if the result depends on the current time.
+    pub(crate) fn is_relative(&self) -> bool {
+        match self {
+            Self::Epoch(_) => false,
+            Self::Ago(_) => true,
+            Self::Calendar(time) => time.is_relative(),
+        }
+    }
+
+    fn resolve(&self, now: Timestamp, local: &TimeZone) -> Result<Timestamp, InvalidTime> {
+        match self {
+            Self::Epoch(time) => Ok(*time),
+            Self::Ago(span) => {
+                let then = now.to_zoned(local.clone()).checked_sub(span);
+                then.map(|then| then.timestamp()).map_err(|_| InvalidTime::UnknownFormat)
+            }
+            Self::Calendar(time) => time.resolve(now, local),
+        }
     }
 }
 
-/// How long before `now`: `35s`, `12m`, `7h`, `3d`.
-pub fn age(then: Timestamp, now: Timestamp) -> String {
-    crate::humanize_age(now.as_second() - then.as_second())
+/// Parses Unix time. Without `@` the number of digits gives the unit; eight digits are a date.
+fn parse_epoch(text: &str) -> Option<Timestamp> {
+    let number = text.strip_prefix('@').unwrap_or(text);
+    if !number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return None;
+    }
+    let since_epoch = match number.find('.').unwrap_or(number.len()) {
+        13 => SignedDuration::from_millis(number.parse().ok()?),
+        16 => SignedDuration::from_micros(number.parse().ok()?),
+        19 => SignedDuration::from_nanos(number.parse().ok()?),
+        digits if matches!(digits, 9 | 10) || number != text => {
+            format!("{number}s").parse().ok()?
+        }
+        _ => return None,
+    };
+    Timestamp::from_duration(since_epoch).ok()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(text: &str) -> Timestamp {
-        text.parse().unwrap()
+/// Parses `now`, `90m`, `-90m` and `2 hours ago`.
+fn parse_ago(text: &str) -> Option<Span> {
+    if text.eq_ignore_ascii_case("now") {
+        return Some(Span::new());
     }
+    // jiff also reads `14:30:00` as a duration. Here a duration has a unit, or the word `ago`.
+    let span = text.parse::<Span>().ok().filter(|_| text.contains(char::is_alphabetic))?;
+    Some(span.abs())
+}
 
-    #[test]
-    fn a_moment_is_written_as_people_write_it() {
-        let now = at("2026-11-22T12:00:00Z");
-        let berlin = TimeZone::get("Europe/Berlin").unwrap();
-        for (text, expected) in [
-            ("2026-11-20T01:02:03Z", "2026-11-20T01:02:03Z"),
-            ("2026-11-20T01:02:03+02:00", "2026-11-19T23:02:03Z"),
-            ("2026-11-20", "2026-11-19T23:00:00Z"),
-            ("2026-11-20T10:30", "2026-11-20T09:30:00Z"),
-            ("36h", "2026-11-21T00:00:00Z"),
-            ("7d", "2026-11-15T12:00:00Z"),
-            ("1h30m", "2026-11-22T10:30:00Z"),
-        ] {
-            assert_eq!(Moment::parse(text, now, &berlin), Some(Moment(at(expected))), "{text}");
-        }
-        for text in ["", "yesterday", "12", "-3h", "2026-13-01"] {
-            assert_eq!(Moment::parse(text, now, &berlin), None, "{text}");
-        }
-    }
+/// Returns a warning if a requested time has not been reached yet.
+pub fn describe_future_time(time: Timestamp, now: Timestamp) -> Option<String> {
+    (time > now).then(|| {
+        format!(
+            "the requested time {time:.0} is {} in the future, so it selects the latest state; \
+             check the date, the time zone and this machine's clock",
+            crate::humanize_age((time.as_second() - now.as_second()).max(1))
+        )
+    })
 }

@@ -55,7 +55,7 @@ pub(crate) struct BackupFilter {
     #[arg(long = "cluster", value_name = "NAME")]
     pub(crate) clusters: Vec<ClusterName>,
 
-    /// Only backups begun at that time or later: 2026-11-22T16:44:24Z, 2026-11-22, or 7d (so long ago)
+    /// Only backups begun at that time or later: 2026-11-22T16:44:24Z, 2026-11-22, 'yesterday 14:00' or 7d (relative)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<Moment>,
 

@@ -18,7 +18,7 @@ use ::backup::{
 };
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
-use history::{HistoryAccess, NotARestorePoint, RestorePoint};
+use history::{HistoryAccess, RestorePoint};
 use jiff::Timestamp;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
@@ -587,7 +587,7 @@ fn read_variable(name: &str) -> Option<String> {
 
 /// Reads a point in time as `--at` accepts it.
 fn parse_point(text: &str) -> Result<RestorePoint, Failure> {
-    text.parse().map_err(|error: NotARestorePoint| {
+    text.parse().map_err(|error: units::InvalidPoint| {
         Failure::new(
             Exit::Usage,
             error.to_string(),

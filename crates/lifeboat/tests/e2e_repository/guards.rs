@@ -217,9 +217,11 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     backup(&["--cluster", "prod", "--wait", "1d"]).ok();
     backup(&["--cluster", "prod", "--wait=-5m"]).code_is(2).stderr_has(&["1h30m or 2d"]);
     backup(&["--cluster", "lifeboat.json"]).code_is(2).stderr_has(&["is taken"]);
-    for point in ["revision:-1", "revision:0", "time:yesterday"] {
-        repo.run(["show", point]).code_is(2).stderr_has(&["revision:N", "time:2026-11-22,"]);
+    for point in ["revision:-1", "revision:0", "mark:a"] {
+        repo.run(["show", point]).code_is(2).stderr_has(&["revision:N", "time:2026-11-22T"]);
     }
+    repo.run(["show", "time:yesterday"]).code_is(2).stderr_has(&["time of day", "write 'time:"]);
+    repo.run(["show", "time:now"]).ok();
     for point in ["time:2999-01-01", "time:2999-01-01T10:00", "time:2999-01-01T10:00:00Z"] {
         repo.run(["show", point]).ok();
     }

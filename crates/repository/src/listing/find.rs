@@ -3,9 +3,9 @@
 use super::{FallenRevision, ListedBackup, Listing, State};
 use crate::{BackupId, ClusterName, retention::Soundness};
 use advice::{Advice, Explain, FailureKind, advise};
-use jiff::{SignedDuration, Timestamp, civil, tz::TimeZone};
+use jiff::{SignedDuration, Timestamp};
 use std::{fmt, str::FromStr};
-use units::Revision;
+use units::{InvalidPoint, Point, Revision};
 
 /// How far a writer's clock may be ahead of ours before its backups are taken to be of a clock that jumped.
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
@@ -233,40 +233,31 @@ impl Target {
     }
 }
 
-/// Why something names no target.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} names no backup: write newest, revision:N, time:2026-11-22T16:00:00Z, time:2026-11-22T16:00 (local time), time:2026-11-22, or a backup's name"
-)]
-pub struct TargetError(String);
+impl TryFrom<Point> for Target {
+    type Error = InvalidPoint;
 
-impl FromStr for Target {
-    type Err = TargetError;
-
-    /// `latest`, `revision:N`, `time:RFC3339`, or a name.
-    fn from_str(text: &str) -> Result<Self, TargetError> {
-        let wrong = || TargetError(text.to_owned());
-        match text.split_once(':') {
-            Some(("revision", number)) => match number.parse() {
-                Ok(revision) if revision > 0 => Ok(Self::Revision(Revision(revision))),
-                _ => Err(wrong()),
-            },
-            Some(("time", time)) => parse_instant(time).map(Self::Time).ok_or_else(wrong),
-            Some(_) => Err(wrong()),
-            None if text.is_empty() => Err(wrong()),
-            None if text == "latest" || text == "newest" => Ok(Self::Newest),
-            None => Ok(Self::Name(text.to_owned())),
+    fn try_from(point: Point) -> Result<Self, InvalidPoint> {
+        match point {
+            Point::Latest => Ok(Self::Newest),
+            Point::Backup(name) => Ok(Self::Name(name)),
+            Point::Revision(revision) => Ok(Self::Revision(revision)),
+            Point::Time(time) => Ok(Self::Time(time)),
+            point => Err(InvalidPoint::Unsupported {
+                point,
+                hint:
+                    "select a backup with latest, revision:N, time:2026-11-22T16:00:00Z or its name"
+                        .to_owned(),
+            }),
         }
     }
 }
 
-/// An instant by RFC 3339, or a date, with a time or the day's begin, on the clock of this machine's zone.
-fn parse_instant(text: &str) -> Option<Timestamp> {
-    let local = || {
-        let local = text.parse::<civil::DateTime>().ok()?;
-        Some(local.to_zoned(TimeZone::system()).ok()?.timestamp())
-    };
-    text.parse().ok().or_else(local)
+impl FromStr for Target {
+    type Err = InvalidPoint;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPoint> {
+        text.parse::<Point>()?.try_into()
+    }
 }
 
 impl fmt::Display for UnfitReason {
