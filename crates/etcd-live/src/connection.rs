@@ -1,10 +1,14 @@
 //! A connection to one member, and what can be asked of it.
 
 mod history;
+mod http;
 mod membership;
+
+pub use history::AuthFingerprint;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use units::Revision;
 
@@ -50,6 +54,8 @@ impl Connector {
         let connection = Connection {
             peer,
             client: Client::new(channel),
+            dialer: Arc::clone(&self.dialer),
+            is_grpc_only: Arc::default(),
             command_timeout: options.command_timeout,
             stall_timeout: options.stall_timeout,
         };
@@ -70,6 +76,9 @@ impl Connector {
 pub struct Connection {
     peer: Peer,
     client: Client,
+    dialer: Arc<Dialer>,
+    /// Whether the endpoint has rejected plain HTTP.
+    is_grpc_only: Arc<AtomicBool>,
     command_timeout: Duration,
     stall_timeout: Duration,
 }

@@ -146,6 +146,20 @@ impl Dialer {
         }
     }
 
+    /// Opens a socket for one HTTP/1 request. The caller bounds the wait.
+    pub(crate) async fn dial_http1(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<Box<dyn Socket>, DialError> {
+        let mut connector = self.connector(endpoint, FaultSlot::default())?;
+        if let Some((tls, _)) = &mut connector.tls {
+            let mut config = rustls::ClientConfig::clone(tls.config());
+            config.alpn_protocols.clear();
+            *tls = TlsConnector::from(Arc::new(config));
+        }
+        Ok(connector.connect().await?.into_inner())
+    }
+
     fn connector(&self, endpoint: &Endpoint, faults: FaultSlot) -> Result<Connector, DialError> {
         let tls = match endpoint.target() {
             Target::Tcp { host, .. } if speaks_tls(endpoint, &self.options) => {
@@ -254,7 +268,7 @@ impl Error for DialFailure {
 }
 
 /// A connected stream of bytes, whatever it is made of.
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 type Stream = TokioIo<Box<dyn Socket>>;

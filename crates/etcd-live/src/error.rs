@@ -89,6 +89,7 @@ pub enum Request {
     Watch,
     LeaseTimeToLive,
     AuthStatus,
+    Http,
 }
 
 impl fmt::Display for Request {
@@ -109,6 +110,7 @@ impl fmt::Display for Request {
             Self::Watch => "Watch",
             Self::LeaseTimeToLive => "LeaseTimeToLive",
             Self::AuthStatus => "AuthStatus",
+            Self::Http => "an HTTP request",
         })
     }
 }

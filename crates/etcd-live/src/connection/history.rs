@@ -1,14 +1,23 @@
 //! What a recorder of history asks: the watch, and what a watch does not tell.
 
 use super::{Connection, HEALTH_KEY, read_of};
-use crate::{Header, LiveError, Refusal, Request, WatchStream};
+use crate::{Header, LiveError, Request, WatchStream, release::is_at_least};
 use etcd_rpc::{
     AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
-    AuthUserListRequest, Code, LeaseTimeToLiveRequest,
+    AuthUserListRequest, LeaseTimeToLiveRequest,
 };
 use etcd_schema::Crc32c;
 use tokio::time::timeout;
 use units::Revision;
+
+/// A summary of a cluster's users and roles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthFingerprint {
+    /// Changes when users or roles do, and is 0 if there never were any.
+    pub value: u32,
+    /// Whether it also changes with a password, and when authentication is enabled or disabled.
+    pub covers_passwords: bool,
+}
 
 impl Connection {
     /// Watches all keys from this revision on. A member that loses its leader ends the watch.
@@ -33,27 +42,37 @@ impl Connection {
         Ok(self.ask(Request::LeaseTimeToLive, LeaseTimeToLiveRequest { id }).await?.granted_ttl)
     }
 
-    /// A number that changes when users or roles do, and is 0 if there never were any. etcd 3.4 does not show a change of a
-    /// password, or that authentication was switched on or off.
-    pub async fn read_auth_fingerprint(&self) -> Result<u32, LiveError> {
+    /// Summarises users and roles, using only requests that every member can apply.
+    pub async fn read_auth_fingerprint(&self) -> Result<AuthFingerprint, LiveError> {
         let mut sum = Crc32c::default();
-        match self.ask(Request::AuthStatus, AuthStatusRequest {}).await {
-            Ok(status) if status.auth_revision <= 1 => {}
-            Ok(status) => {
+        let covers_passwords = self.can_all_apply_auth_status().await?;
+        if covers_passwords {
+            let status = self.ask(Request::AuthStatus, AuthStatusRequest {}).await?;
+            if status.auth_revision > 1 {
                 sum.update(&status.auth_revision.to_be_bytes());
                 sum.update(&[u8::from(status.enabled)]);
             }
-            Err(error)
-                if matches!(
-                    error.refusal(),
-                    Some(Refusal::Other { code: Code::Unimplemented, .. })
-                ) =>
-            {
-                self.sum_users_and_roles(&mut sum).await?;
-            }
-            Err(error) => return Err(error),
+        } else {
+            self.sum_users_and_roles(&mut sum).await?;
         }
-        Ok(sum.value())
+        Ok(AuthFingerprint { value: sum.value(), covers_passwords })
+    }
+
+    /// AuthStatus goes through the raft log, and etcd before 3.4.31 panics on that entry. The result
+    /// is never cached, because a cluster can be rolled back to 3.4.
+    async fn can_all_apply_auth_status(&self) -> Result<bool, LiveError> {
+        const SINCE: [u32; 3] = [3, 5, 0];
+        let version = self.status().await?.version;
+        // A 3.6 member cannot run next to a 3.4 member: its own startup writes a 3.5 raft entry.
+        if is_at_least(&version, [3, 6, 0]) {
+            return Ok(true);
+        }
+        // The cluster version also accounts for members that are down or are not endpoints.
+        Ok(is_at_least(&version, SINCE)
+            && self
+                .read_cluster_version()
+                .await?
+                .is_some_and(|cluster| is_at_least(&cluster, SINCE)))
     }
 
     async fn sum_users_and_roles(&self, sum: &mut Crc32c) -> Result<(), LiveError> {

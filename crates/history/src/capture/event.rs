@@ -47,6 +47,7 @@ pub enum CaptureEvent {
     Hole(RevisionRange),
     Filled(RevisionRange),
     AuthChanged,
+    AuthCheckLimited,
     BaseMade {
         manifest: Box<Manifest>,
         reason: &'static str,
@@ -92,6 +93,7 @@ impl CaptureEvent {
             | Self::StoppedBehind(_)
             | Self::StoppedUnproved(_)
             | Self::Hole(_)
+            | Self::AuthCheckLimited
             | Self::Failed { .. } => true,
             _ => false,
         }
@@ -159,6 +161,10 @@ impl fmt::Display for CaptureEvent {
             ),
             Self::Filled(revisions) => write!(f, "filled in {revisions} from the member's log"),
             Self::AuthChanged => write!(f, "users or roles have changed"),
+            Self::AuthCheckLimited => write!(
+                f,
+                "password changes and `auth enable` are not detected while a member may run etcd 3.4 (the endpoint does not report cluster version 3.5 or later at /version); take a backup after such a change"
+            ),
             Self::BaseMade { manifest, reason } => write!(
                 f,
                 "made the base {} at revision {}: {reason}",

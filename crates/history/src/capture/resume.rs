@@ -77,7 +77,7 @@ impl Capture<'_> {
         Ok(LiveState {
             header,
             time,
-            auth_fingerprint: connection.read_auth_fingerprint().await.ok(),
+            auth_fingerprint: connection.read_auth_fingerprint().await.ok().map(|auth| auth.value),
             connection,
         })
     }

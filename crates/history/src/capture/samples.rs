@@ -29,7 +29,7 @@ impl Recording<'_> {
     }
 
     pub(super) async fn keep_asking_auth(&self) {
-        let mut pause = Duration::from_secs(1);
+        let (mut pause, mut has_warned) = (Duration::from_secs(1), false);
         loop {
             sleep(std::mem::replace(&mut pause, AUTH_EVERY)).await;
             let Some(connection) = self.list_watched().pop() else { continue };
@@ -37,7 +37,12 @@ impl Recording<'_> {
                 .capture
                 .report(CaptureActivity::AskAuth, connection.read_auth_fingerprint().await)
             {
-                self.observe(Observation::AuthFingerprint(fingerprint)).await;
+                let is_limited = fingerprint.value != 0 && !fingerprint.covers_passwords;
+                if is_limited && !has_warned {
+                    (self.capture.tell)(CaptureEvent::AuthCheckLimited);
+                }
+                has_warned = is_limited;
+                self.observe(Observation::AuthFingerprint(fingerprint.value)).await;
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod faults;
 mod points;
+mod upgrades;
 
 use crate::{lifeboat, text};
 use rustix::process::{Pid, Signal, kill_process};

@@ -1,0 +1,76 @@
+//! Reads `/version` and `/metrics` on a member's client port, for facts that gRPC does not report.
+
+use super::Connection;
+use crate::{DialError, LiveError, Request};
+use std::sync::{Arc, atomic::Ordering};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
+
+/// `/metrics` has less than 1 MB, also with `--metrics extensive`.
+const RESPONSE_BYTES_MAX: u64 = 4 << 20;
+
+impl Connection {
+    /// Returns the cluster version, which etcd keeps at or below the version of its oldest member.
+    /// Returns `None` if the endpoint does not serve it.
+    pub(super) async fn read_cluster_version(&self) -> Result<Option<String>, LiveError> {
+        let body = self.get("/version").await?;
+        Ok(body.as_deref().and_then(parse_cluster_version).map(str::to_owned))
+    }
+
+    /// Returns the body of a page, or `None` if the endpoint does not serve it: a proxy may not,
+    /// and neither does etcd with `--listen-client-http-urls`.
+    pub(super) async fn get(&self, path: &str) -> Result<Option<String>, LiveError> {
+        // A port that serves only gRPC logs every attempt, so it is tried once per connection.
+        if self.is_grpc_only.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let response = timeout(self.command_timeout, self.exchange(path))
+            .await
+            .map_err(|_| self.peer.silent(Request::Http, self.command_timeout))??;
+        self.is_grpc_only.store(!response.starts_with("HTTP/1."), Ordering::Relaxed);
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+        Ok((head.split(' ').nth(1) == Some("200")).then(|| body.to_owned()))
+    }
+
+    /// Returns whatever the server sends before it closes the connection.
+    async fn exchange(&self, path: &str) -> Result<String, LiveError> {
+        let endpoint = self.endpoint();
+        let mut socket = match self.dialer.dial_http1(endpoint).await {
+            Ok(socket) => socket,
+            Err(DialError::Tls(_) | DialError::Handshake(_)) => return Ok(String::new()),
+            Err(error) => {
+                let (endpoint, source) = (endpoint.clone(), Arc::new(error));
+                return Err(LiveError::Unreachable { endpoint, source });
+            }
+        };
+        let uri = endpoint.uri(false);
+        let host = uri.authority().map_or("localhost", |authority| authority.as_str());
+        // HTTP/1.0 rules out chunked encoding and keep-alive.
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
+        let mut response = Vec::new();
+        if socket.write_all(request.as_bytes()).await.is_ok() && socket.flush().await.is_ok() {
+            // A server may reset the connection after its response.
+            let _ = socket.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
+        }
+        Ok(String::from_utf8_lossy(&response).into_owned())
+    }
+}
+
+fn parse_cluster_version(body: &str) -> Option<&str> {
+    Some(body.split_once(r#""etcdcluster":""#)?.1.split_once('"')?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cluster_version_is_read_and_not_the_server_version() {
+        let body = r#"{"etcdserver":"3.5.16","etcdcluster":"3.4.0"}"#;
+        assert_eq!(parse_cluster_version(body), Some("3.4.0"));
+        assert_eq!(parse_cluster_version(&body[..body.len() - 3]), None);
+        assert_eq!(parse_cluster_version("<html>"), None);
+    }
+}
