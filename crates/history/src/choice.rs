@@ -3,13 +3,17 @@
 use crate::{
     HistoryAccess, HistoryError, RestorePoint,
     doubts::{describe_gaps, list_doubts},
+    other_timelines::Candidates,
 };
 use data_dir::HistoryPoint;
 use jiff::Timestamp;
 use repository::{
     BackupId, RepositoryError,
-    history::{HistoryCatalog, HistoryStatus, RevisionRange, Stretch, TimelineId, Verdict},
-    listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
+    history::{
+        HistoryCatalog, HistoryStatus, RevisionRange, Standing, Stretch, TimelineId, Verdict,
+        find_latest,
+    },
+    listing::{FallenRevision, FoundBackup, ListedBackup, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
 use units::{Revision, age};
@@ -119,6 +123,14 @@ impl ReplayPlan {
 
 type Located<'s> = (&'s Stretch<'s>, Revision);
 
+/// Drops the bases that were taken after that time, except the first. A later one with the same
+/// revision may have other users and roles, or be of another past.
+fn keep_bases_until<'a>(stretch: &Stretch<'a>, time: Timestamp) -> Stretch<'a> {
+    let (mut kept, first) = (stretch.clone(), stretch.bases[0].id());
+    kept.bases.retain(|base| base.id() == first || base.manifest.started <= time);
+    kept
+}
+
 impl HistoryAccess {
     /// Chooses what to restore. Without history this is the choice of a backup, and reads as few manifests.
     /// `warn` is told what cannot be read, of holes that matter, and of other timelines that may be meant.
@@ -139,11 +151,21 @@ impl HistoryAccess {
         catalog.unreadable.iter().for_each(|error| warn(error.to_string()));
         let stretches = catalog.stretches(&listing);
         let status = HistoryStatus::new(&catalog, &listing);
+        let ranked = match target {
+            Some(Target::Time(time)) => self.rank_timelines_at(&catalog, time).await?,
+            _ => Vec::new(),
+        };
+        let from = Candidates {
+            catalog: &catalog,
+            listing: &listing,
+            stretches: &stretches,
+            ranked: &ranked,
+        };
         let mut chosen = match (&target, point) {
             (_, RestorePoint::Fixed(base, revision)) => {
                 self.choose_fixed(*base, *revision, &listing, &stretches, now).await?
             }
-            (Some(target), _) => self.choose_nearest(target, &listing, &stretches, now).await?,
+            (Some(target), _) => self.choose_nearest(target, &from, now).await?,
             (None, _) => {
                 self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
                     status
@@ -161,6 +183,7 @@ impl HistoryAccess {
         };
         chosen.recorded = catalog.highest_revision();
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
+        self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
         self.describe_other_keys(&chosen, &catalog).await.into_iter().for_each(warn);
         Ok(chosen)
     }
@@ -169,28 +192,17 @@ impl HistoryAccess {
     async fn choose_nearest(
         &self,
         target: &Target,
-        listing: &Listing,
-        stretches: &[Stretch<'_>],
+        from: &Candidates<'_>,
         now: Timestamp,
     ) -> Result<ChosenPoint, HistoryError> {
+        let (listing, stretches) = (from.listing, from.stretches);
+        let find_by_name = |id: BackupId| listing.find(&Target::Name(id.to_string()), now);
         let found = ChosenPoint::of_backup(listing.find(target, now)?);
-        let is_of_timeline = |stretch: &Stretch<'_>| {
-            stretch.timeline.bases(listing).iter().any(|base| base.id() == found.backup.id())
-        };
-        let is_comparable = |stretch: &Stretch<'_>| {
-            stretch.bases.iter().any(|base| base.timeline == found.backup.timeline)
-        };
+        let has_found =
+            |bases: &[&ListedBackup]| bases.iter().any(|base| base.id() == found.backup.id());
         let located = match *target {
             Target::Name(_) => None,
-            // As among backups, the highest revision of a cluster id is its newest: an etcd that has lost data is not.
-            Target::Newest => {
-                let newest = stretches
-                    .iter()
-                    .filter(|stretch| is_comparable(stretch))
-                    .max_by_key(|stretch| stretch.revisions.last)
-                    .or(stretches.last());
-                newest.map(|stretch| (stretch, stretch.revisions.last))
-            }
+            Target::Newest => find_latest(stretches).map(|last| (last, last.revisions.last)),
             Target::Revision(revision) => {
                 let begun = stretches.iter().filter(|stretch| stretch.revisions.after <= revision);
                 begun
@@ -198,32 +210,68 @@ impl HistoryAccess {
                     .max_by_key(|(_, reached)| *reached)
             }
             Target::Time(time) => {
-                match stretches.iter().rfind(|stretch| stretch.bases[0].manifest.started <= time) {
+                let begun = from.ranked.iter().rev().find_map(|seen| {
+                    stretches.iter().rfind(|stretch| {
+                        stretch.timeline.start.id == seen.timeline.start.id
+                            && stretch.bases[0].manifest.started <= time
+                    })
+                });
+                match begun {
                     Some(stretch) => Some((stretch, self.find_revision_at(stretch, time).await?)),
                     None => None,
                 }
             }
         };
         let Some((stretch, revision)) = located else { return Ok(found) };
+        let seen = from.presence_of(stretch.timeline);
+        // While the timeline was not recorded, a backup of another past shows where the cluster was.
+        if let (Target::Time(time), Some(seen)) = (target, seen.filter(|seen| !seen.is_live))
+            && let Some(stray) = from.find_stray_backup(stretch.timeline, *time)
+            && Some(stray.manifest.started) > seen.before
+        {
+            if stray.id() == found.backup.id() {
+                return Ok(found);
+            }
+            let is_exact = stray.manifest.started == *time;
+            return Ok(ChosenPoint {
+                is_exact,
+                ..ChosenPoint::of_backup(find_by_name(stray.id())?)
+            });
+        }
         let is_as_near = match *target {
             Target::Revision(_) => revision >= found.revision(),
             Target::Time(time) if time <= stretch.until() => true,
-            _ if is_of_timeline(stretch) => revision >= found.revision(),
-            Target::Newest if is_comparable(stretch) => revision >= found.revision(),
+            _ if has_found(&stretch.timeline.bases(listing)) => revision >= found.revision(),
+            // The order of timelines has already decided against the one that this backup is of.
+            Target::Newest if stretches.iter().any(|other| has_found(&other.bases)) => true,
+            // As among backups, the highest revision of a cluster id is its newest.
+            Target::Newest if stretch.last_base().timeline == found.backup.timeline => {
+                revision >= found.revision()
+            }
             _ => stretch.until() >= found.backup.dated,
         };
         if !is_as_near {
             return Ok(found);
         }
-        let is_exact = match *target {
-            Target::Revision(wanted) => revision == wanted,
-            Target::Time(time) => time <= stretch.until(),
-            _ => true,
+        let (is_exact, until) = match *target {
+            Target::Revision(wanted) => (revision == wanted, Timestamp::MAX),
+            Target::Time(time) => {
+                let is_elsewhere = from.ranked.last().is_some_and(|likeliest| {
+                    likeliest.timeline.start.id != stretch.timeline.start.id
+                });
+                (time <= stretch.until() && !is_elsewhere, time)
+            }
+            _ => (true, Timestamp::MAX),
         };
-        let mut chosen = self.plan_replay((stretch, revision)).await?;
-        if is_of_timeline(stretch) && found.revision() == chosen.backup.manifest.etcd.revision {
-            // Of backups with one revision, this has the users and roles of the time that was asked for.
+        let mut chosen = self.plan_replay((&keep_bases_until(stretch, until), revision)).await?;
+        let base = &chosen.backup.manifest;
+        let is_sounder = base.etcd.doubt.is_some()
+            && base.etcd.revision == found.revision()
+            && has_found(&stretch.bases);
+        if found.backup.id() == base.id || is_sounder {
             chosen = ChosenPoint { replay: chosen.replay, ..found };
+        } else if *target == Target::Newest {
+            chosen.fallen = find_by_name(chosen.backup.id())?.fallen;
         }
         Ok(ChosenPoint { is_exact, ..chosen })
     }
@@ -249,14 +297,19 @@ impl HistoryAccess {
             });
             let what = format!("revision {}, where the mark {name} is", mark.revision);
             let stretch = found.ok_or(HistoryError::NoSuchPoint { cluster, what })?;
-            let chosen = self.plan_replay((stretch, mark.revision)).await?;
-            let backup = mark.choose_base(&stretch.bases).cloned().unwrap_or(chosen.backup);
-            return Ok(ChosenPoint { backup, ..chosen });
+            return self
+                .plan_replay((&keep_bases_until(stretch, mark.created), mark.revision))
+                .await;
         }
         if let RestorePoint::Past(past) = point
             && let Some(search) = past.search_key()
         {
-            for stretch in stretches.iter().rev() {
+            // A revision names its timeline. What a rollback has undone is searched last.
+            let mut ordered = Vec::from_iter(stretches);
+            ordered.sort_by_key(|stretch| {
+                (stretch.revisions.reaches(search.up_to()), stretch.standing != Standing::Abandoned)
+            });
+            for stretch in ordered.into_iter().rev() {
                 if let Some(revision) = self.search_stretch(stretch, &search).await? {
                     return self.plan_replay((stretch, revision)).await;
                 }
@@ -318,7 +371,7 @@ impl HistoryAccess {
         &self,
         (stretch, revision): Located<'_>,
     ) -> Result<ChosenPoint, HistoryError> {
-        let (timeline, backup) = (stretch.timeline, stretch.base_for(revision));
+        let (timeline, backup) = (stretch.timeline, self.choose_base(stretch, revision).await?);
         let revisions = RevisionRange { after: backup.manifest.etcd.revision, last: revision };
         let indexes = self
             .read_indexes(timeline.start.id, RevisionRange { after: revision, last: revision })

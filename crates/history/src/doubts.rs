@@ -1,6 +1,6 @@
 //! Warnings for a point that was chosen: it may not be the one that was meant, or take more keys than its base.
 
-use crate::{ChosenPoint, HistoryAccess, ReplayPlan, RestorePoint};
+use crate::{ChosenPoint, HistoryAccess, RestorePoint};
 use data_dir::HistoryPoint;
 use repository::history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineStatus};
 use units::Revision;
@@ -25,11 +25,8 @@ pub(crate) fn list_doubts(
         RestorePoint::Latest => Revision::MAX,
         _ => after,
     };
-    for timeline in &status.timelines {
-        match timeline.id == replay.timeline {
-            true => doubts.extend(describe_gaps(timeline, RevisionRange { after, last })),
-            false => doubts.extend(describe_other_timeline(timeline, point, replay)),
-        }
+    if let Some(timeline) = status.timelines.iter().find(|it| it.id == replay.timeline) {
+        doubts.extend(describe_gaps(timeline, RevisionRange { after, last }));
     }
     doubts
 }
@@ -52,22 +49,6 @@ pub(crate) fn describe_gaps(timeline: &TimelineStatus, revisions: RevisionRange)
         Some(format!("{gap}; the point that you mean may lie there"))
     };
     (0..timeline.stretches.len()).filter_map(describe).collect()
-}
-
-fn describe_other_timeline(
-    timeline: &TimelineStatus,
-    point: &RestorePoint,
-    replay: &ReplayPlan,
-) -> Option<String> {
-    let end = timeline.stretches.last()?.until;
-    let went_further = timeline.id < replay.timeline && end.revision > replay.revision;
-    let may_be_meant = match point {
-        RestorePoint::Latest => went_further || end.time > replay.until,
-        RestorePoint::Past(HistoryPoint::Revision(_)) => went_further,
-        _ => false,
-    };
-    let (taken, other) = (replay.timeline.number, timeline.id.number);
-    may_be_meant.then(|| format!("this is timeline {taken}, but timeline {other} goes up to {end}; that is the point time:{}", end.time))
 }
 
 impl HistoryAccess {

@@ -23,10 +23,13 @@ mod fill;
 mod fixed_point;
 mod key_search;
 mod mark;
+mod other_timelines;
 mod point;
+mod presence;
 mod proof;
 mod reader;
 mod replay;
+mod same_past;
 mod state;
 
 pub use chain::{ChainAccess, ChainError, ChainPoint};

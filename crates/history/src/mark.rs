@@ -38,9 +38,10 @@ impl HistoryAccess {
         if catalog.timelines.is_empty() {
             return Err(HistoryError::NoHistory { cluster: self.cluster.clone() });
         }
-        for timeline in catalog.timelines.iter().rev() {
+        // Only the timeline that the cluster is on counts: a copy may be captured next to it.
+        if let Some(timeline) = catalog.timelines.last() {
             let Some(last) = timeline.last_segment().filter(|last| last.until >= time) else {
-                continue;
+                return Ok(None);
             };
             let (blocks, _) = self.repository.read_segment(&self.cluster, last).await?;
             if blocks.iter().any(|block| block.index.caught_up >= time) {

@@ -21,13 +21,16 @@ mod retention;
 mod rewrite;
 mod segment_name;
 mod status;
+mod succession;
 mod timeline;
 
 #[cfg(test)]
 mod tests;
 
 pub use block::{AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, read_blocks};
-pub use catalog::{HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict};
+pub use catalog::{
+    BASE_SKEW_MAX, HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict,
+};
 pub use copy::{CopiedHistory, HistoryCopy};
 pub use mark::Mark;
 pub use merge::SEGMENT_BYTES_MAX;
@@ -37,5 +40,6 @@ pub(crate) use retention::{OldHistory, plan_retention};
 pub use rewrite::RewriteError;
 pub use segment_name::SegmentName;
 pub use status::{DatedRevision, HistoryStatus, Hole, StretchStatus, TimelineStatus};
+pub use succession::{Standing, find_latest};
 pub(crate) use timeline::GUARD_PIN;
 pub use timeline::{TimelineId, TimelineStart};

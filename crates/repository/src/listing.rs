@@ -28,6 +28,7 @@ use window::SearchWindow;
 mod find;
 mod index;
 pub mod order;
+pub(crate) mod rollback;
 mod window;
 
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
@@ -48,6 +49,8 @@ pub struct Listing {
     pub pins: Pins,
     /// The backups with which the cluster began anew, as somebody has said; they may be gone.
     pub began_anew: Vec<BackupId>,
+    /// The first backup after each rollback. They count like those in `began_anew`.
+    pub rollbacks: Vec<BackupId>,
 }
 
 /// A backup in the repository, with all that is known of it.
@@ -324,11 +327,13 @@ impl Repository {
             backup.pins = pins.on(backup.id());
             backup.last_check = last_verified.get(&backup.id()).copied();
         }
-        order::sort_newest_first(&mut backups, &began_anew);
+        let mut rollbacks = rollback::find_rollbacks(&backups);
+        rollbacks.retain(|id| !began_anew.contains(id));
+        order::sort_newest_first(&mut backups, &[&began_anew[..], &rollbacks].concat());
         orphans.sort_by_key(|orphan| orphan.id);
         unreadable.sort_by_key(|folder| folder.id);
         let cluster = cluster.clone();
-        Ok(Listing { cluster, backups, orphans, unreadable, pins, began_anew })
+        Ok(Listing { cluster, backups, orphans, unreadable, pins, began_anew, rollbacks })
     }
 
     /// Says what a folder is, by its manifest of the highest generation that is one.

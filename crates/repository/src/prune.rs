@@ -286,6 +286,9 @@ impl PrunePlan {
     }
 
     async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
+        for id in &self.listing.rollbacks {
+            repository.write_began_anew(&self.listing.cluster, *id, None, self.now).await?;
+        }
         for path in &self.history_notes {
             create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
                 .await

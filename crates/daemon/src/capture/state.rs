@@ -158,7 +158,7 @@ impl CaptureState {
     }
 
     fn count_history(&self, listed: &HistoryStatus) -> RecordedHistory {
-        let ends = listed
+        let mut ends = listed
             .timelines
             .iter()
             .filter_map(|timeline| Some((timeline.id.number, timeline.stretches.last()?.until)));
@@ -166,7 +166,8 @@ impl CaptureState {
         let stored = stored.map(|run| {
             (run.timeline.number, DatedRevision { revision: run.revisions.last, time: run.until })
         });
-        let (timeline, latest) = ends.chain(stored).max_by_key(|(_, end)| end.time).unzip();
+        let (timeline, latest) =
+            ends.next_back().into_iter().chain(stored).max_by_key(|(_, end)| end.time).unzip();
         let stretches = listed.timelines.iter().flat_map(|timeline| &timeline.stretches);
         RecordedHistory {
             earliest: listed.earliest,

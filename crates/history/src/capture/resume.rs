@@ -1,14 +1,20 @@
 //! Finds where a recording begins: after what is stored or spooled, or on a new timeline.
 
-use super::{Capture, CaptureEvent};
+use super::{
+    Capture, CaptureEvent,
+    recording::{Recording, RecordingEnd},
+};
 use crate::{HistoryAccess, HistoryError};
 use advice::{Explain, FailureKind};
-use etcd_live::{Connection, Header};
+use etcd_live::{Connection, Header, LiveError};
 use etcd_schema::ClusterId;
 use jiff::Timestamp;
 use repository::{
     Manifest, Repository,
-    history::{AuthState, BlockIndex, HistoryCatalog, TimelineHistory, TimelineId, TimelineStart},
+    history::{
+        AuthState, BASE_SKEW_MAX, BlockIndex, HistoryCatalog, TimelineHistory, TimelineId,
+        TimelineStart,
+    },
     listing::Listing,
 };
 use units::Revision;
@@ -37,7 +43,10 @@ impl Capture<'_> {
     ) -> Result<RecordingStart, HistoryError> {
         let live = self.ask_cluster().await?;
         // The spool comes first: what leaves it meanwhile is in the repository by then.
-        let spooled = self.spool.list()?.pop().map(|name| self.spool.read(&name)).transpose()?;
+        let names = self.spool.list()?;
+        let last_live = names.iter().max_by_key(|name| name.until).map(|name| name.timeline);
+        let spooled = names.iter().rfind(|name| Some(name.timeline) == last_live);
+        let spooled = spooled.map(|name| self.spool.read(name)).transpose()?;
         let spooled = spooled.and_then(|mut blocks| blocks.pop()).map(|block| block.index);
         let index = match (self.find_stored_start(&live, spooled.as_ref(), ended).await, spooled) {
             // The watch will show by the fingerprint whether this is still the same cluster.
@@ -105,11 +114,10 @@ impl Capture<'_> {
                         reason.clone()
                     }
                     (Some(timeline), _) => {
-                        match timeline.bases(&listing).pop().map(|base| &base.manifest) {
-                            Some(base) if live.has_state_of(base).await == Some(false) => {
-                                format!("the cluster's past is not that of backup {}", base.id)
-                            }
-                            base => {
+                        let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
+                        match live.find_divergence(timeline, base, &catalog, &listing).await {
+                            Some(reason) => reason,
+                            None => {
                                 return self
                                     .continue_timeline(&access, timeline, base, spooled, live)
                                     .await;
@@ -198,7 +206,61 @@ impl Capture<'_> {
     }
 }
 
+impl Recording<'_> {
+    /// Ends the recording if the revisions up to `lost` were never written: each takes a raft
+    /// entry, so a log with fewer entries was started by a restore that bumped the revision.
+    pub(super) async fn end_if_bumped(
+        &self,
+        connection: &Connection,
+        lost: Revision,
+    ) -> Result<(), LiveError> {
+        let (status, recorded) = (connection.status().await?, self.last_revision());
+        if lost > recorded && lost.writes_since(recorded) > status.raft_index {
+            self.end(RecordingEnd::Diverged(format!(
+                "the cluster was restored: its revision was bumped from {recorded} to {lost}"
+            )));
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    }
+}
+
 impl LiveState {
+    /// Explains why the cluster cannot continue the timeline that has its id, if backups show that.
+    async fn find_divergence(
+        &self,
+        timeline: &TimelineHistory,
+        base: Option<&Manifest>,
+        catalog: &HistoryCatalog,
+        listing: &Listing,
+    ) -> Option<String> {
+        if let Some(base) = base
+            && self.has_state_of(base).await == Some(false)
+        {
+            return Some(format!("the cluster's past is not that of backup {}", base.id));
+        }
+        let Some(end) = timeline.last_segment() else {
+            let is_left = timeline.start.id.number + 1 < catalog.next_number;
+            let id = self.header.cluster_id;
+            return (base.is_none() && is_left)
+                .then(|| format!("the cluster has the id {id} of a pruned timeline"));
+        };
+        // After a compaction the watch cannot show that the cluster went back and caught up again.
+        let later = listing.backups.iter().map(|backup| &backup.manifest).filter(|backup| {
+            backup.etcd.cluster_id.as_ref() == Some(&timeline.start.cluster_id)
+                && backup.etcd.doubt.is_none()
+                && backup.started.duration_since(end.until) > BASE_SKEW_MAX
+                && backup.etcd.revision < end.revisions.last
+        });
+        let fallen = later.max_by_key(|backup| backup.started)?;
+        (self.has_state_of(fallen).await != Some(false)).then(|| {
+            format!(
+                "the cluster's revision went back from {} to {} in backup {}",
+                end.revisions.last, fallen.etcd.revision, fallen.id
+            )
+        })
+    }
+
     /// Whether the cluster has the backup's hash at the backup's revision. After a compaction that cannot be told.
     async fn has_state_of(&self, backup: &Manifest) -> Option<bool> {
         let answer = self.connection.hash_kv(backup.etcd.revision).await.ok()?;

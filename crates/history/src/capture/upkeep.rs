@@ -32,6 +32,7 @@ enum BaseNeed {
     Broken,
     Auth,
     Keys,
+    Resumed,
     Age,
 }
 
@@ -42,6 +43,7 @@ impl BaseNeed {
             Self::Broken => "history has a hole or is damaged since the last one",
             Self::Auth => "only a snapshot has the new users and roles",
             Self::Keys => "the last one is encrypted to other recipients",
+            Self::Resumed => "the cluster is back on this timeline after a backup of another one",
             Self::Age => "the last one was old",
         }
     }
@@ -126,6 +128,15 @@ impl Recording<'_> {
                 != BTreeSet::from_iter(self.capture.job.target.encoding.recipients.keys())
         {
             Some(BaseNeed::Keys)
+        } else if listing.between(Some(base.started), Some(self.began)).any(|other| {
+            other
+                .manifest
+                .etcd
+                .cluster_id
+                .as_ref()
+                .is_some_and(|id| *id != timeline.start.cluster_id)
+        }) {
+            Some(BaseNeed::Resumed)
         } else {
             (age > self.capture.job.options.base_every && base.etcd.revision < self.last_revision())
                 .then_some(BaseNeed::Age)

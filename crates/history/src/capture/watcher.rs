@@ -82,7 +82,10 @@ impl Recording<'_> {
             end = watcher.forward_changes() => end,
             end = watcher.keep_probing() => end,
         };
-        self.watched.borrow_mut().remove(&member);
+        let connection = self.watched.borrow_mut().remove(&member);
+        if let (Ok(WatchEnd::Lost(revision)), Some(connection)) = (&end, connection) {
+            self.end_if_bumped(&connection, *revision).await?;
+        }
         end
     }
 

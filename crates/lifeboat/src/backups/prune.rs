@@ -224,7 +224,7 @@ async fn begin_anew(
     };
     let has_fallen = named.fallen.is_some()
         || repository.history(&cluster).await?.timelines.iter().any(is_higher);
-    if !has_fallen && !listing.began_anew.contains(&id) {
+    if !has_fallen && !listing.began_anew.contains(&id) && !listing.rollbacks.contains(&id) {
         return Err(Failure::new(
             Exit::Usage,
             format!(

@@ -2,6 +2,7 @@
 
 mod faults;
 mod points;
+mod timelines;
 mod upgrades;
 
 use crate::{lifeboat, text};

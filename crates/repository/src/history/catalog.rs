@@ -1,8 +1,8 @@
 //! The history of a cluster as the names in the store tell it, and the stretches of it that can be restored.
 
 use super::{
-    BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, TimelineId,
-    TimelineStart, read_blocks,
+    BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, Standing, TimelineId,
+    TimelineStart, read_blocks, succession::sort_by_last_live,
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -12,16 +12,19 @@ use crate::{
     repository::{FORMAT, accept_existing, create_json, read_json},
 };
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use stores::{REQUESTS_PARALLEL, StoreError};
 use units::Revision;
 
+/// How far the time of a base may differ from the time at which history has its revision.
+pub const BASE_SKEW_MAX: SignedDuration = SignedDuration::from_secs(1);
+
 /// All history of one cluster.
 #[derive(Debug, Default)]
 pub struct HistoryCatalog {
-    /// Its timelines, the oldest first.
+    /// Its timelines, by when each was last live. The one that the cluster is on is last.
     pub timelines: Vec<TimelineHistory>,
     /// Marks and holds.
     pub marks: Vec<(PinName, Mark)>,
@@ -102,6 +105,8 @@ pub struct Stretch<'a> {
     pub revisions: RevisionRange,
     /// The backups on the way, by revision and then by time. There is at least one.
     pub bases: Vec<&'a ListedBackup>,
+    /// What became of it. Only [`HistoryCatalog::stretches`] works that out.
+    pub standing: Standing,
 }
 
 impl<'a> Stretch<'a> {
@@ -179,12 +184,16 @@ impl TimelineHistory {
 
     /// The sound backups of this timeline, by revision and then by time.
     pub fn bases<'l>(&self, listing: &'l Listing) -> Vec<&'l ListedBackup> {
-        let end = self.last_segment();
+        let runs = RevisionRange::join(self.segments.iter().map(|segment| segment.name.revisions));
+        let ends: Vec<_> = runs
+            .into_iter()
+            .map(|run| (run, self.segments_along(run).map(|segment| segment.name.until).max()))
+            .collect();
         let belongs = |backup: &&ListedBackup| {
             let (etcd, started) = (&backup.manifest.etcd, backup.manifest.started);
-            // The cluster may have begun anew under its old id, and no capture has seen that yet.
+            // The cluster may have gone back under its old id while no capture ran.
             let went_back =
-                end.is_some_and(|end| started > end.until && etcd.revision < end.revisions.last);
+                ends.iter().any(|(run, until)| Some(started) > *until && etcd.revision < run.last);
             etcd.cluster_id.as_ref() == Some(&self.start.cluster_id)
                 && (self.start.id.began..self.superseded.unwrap_or(Timestamp::MAX))
                     .contains(&started)
@@ -193,7 +202,27 @@ impl TimelineHistory {
         };
         let mut bases: Vec<_> = listing.backups.iter().filter(belongs).collect();
         bases.sort_by_key(|base| (base.manifest.etcd.revision, base.manifest.started));
+        // A backup of a copy can fall within a run. So can one from a host whose clock is ahead,
+        // so it is dropped only where an earlier base leads to the same revisions.
+        let mut covered = Revision::UNSET;
+        bases.retain(|base| {
+            let revision = base.manifest.etcd.revision;
+            let is_late = self.had_passed(revision, base.manifest.started);
+            if let Some((run, _)) = ends.iter().find(|(run, _)| !is_late && run.reaches(revision)) {
+                covered = run.last;
+            }
+            !is_late || revision > covered
+        });
         bases
+    }
+
+    /// Returns true if segment names show that the cluster was past the revision before that time.
+    fn had_passed(&self, revision: Revision, time: Timestamp) -> bool {
+        let begun = self.segments.partition_point(|next| next.name.revisions.after <= revision);
+        self.segments[..begun].last().is_some_and(|segment| {
+            segment.name.revisions.last > revision
+                && time.duration_since(segment.name.until) > BASE_SKEW_MAX
+        })
     }
 
     /// What can be restored, the oldest first.
@@ -206,7 +235,7 @@ impl TimelineHistory {
                 .filter(|base| run.reaches(base.manifest.etcd.revision))
                 .collect();
             let revisions = RevisionRange { after: bases.first()?.manifest.etcd.revision, ..run };
-            Some(Stretch { timeline: self, revisions, bases })
+            Some(Stretch { timeline: self, revisions, bases, standing: Standing::Ordinary })
         };
         self.runs().into_iter().filter_map(find_stretch).collect()
     }
@@ -220,12 +249,8 @@ impl HistoryCatalog {
 
     /// The newest timeline of the cluster with this id.
     pub fn timeline_of_cluster(&self, cluster_id: &str) -> Option<&TimelineHistory> {
-        self.timelines.iter().rfind(|timeline| timeline.start.cluster_id == cluster_id)
-    }
-
-    /// What can be restored, of all timelines, the oldest first.
-    pub fn stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
-        self.timelines.iter().flat_map(|timeline| timeline.stretches(listing)).collect()
+        let own = self.timelines.iter().filter(|timeline| timeline.start.cluster_id == cluster_id);
+        own.max_by_key(|timeline| timeline.start.id)
     }
 
     /// The highest revision that was ever recorded.
@@ -297,13 +322,10 @@ impl Repository {
                     .collect(),
             }
         });
+        let mut timelines: Vec<_> = timelines.collect();
+        sort_by_last_live(&mut timelines, Timestamp::now());
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
-        Ok(HistoryCatalog {
-            timelines: timelines.collect(),
-            marks: marks.collect(),
-            unreadable,
-            next_number,
-        })
+        Ok(HistoryCatalog { timelines, marks: marks.collect(), unreadable, next_number })
     }
 
     async fn read_all_json<'s, T: DeserializeOwned>(

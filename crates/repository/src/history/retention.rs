@@ -5,7 +5,10 @@
 //! Marks, the holds of running restores and the latest point are kept in any case. So is the highest revision of a cluster that
 //! has gone back, until somebody says that it began anew.
 
-use super::{HistoryCatalog, RevisionRange, TimelineHistory, Verdict, mark::mark_path};
+use super::{
+    HistoryCatalog, RevisionRange, Standing, TimelineHistory, TimelineId, Verdict, find_latest,
+    mark::mark_path,
+};
 use crate::{
     BackupId,
     listing::{ListedBackup, Listing},
@@ -48,15 +51,12 @@ pub(crate) fn plan_retention(
         .collect();
     let (mut notes, mut revisions) = (Vec::new(), Vec::new());
 
+    let kept_ends = list_kept_ends(catalog, listing);
     for timeline in &catalog.timelines {
         let (id, stretches) = (timeline.start.id, timeline.stretches(listing));
         let mut needed = Vec::new();
-        let keeps_latest = timeline.last_segment().is_some_and(|last| {
-            let is_given_up = listing.began_anew.iter().any(|first| first.started() > id.began);
-            Some(last.until) == end
-                || timeline.highest_revision() == catalog.highest_revision() && !is_given_up
-        });
-        let latest = keeps_latest
+        let latest = kept_ends
+            .contains(&id)
             .then(|| stretches.last().map_or(Revision::UNSET, |last| last.revisions.last));
         let oldest = match cutoff {
             Some(cutoff) => find_revision_at(timeline, cutoff),
@@ -138,6 +138,34 @@ pub(crate) fn plan_retention(
         }));
     }
     OldHistory { objects: unneeded, revisions, notes }
+}
+
+/// The timelines whose last point is kept whatever the policy says.
+fn list_kept_ends(catalog: &HistoryCatalog, listing: &Listing) -> Vec<TimelineId> {
+    let stretches = catalog.stretches(listing);
+    let stored = || catalog.timelines.iter().filter(|timeline| !timeline.segments.is_empty());
+    let is_current = |timeline: &&TimelineHistory| !listing.began_anew_after(timeline.last_live());
+    let with_standing =
+        |standing| stretches.iter().filter(move |it| it.standing == standing).map(|it| it.timeline);
+    let is_abandoned = |timeline: &TimelineHistory| {
+        let last = stretches.iter().rfind(|it| it.timeline.start.id == timeline.start.id);
+        last.is_some_and(|last| last.standing == Standing::Abandoned)
+    };
+    let by_revision = |timeline: &&TimelineHistory| timeline.highest_revision();
+    let highest = stored().filter(is_current).max_by_key(by_revision);
+    let mut kept = vec![
+        stored().next_back(),
+        stored().max_by_key(|timeline| timeline.last_live()),
+        find_latest(&stretches).map(|latest| latest.timeline),
+        highest,
+    ];
+    if highest.is_some_and(is_abandoned) {
+        let others = stored().filter(is_current).filter(|timeline| !is_abandoned(timeline));
+        kept.push(others.max_by_key(by_revision));
+        // Without these, the rollback would look like data loss.
+        kept.extend(with_standing(Standing::Resumed).map(Some));
+    }
+    kept.into_iter().flatten().map(|timeline| timeline.start.id).collect()
 }
 
 /// The revisions that the bases which stay have, or lead to by these runs of history.

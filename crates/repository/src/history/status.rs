@@ -16,7 +16,7 @@ pub struct HistoryStatus {
     pub earliest: Option<DatedRevision>,
     /// The latest point that history can restore.
     pub latest: Option<DatedRevision>,
-    /// The timelines of which something is left, the oldest first.
+    /// The timelines of which something is left, the most recently live one last.
     pub timelines: Vec<TimelineStatus>,
     /// The marks that people have set.
     pub marks: BTreeMap<String, Mark>,
@@ -103,7 +103,7 @@ impl HistoryStatus {
                 .collect(),
             cluster: listing.cluster.clone(),
             earliest: stretches().map(|stretch| stretch.from).min_by_key(|point| point.time),
-            latest: stretches().map(|stretch| stretch.until).max_by_key(|point| point.time),
+            latest: stretches().next_back().map(|stretch| stretch.until),
             timelines,
             marks: marks.map(|(name, mark)| (name.to_string(), mark.clone())).collect(),
             segments: segments().count(),

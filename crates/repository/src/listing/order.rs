@@ -29,6 +29,7 @@
 //! * With another token or URL an empty etcd has a new cluster id, as a restored cluster has. Time decides then. But a revision
 //!   that is lower than that of the cluster before is told all the same, and [pruning](crate::prune) keeps that cluster's best
 //!   backup: Lifeboat raises the revision when it restores, so either etcd began anew, or other tools have restored it.
+//! * A [rollback](super::rollback) to the data from before a restore is no fall.
 
 use super::{ListedBackup, Listing, find::latest_start};
 use crate::{
@@ -75,7 +76,7 @@ impl FallenRevision {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         advise!(
-            "find out whether etcd has lost data, and restore the earlier backup if it has; if the cluster was set up anew on purpose, name its first backup since: `lifeboat prune --began-anew BACKUP`"
+            "find out whether etcd has lost data, and restore the earlier backup if it has; if the cluster was set up anew or rolled back on purpose, name its first backup since: `lifeboat prune --began-anew BACKUP`"
         )
     }
 
@@ -114,6 +115,12 @@ impl Listing {
         let begun = self.backups.iter().filter(|backup| backup.manifest.started <= latest);
         let newest = begun.max_by_key(|backup| (backup.manifest.started, backup.id()))?;
         newest.fallen_below(self.backups.iter())
+    }
+
+    /// Returns true if a stored note says that the cluster began anew after that time.
+    pub fn began_anew_after(&self, time: Timestamp) -> bool {
+        let start = |id: &BackupId| self.get(*id).map_or(id.started(), |it| it.manifest.started);
+        self.began_anew.iter().any(|id| start(id) > time)
     }
 }
 

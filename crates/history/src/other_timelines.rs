@@ -1,0 +1,264 @@
+//! Warnings that another timeline may have been meant. Each names a point that restores it.
+
+use crate::{
+    ChosenPoint, HistoryAccess, HistoryError, RestorePoint, presence::Presence, same_past::BaseFit,
+};
+use data_dir::HistoryPoint;
+use jiff::{SignedDuration, Timestamp};
+use repository::{
+    history::{DatedRevision, HistoryCatalog, Standing, Stretch, TimelineHistory},
+    listing::{ListedBackup, Listing},
+    manifest::Source,
+};
+use units::Revision;
+
+/// For how long after a second live timeline has ended the latest point still warns of it.
+const OVERLAP_MATTERS: SignedDuration = SignedDuration::from_hours(24);
+
+/// All that a point is chosen from.
+pub(crate) struct Candidates<'a> {
+    pub(crate) catalog: &'a HistoryCatalog,
+    pub(crate) listing: &'a Listing,
+    pub(crate) stretches: &'a [Stretch<'a>],
+    /// For a `time:` point, the timelines at that time. The most likely one is last.
+    pub(crate) ranked: &'a [Presence<'a>],
+}
+
+impl<'a> Candidates<'a> {
+    /// The last backup from a healthy member up to that time, unless it is of this timeline.
+    pub(crate) fn find_stray_backup(
+        &self,
+        timeline: &TimelineHistory,
+        time: Timestamp,
+    ) -> Option<&'a ListedBackup> {
+        let live = self.listing.backups.iter().filter(|backup| {
+            let manifest = &backup.manifest;
+            matches!(manifest.source, Source::Live { .. })
+                && manifest.etcd.doubt.is_none()
+                && manifest.started <= time
+                && backup.unfit_reason().is_none()
+        });
+        let last = live.max_by_key(|backup| backup.manifest.started)?;
+        timeline.bases(self.listing).iter().all(|base| base.id() != last.id()).then_some(last)
+    }
+
+    pub(crate) fn presence_of(&self, timeline: &TimelineHistory) -> Option<&'a Presence<'a>> {
+        self.ranked.iter().find(|seen| seen.timeline.start.id == timeline.start.id)
+    }
+
+    /// The last stretch of each timeline other than this one.
+    fn list_ends_besides(&self, own: Option<&TimelineHistory>) -> Vec<&'a Stretch<'a>> {
+        let timelines = self.stretches.chunk_by(|a, b| a.timeline.start.id == b.timeline.start.id);
+        let ends = timelines.filter_map(<[_]>::last);
+        ends.filter(|end| own.is_none_or(|own| own.start.id != end.timeline.start.id)).collect()
+    }
+}
+
+impl HistoryAccess {
+    pub(crate) async fn describe_other_timelines(
+        &self,
+        point: &RestorePoint,
+        chosen: &ChosenPoint,
+        from: &Candidates<'_>,
+    ) -> Result<Vec<String>, HistoryError> {
+        let base = &chosen.backup.manifest;
+        let own = match &chosen.replay {
+            Some(replay) => from.catalog.timeline(replay.timeline),
+            None => from.catalog.timelines.iter().find(|timeline| {
+                timeline.bases(from.listing).iter().any(|other| other.id() == base.id)
+            }),
+        };
+        let mut doubts = match point {
+            RestorePoint::Latest => self.compare_ends(chosen, own, from).await?,
+            RestorePoint::Past(HistoryPoint::Time(time)) => {
+                if from.ranked.iter().all(|seen| seen.after.is_none()) {
+                    self.compare_ends(chosen, own, from).await?
+                } else {
+                    compare_at_time(*time, own, from)
+                }
+            }
+            RestorePoint::Past(HistoryPoint::Revision(wanted)) => {
+                compare_at_revision(*wanted, chosen, own, from)
+            }
+            RestorePoint::Past(_) => {
+                let last = from.stretches.last().map(|last| last.timeline.start.id);
+                let other = last.filter(|last| own.is_some_and(|own| own.start.id != *last));
+                Vec::from_iter(other.map(|last| {
+                    format!("the cluster was last on timeline {}, not on this one", last.number)
+                }))
+            }
+            _ => Vec::new(),
+        };
+        if let Some(own) = own.filter(|_| chosen.replays_changes())
+            && self.check_base(own.start.id, base).await? == BaseFit::Contradicted
+        {
+            doubts.push(format!(
+                "it had already passed revision {} when its base {} was taken; either the clocks differ, or that backup is of a copy of the cluster",
+                base.etcd.revision, base.id
+            ));
+        }
+        let taken = match own.filter(|_| chosen.replay.is_some()) {
+            Some(own) => format!("timeline {}", own.start.id.number),
+            None => format!("backup {}", base.id),
+        };
+        Ok(doubts.into_iter().map(|doubt| format!("this is {taken}, but {doubt}")).collect())
+    }
+
+    /// Compares the end of the chosen timeline with the ends of the others.
+    async fn compare_ends(
+        &self,
+        chosen: &ChosenPoint,
+        own: Option<&TimelineHistory>,
+        from: &Candidates<'_>,
+    ) -> Result<Vec<String>, HistoryError> {
+        let base = &chosen.backup.manifest;
+        let until = chosen.replay.as_ref().map_or(base.started, |replay| replay.until);
+        let (mut doubts, ends) = (Vec::new(), from.list_ends_besides(own));
+        for (at, other) in ends.iter().enumerate() {
+            if from.listing.began_anew_after(other.timeline.last_live()) {
+                continue;
+            }
+            let (id, end) = (other.timeline.start.id, describe_end(other));
+            let has_more = other.revisions.last > chosen.revision()
+                // An emptied cluster may have passed the revision of the one before it.
+                || at + 1 == ends.len()
+                    && own.is_none_or(|own| own.start.id > id)
+                    && base.etcd.live_keys < other.last_base().manifest.etcd.live_keys / 2;
+            if let Some(own) = own
+                && self.were_both_live(own, other.timeline).await?
+            {
+                doubts.push(format!("timeline {} was live at the same time, and {end}", id.number));
+            } else if other.until() > until || has_more && !is_surely_abandoned(other, chosen) {
+                doubts.push(format!("timeline {} {end}", id.number));
+            }
+        }
+        let stray = own.and_then(|own| from.find_stray_backup(own, Timestamp::MAX));
+        let is_named = |stray: &ListedBackup| {
+            ends.iter().any(|other| other.bases.iter().any(|base| base.id() == stray.id()))
+        };
+        let stray = stray.filter(|stray| stray.manifest.started > until && !is_named(stray));
+        doubts.extend(stray.map(describe_stray));
+        Ok(doubts)
+    }
+
+    /// Returns true if one timeline was still being recorded when the other one ended.
+    async fn were_both_live(
+        &self,
+        own: &TimelineHistory,
+        other: &TimelineHistory,
+    ) -> Result<bool, HistoryError> {
+        let (ended, lasted) =
+            if own.last_live() < other.last_live() { (own, other) } else { (other, own) };
+        Ok(lasted.last_live().duration_since(ended.last_live()) < OVERLAP_MATTERS
+            && self.find_presence(lasted, ended.last_live()).await?.is_live)
+    }
+}
+
+fn compare_at_time(
+    time: Timestamp,
+    own: Option<&TimelineHistory>,
+    from: &Candidates<'_>,
+) -> Vec<String> {
+    let seen = own.and_then(|own| from.presence_of(own));
+    let is_live = seen.is_some_and(|seen| seen.is_live);
+    let next = from.ranked.iter().filter_map(|other| other.after).min();
+    let mut doubts = Vec::new();
+    for (at, other) in from.ranked.iter().enumerate() {
+        let id = other.timeline.start.id;
+        if own.is_some_and(|own| own.start.id == id) {
+            continue;
+        }
+        let nearest = |time| describe_nearest(other.timeline, time, from.stretches);
+        let doubt = match (other.before, other.after) {
+            (Some(before), Some(_)) if other.is_live => {
+                format!("was also live at that time{}", nearest(before))
+            }
+            (Some(before), Some(after)) => format!(
+                "was live until {before:.0} and again from {after:.0}, as after a rollback; time:{after} restores it as of then"
+            ),
+            (None, Some(after)) if own.is_some() && !is_live && next == Some(after) => format!(
+                "may already have been live: it was first seen at {after:.0}{}",
+                nearest(after)
+            ),
+            (Some(before), None) if at + 1 == from.ranked.len() => {
+                format!("was live until {before:.0}{}", nearest(before))
+            }
+            _ => continue,
+        };
+        doubts.push(format!("timeline {} {doubt}", id.number));
+    }
+    let stray = own.and_then(|own| from.find_stray_backup(own, time));
+    let before = seen.and_then(|seen| seen.before);
+    doubts.extend(stray.filter(|stray| Some(stray.manifest.started) > before).map(describe_stray));
+    doubts
+}
+
+fn compare_at_revision(
+    wanted: Revision,
+    chosen: &ChosenPoint,
+    own: Option<&TimelineHistory>,
+    from: &Candidates<'_>,
+) -> Vec<String> {
+    let Some(own) = own else { return Vec::new() };
+    let mut doubts = Vec::new();
+    for other in from.stretches {
+        let id = other.timeline.start.id;
+        if id == own.start.id {
+            if other.standing == Standing::Abandoned && other.revisions.reaches(chosen.revision()) {
+                doubts.push("the cluster was later rolled back to an earlier timeline".to_owned());
+            }
+        } else if other.revisions.reaches(wanted) {
+            let point = RestorePoint::Fixed(other.base_for(wanted).id(), wanted);
+            doubts.push(format!(
+                "timeline {} also has revision {wanted}; that is the point {point}",
+                id.number
+            ));
+        } else if id < own.start.id
+            && other.revisions.last > chosen.revision()
+            && !is_surely_abandoned(other, chosen)
+        {
+            doubts.push(format!("timeline {} {}", id.number, describe_end(other)));
+        }
+    }
+    doubts
+}
+
+/// Under one cluster id and without a revision bump, a second restore looks like a rollback.
+fn is_surely_abandoned(other: &Stretch<'_>, chosen: &ChosenPoint) -> bool {
+    let cluster_id = chosen.backup.manifest.etcd.cluster_id.as_ref();
+    other.standing == Standing::Abandoned
+        && (other.revisions.after > chosen.revision()
+            || cluster_id != Some(&other.timeline.start.cluster_id))
+}
+
+fn describe_end(stretch: &Stretch<'_>) -> String {
+    let end = DatedRevision { revision: stretch.revisions.last, time: stretch.until() };
+    let point = RestorePoint::Fixed(stretch.last_base().id(), end.revision);
+    format!("goes up to {end}; that is the point {point}")
+}
+
+/// Names the last point of the timeline that segment names place before that time, or its first.
+fn describe_nearest(
+    timeline: &TimelineHistory,
+    time: Timestamp,
+    stretches: &[Stretch<'_>],
+) -> String {
+    let ended = timeline.segments.iter().filter(|segment| segment.name.until <= time);
+    let revision = ended.map(|segment| segment.name.revisions.last).max().unwrap_or_default();
+    let mut own = stretches.iter().filter(|it| it.timeline.start.id == timeline.start.id);
+    let stretch = own.clone().rfind(|it| it.revisions.after <= revision).or_else(|| own.next());
+    stretch.map_or_else(String::new, |stretch| {
+        let revision = revision.clamp(stretch.revisions.after, stretch.revisions.last);
+        let point = RestorePoint::Fixed(stretch.base_for(revision).id(), revision);
+        format!("; a nearby point on it is {point}")
+    })
+}
+
+fn describe_stray(backup: &ListedBackup) -> String {
+    format!(
+        "backup {} of {:.0} has revision {} and does not belong to it",
+        backup.id(),
+        backup.manifest.started,
+        backup.manifest.etcd.revision
+    )
+}

@@ -1,0 +1,295 @@
+//! Which timeline and which base a point gets. Only names, indexes and manifests matter for that,
+//! so these repositories have no contents.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use codec::{Encoding, Identities};
+use history::HistoryAccess;
+use jiff::Timestamp;
+use repository::{
+    BackupId, Repository,
+    history::{AuthState, Block, BlockIndex, TimelineId, TimelineStart},
+    prune::{PruneOptions, PrunePlan},
+    retention::Policy,
+};
+use std::{ops::Range, sync::Mutex};
+use stores::Store;
+use units::Revision;
+
+const BUMP: i64 = 1_000_000_000;
+
+fn at(second: i64) -> Timestamp {
+    Timestamp::from_second(1_700_002_800 + second).unwrap()
+}
+
+struct Scene {
+    folder: tempfile::TempDir,
+    access: HistoryAccess,
+}
+
+#[derive(Debug)]
+struct Choice {
+    /// 0 for a backup without history.
+    timeline: u32,
+    revision: i64,
+    base: i64,
+    warnings: String,
+}
+
+impl Scene {
+    async fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let access = HistoryAccess {
+            repository: Repository::open_or_create(Store::local(folder.path()), at(0))
+                .await
+                .unwrap(),
+            cluster: "prod".parse().unwrap(),
+            identities: Identities::none(),
+            spool_dir: folder.path().into(),
+        };
+        Self { folder, access }
+    }
+
+    fn back_up(&self, cluster_id: &str, second: i64, revision: i64, keys: u64) {
+        let (id, time) = (BackupId::new(revision.cast_unsigned(), at(second)), at(second));
+        let manifest = serde_json::json!({
+            "format": 1, "id": id, "cluster": "prod", "fence": 1,
+            "source": { "kind": "live", "endpoint": "m1", "member_id": "1", "member_name": "m1" },
+            "started": time, "finished": time, "tool": "a test",
+            "etcd": {
+                "cluster_id": cluster_id, "revision": revision, "compact_revision": 0, "hash": 1,
+                "total_key": keys, "live_keys": keys, "hash_kv": { "hash": 1, "compact_revision": 0 },
+            },
+            "db": { "bytes": 1, "sha256": "00" },
+            "object": { "name": "db.zst", "bytes": 1, "sha256": "00" },
+            "compression": { "format": "zstd", "level": 3, "frame_bytes": 4_194_304 },
+            "verification": { "at": time, "digest": true, "tree": true, "hash_kv": true },
+        });
+        let folder = self.folder.path().join(format!("prod/snapshots/{id}"));
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::write(folder.join("db.zst"), "x").unwrap();
+        std::fs::write(folder.join("manifest.json"), manifest.to_string()).unwrap();
+    }
+
+    /// Starts the next timeline, with a base.
+    async fn begin(&self, cluster_id: &str, second: i64, revision: i64, keys: u64) -> TimelineId {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        let number = repository.history(cluster).await.unwrap().next_number;
+        let start = TimelineStart::new(number, at(second), cluster_id.into(), "a test".into());
+        self.back_up(cluster_id, second, revision, keys);
+        repository.begin_timeline(cluster, &start).await.unwrap().id
+    }
+
+    /// Records one revision every ten seconds, each in a segment of its own.
+    async fn record(&self, timeline: TimelineId, seconds: Range<i64>, after: i64) {
+        for (after, second) in (after..).zip(seconds.step_by(10)) {
+            let index = BlockIndex {
+                timeline,
+                after: Revision(after),
+                times: vec![at(second + 5)],
+                until: at(second + 10),
+                caught_up: at(second + 10),
+                fingerprint: 1,
+                auth: AuthState::default(),
+            };
+            let block = Block::seal(&index, b"change", &Encoding::default()).unwrap();
+            self.access.repository.write_segment(&self.access.cluster, &[block]).await.unwrap();
+        }
+    }
+
+    async fn merge(&self) {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        for _ in 0..2 {
+            for timeline in repository.history(cluster).await.unwrap().timelines {
+                repository.merge_segments(cluster, &timeline, at(9000)).await.unwrap();
+            }
+        }
+    }
+
+    async fn prune(&self) {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        let policy = Policy { keep_last: 1, ..Policy::default() };
+        let plan = PrunePlan::new(repository, cluster, &policy, at(9000), PruneOptions::default());
+        assert!(plan.await.unwrap().execute(repository, drop).await.unwrap().is_complete());
+    }
+
+    async fn choose(&self, point: &str) -> Choice {
+        let warnings = Mutex::new(Vec::new());
+        let warn = |warning| warnings.lock().unwrap().push(warning);
+        let chosen =
+            self.access.choose_point(&point.parse().unwrap(), at(9000), &warn).await.unwrap();
+        Choice {
+            timeline: chosen.replay.as_ref().map_or(0, |replay| replay.timeline.number),
+            revision: chosen.revision().0,
+            base: chosen.backup.manifest.etcd.revision.0,
+            warnings: warnings.into_inner().unwrap().join("\n"),
+        }
+    }
+
+    /// Checks timeline and revision, and that the warnings have this text, or that there are none.
+    async fn expect(&self, point: &str, expected: (u32, i64), warning: &str) -> Choice {
+        let choice = self.choose(point).await;
+        assert_eq!((choice.timeline, choice.revision), expected, "{point}: {choice:?}");
+        assert!(choice.warnings.contains(warning), "{point}: {choice:?}");
+        assert_eq!(choice.warnings.is_empty(), warning.is_empty(), "{point}: {choice:?}");
+        choice
+    }
+
+    async fn has_fallen(&self) -> bool {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        repository.fallen_revision(cluster, at(9000)).await.unwrap().is_some()
+    }
+}
+
+fn time(second: i64) -> String {
+    format!("time:{}", at(second))
+}
+
+#[tokio::test]
+async fn a_timeline_is_left_and_resumed_twice() {
+    let scene = Scene::new().await;
+    let first = scene.begin("a", 0, 100, 50).await;
+    scene.record(first, 0..50, 100).await;
+    let second = scene.begin("b", 60, BUMP, 50).await;
+    scene.record(second, 60..110, BUMP).await;
+    scene.record(first, 120..170, 105).await;
+    // A merged segment spans the time in which its timeline was not live.
+    for _ in 0..2 {
+        scene.expect("latest", (1, 110), "").await;
+        scene.expect(&time(27), (1, 103), "").await;
+        scene.expect(&time(87), (2, BUMP + 3), "as after a rollback").await;
+        scene.expect(&time(147), (1, 108), "").await;
+        scene.expect("revision:107", (1, 107), "").await;
+        scene.expect(&format!("revision:{}", BUMP + 1), (2, BUMP + 1), "rolled back").await;
+        scene.merge().await;
+    }
+    assert_eq!(scene.choose(&time(900)).await.revision, 110);
+    assert!(scene.choose(&time(55)).await.warnings.contains("timeline 2 may already"));
+
+    scene.record(second, 180..230, BUMP + 5).await;
+    scene.expect("latest", (2, BUMP + 10), "").await;
+    scene.expect(&time(147), (1, 108), "timeline 2 was live until").await;
+}
+
+#[tokio::test]
+async fn a_copy_that_is_captured_next_to_the_original_does_not_replace_it() {
+    let scene = Scene::new().await;
+    let original = scene.begin("a", 0, 100, 50).await;
+    scene.record(original, 0..100, 100).await;
+    let copy = scene.begin("b", 42, BUMP, 50).await;
+    scene.record(copy, 42..102, BUMP).await;
+    scene.expect("latest", (1, 110), "timeline 2 was live at the same time").await;
+    scene.expect(&time(73), (1, 107), "timeline 2 was also live").await;
+    scene.expect(&time(27), (1, 103), "").await;
+}
+
+#[tokio::test]
+async fn a_rollback_under_one_cluster_id_is_no_data_loss() {
+    // With a bump and a timeline of its own; as older versions recorded it; restored by etcdutl.
+    for (restored, has_timeline) in [(BUMP, true), (BUMP, false), (103, true)] {
+        let scene = Scene::new().await;
+        let mut timeline = scene.begin("a", 0, 100, 50).await;
+        scene.record(timeline, 0..50, 100).await;
+        if has_timeline {
+            timeline = scene.begin("a", 60, restored, 50).await;
+        } else {
+            scene.back_up("a", 60, restored, 50);
+        }
+        scene.record(timeline, 60..160, restored).await;
+        let last = scene.begin("a", 170, 105, 50).await;
+        scene.record(last, 170..200, 105).await;
+        for _ in 0..3 {
+            let choice = scene.choose("latest").await;
+            assert_eq!((choice.timeline, choice.revision), (last.number, 108), "{choice:?}");
+            assert!(restored != BUMP || choice.warnings.is_empty(), "{choice:?}");
+            assert!(!scene.has_fallen().await);
+            scene.prune().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_alarm_tells_a_rollback_from_data_loss() {
+    for (cluster_id, revision, keys, has_fallen) in [
+        ("a", 100, 50, false),
+        ("a", 130, 40, false),
+        ("a", 90, 50, true),
+        ("a", 130, 3, true),
+        ("c", 130, 50, true),
+    ] {
+        let scene = Scene::new().await;
+        scene.back_up("a", 0, 100, 50);
+        scene.back_up("b", 10, BUMP, 50);
+        scene.back_up(cluster_id, 20, revision, keys);
+        assert_eq!(scene.has_fallen().await, has_fallen, "{cluster_id} {revision} {keys}");
+        scene.prune().await;
+        scene.back_up(cluster_id, 30, revision + 1, keys);
+        assert_eq!(scene.has_fallen().await, has_fallen, "{cluster_id} {revision} {keys}");
+    }
+}
+
+#[tokio::test]
+async fn an_emptied_cluster_is_never_the_latest_point_without_a_warning() {
+    for (cluster_id, is_captured) in
+        [("a", true), ("a", false), ("b", true), ("b", false), ("c", true)]
+    {
+        let scene = Scene::new().await;
+        let first = scene.begin("a", 0, 100, 50).await;
+        scene.record(first, 0..50, 100).await;
+        let second = scene.begin("b", 60, BUMP, 50).await;
+        scene.record(second, 60..110, BUMP).await;
+        if is_captured {
+            let empty = scene.begin(cluster_id, 120, 1, 0).await;
+            scene.record(empty, 120..150, 1).await;
+        } else {
+            scene.back_up(cluster_id, 120, 2, 1);
+        }
+        for _ in 0..2 {
+            let choice = scene.choose("latest").await;
+            let named = format!("@{}", BUMP + 5);
+            assert!(!choice.warnings.is_empty(), "{cluster_id}: {choice:?}");
+            assert!(
+                choice.revision == BUMP + 5 || choice.warnings.contains(&named),
+                "{cluster_id}: {choice:?}"
+            );
+            scene.prune().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_of_another_past_is_no_base() {
+    // It is taken in a gap, in a pause of the capture, or while the original is being recorded.
+    for (resumed, after) in [(300, 200), (300, 110), (100, 110)] {
+        let scene = Scene::new().await;
+        let timeline = scene.begin("a", 0, 100, 50).await;
+        scene.record(timeline, 0..100, 100).await;
+        scene.back_up("a", 150, 103, 50);
+        scene.record(timeline, resumed..resumed + 100, after).await;
+        for _ in 0..2 {
+            assert_eq!(scene.expect(&time(77), (1, 108), "").await.base, 100);
+            assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);
+            scene.merge().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_is_ahead_of_the_recorded_cluster_is_no_base() {
+    let scene = Scene::new().await;
+    let timeline = scene.begin("a", 0, 100, 50).await;
+    scene.record(timeline, 0..100, 100).await;
+    scene.back_up("a", 20, 107, 50);
+    assert_eq!(scene.expect("latest", (1, 110), "").await.base, 100);
+    scene.back_up("a", 77, 108, 50);
+    assert_eq!(scene.expect("latest", (1, 110), "").await.base, 108);
+}
+
+#[tokio::test]
+async fn a_clock_that_was_ahead_does_not_keep_a_timeline_current() {
+    let scene = Scene::new().await;
+    let first = scene.begin("a", 0, 100, 50).await;
+    scene.record(first, 9 * BUMP..9 * BUMP + 10, 100).await;
+    let second = scene.begin("b", 60, BUMP, 50).await;
+    scene.record(second, 60..110, BUMP).await;
+    assert_eq!(scene.choose("latest").await.timeline, 2);
+}

@@ -1,0 +1,125 @@
+//! Rollbacks, restores that keep the cluster id, and clusters that come up empty.
+
+use super::{RunningCapture, read_status, run};
+use jiff::Timestamp;
+use testbed::{Cluster, Etcd, Security, until};
+
+fn start_cluster() -> Cluster {
+    let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    (0..8).for_each(|number| cluster.put(&format!("first/{number}"), "value"));
+    cluster
+}
+
+/// Writes a key, and waits until the latest point is that write, on that timeline.
+fn write_on(cluster: &Cluster, capture: &RunningCapture, timeline: u64, key: &str) -> i64 {
+    let is_current = |revision: i64| {
+        let status = read_status(cluster);
+        let current = status["timelines"].as_array()?.last()?;
+        (current["number"] == timeline && status["latest"]["revision"] == revision).then_some(())
+    };
+    let describe = || format!("{}{}", capture.read_log(), read_status(cluster));
+    let before = cluster.revision();
+    until("the timeline", || is_current(before), describe);
+    cluster.put(key, "value");
+    until("the write", || is_current(before + 1), describe);
+    before + 1
+}
+
+/// The revision that a restore would take, and all that it prints.
+fn plan(cluster: &Cluster, point: &str) -> (i64, String) {
+    let planned =
+        run(cluster, &format!("restore --all-members other --dry-run -w json --at {point}")).ok();
+    (planned.json()["revision"].as_i64().unwrap(), format!("{}{}", planned.stdout, planned.stderr))
+}
+
+/// Restores the latest point, with the cluster's own id or a new one.
+fn restore(cluster: &mut Cluster, keeps_id: bool) {
+    cluster.kill_all();
+    cluster.set_data_aside();
+    let target = if keeps_id {
+        format!(
+            "--data-dir data/m1 --name m1 --initial-cluster {} --initial-advertise-peer-urls {} --initial-cluster-token lifeboat-testbed",
+            cluster.initial_cluster(),
+            cluster.peer_url(0),
+        )
+    } else {
+        "--all-members data".to_owned()
+    };
+    run(cluster, &format!("restore {target}")).ok();
+    cluster.start_all();
+}
+
+fn check_rollback(keeps_id: bool) {
+    let mut cluster = start_cluster();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    write_on(&cluster, &capture, 1, "key");
+    restore(&mut cluster, keeps_id);
+    let abandoned = write_on(&cluster, &capture, 2, "key");
+    capture.wait_for_line(if keeps_id { "its revision was bumped" } else { "has the new id" });
+    assert_eq!(read_status(&cluster)["timelines"][0]["holes"], serde_json::json!([]));
+    cluster.etcdctl(["del", "key"]);
+    write_on(&cluster, &capture, 2, "abandoned");
+
+    cluster.kill_all();
+    let data = cluster.set_data_aside();
+    std::fs::rename(cluster.folder().join("data.old.1"), data).unwrap();
+    cluster.start_all();
+    let current = if keeps_id { 3 } else { 1 };
+    let order = write_on(&cluster, &capture, current, "order");
+    let time = Timestamp::now();
+    cluster.etcdctl(["del", "key"]);
+    let last = write_on(&cluster, &capture, current, "later");
+    if !keeps_id {
+        capture.wait_for_line("the cluster is back on this timeline");
+    }
+    capture.stop();
+
+    for (point, revision) in [
+        ("latest".to_owned(), last),
+        (format!("time:{time}"), order),
+        ("before-delete:key".to_owned(), order),
+        (format!("before:key@{abandoned}"), abandoned - 1),
+    ] {
+        assert_eq!(plan(&cluster, &point).0, revision, "{point}");
+    }
+    let log = run(&cluster, "log history").ok().stdout;
+    assert!(log.contains("order") && !log.contains("abandoned"), "{log}");
+    let backup = format!("backup {}", cluster.connection_flags().join(" "));
+    for line in [&backup, "prune --keep-last 1", "prune --keep-last 1", &backup, "verify --all"] {
+        let said = run(&cluster, line).ok().stderr;
+        assert!(!said.contains("has fallen"), "{line}: {said}");
+        assert_eq!(plan(&cluster, "latest").0, last, "after {line}");
+    }
+}
+
+#[test]
+fn every_point_follows_a_rollback() {
+    check_rollback(false);
+}
+
+#[test]
+fn every_point_follows_a_rollback_under_one_cluster_id() {
+    check_rollback(true);
+}
+
+#[test]
+fn a_cluster_that_comes_up_empty_with_the_id_of_a_pruned_timeline_is_warned_of() {
+    let mut cluster = start_cluster();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    write_on(&cluster, &capture, 1, "key");
+    restore(&mut cluster, false);
+    write_on(&cluster, &capture, 2, "key");
+    run(&cluster, "prune --keep-last 1").ok();
+    let last = write_on(&cluster, &capture, 2, "order");
+    cluster.kill_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    write_on(&cluster, &capture, 3, "boot");
+    capture.stop();
+    run(&cluster, "prune --keep-last 1").ok();
+
+    let (revision, said) = plan(&cluster, "latest");
+    let named = said.split("that is the point ").nth(1).unwrap_or_else(|| panic!("{said}"));
+    let named = plan(&cluster, named.split(['"', '\n']).next().unwrap()).0;
+    assert!([revision, named].contains(&last), "{said}");
+}
