@@ -58,16 +58,12 @@ impl RollbackArgs {
             RunState::Committed => return Err(refuse_committed(&plan, &journal)?),
             RunState::RolledBack => {
                 stderr_line!("run {} was taken back before", plan.run);
-                if let Some(followed) = runs.find_followed_run(&plan)? {
-                    stderr_line!(
-                        "help: run {followed}, which it had followed, is in place, neither committed nor taken back: `{}` takes that back too",
-                        next.rollback(&followed)
-                    );
-                }
+                name_earlier_run(&runs, &plan, &next)?;
                 return release_replaced_host(context, &plan, &journal);
             }
             RunState::Unfinished if !journal.has_begun_step()? => {
                 journal.drop_run()?;
+                name_earlier_run(&runs, &plan, &next)?;
                 return output::print_result(&format!(
                     "{}: run {} had changed nothing yet, and is dropped; nothing was started or stopped\n",
                     plan.spec.cluster, plan.run
@@ -81,7 +77,7 @@ impl RollbackArgs {
             check_run_on_hosts(context, &plan, &journal, patience, &interrupt, async |_| Ok(()));
         if checked.as_ref().is_err_and(was_rolled_back_here) {
             stderr_line!("run {} was taken back before", plan.run);
-            return Ok(());
+            return name_earlier_run(&runs, &plan, &next);
         }
         checked.map_err(|failure| name_later_run(failure, &runs, &next))?;
         let state = journal.run_state()?;
@@ -106,8 +102,24 @@ impl RollbackArgs {
         if let Some(warning) = warn_not_serving(&plan, &outcome) {
             stderr_line!("warning: {warning}");
         }
-        Ok(())
+        name_earlier_run(&runs, &plan, &next)
     }
+}
+
+/// Reports an uncommitted run before `plan`: the rollback has returned to that run's data, not to
+/// the original data.
+fn name_earlier_run(
+    runs: &RunStore,
+    plan: &RecoveryPlan,
+    next: &NextCommands,
+) -> Result<(), Failure> {
+    if let Some(earlier) = runs.find_followed_run(plan)? {
+        stderr_line!(
+            "help: the earlier run {earlier} is still in place and is not committed; to roll it back too, run `{}`",
+            next.rollback(&earlier)
+        );
+    }
+    Ok(())
 }
 
 /// The failure for a run that is final.

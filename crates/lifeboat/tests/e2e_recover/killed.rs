@@ -8,29 +8,44 @@ use std::time::{Duration, Instant};
 
 use testbed::{Etcd, EtcdOnHosts, Run, Security};
 
-use crate::{Random, Scene, WatchedRun, is_step};
+use crate::{BACKED_UP, Random, Scene, WatchedRun, guards::only_run, is_step, lifeboat};
 
-/// Kills a command when it begins its step number `step`, from 0; whether it got so far.
-pub(crate) fn kill_at_step(command: &mut Command, step: usize) -> bool {
-    let mut run = WatchedRun::start(command);
-    for _ in 0..=step {
-        if run.wait_for(is_step).is_none() {
-            run.end().ok();
-            return false;
-        }
+impl Scene {
+    /// Counts the runs that have recorded their end.
+    ///
+    /// A process outlives that record while it reports and closes its connections. A kill that
+    /// lands there interrupts nothing, and the same command would then start another recovery.
+    pub(crate) fn finished_runs(&self) -> usize {
+        let runs = std::fs::read_dir(self.state_dir.join("recover")).into_iter().flatten();
+        runs.filter_map(|run| std::fs::read_to_string(run.ok()?.path().join("journal.jsonl")).ok())
+            .filter(|journal| journal.contains(r#""what":"finished""#))
+            .count()
     }
-    run.kill();
-    run.end();
-    true
-}
 
-/// Kills a command after so long, if it does not end before.
-pub(crate) fn kill_after(command: &mut Command, time: Duration) -> bool {
-    let begun = Instant::now();
-    let mut run = WatchedRun::start(command);
-    std::thread::sleep(time.saturating_sub(begun.elapsed()));
-    run.kill();
-    run.end().code.is_none()
+    /// Kills a command when it starts step number `step`, from 0. Returns whether that interrupted it.
+    pub(crate) fn kill_at_step(&self, command: &mut Command, step: usize) -> bool {
+        let finished = self.finished_runs();
+        let mut run = WatchedRun::start(command);
+        for _ in 0..=step {
+            if run.wait_for(is_step).is_none() {
+                run.end().ok();
+                return false;
+            }
+        }
+        run.kill();
+        run.end();
+        self.finished_runs() == finished
+    }
+
+    /// Kills a command after `time`. Returns whether that interrupted it.
+    pub(crate) fn kill_after(&self, command: &mut Command, time: Duration) -> bool {
+        let finished = self.finished_runs();
+        let begun = Instant::now();
+        let mut run = WatchedRun::start(command);
+        std::thread::sleep(time.saturating_sub(begun.elapsed()));
+        run.kill();
+        run.end().code.is_none() && self.finished_runs() == finished
+    }
 }
 
 /// A cluster that lives, dies and comes back many times.
@@ -62,14 +77,6 @@ impl Lives {
         plans.filter(|plan| plan.exists()).collect()
     }
 
-    /// Runs to the end, and proves the data.
-    #[track_caller]
-    fn finish(&self) {
-        Run::of(&mut self.scene.run_though_healthy()).ok();
-        self.scene.assert_serves_backup();
-        self.end();
-    }
-
     /// Rolls back, and proves the data.
     #[track_caller]
     fn roll_back(&self, generation: &str) {
@@ -99,7 +106,7 @@ fn a_run_and_its_rollback_killed_at_every_step_come_to_their_end() {
     let mut lives = Lives::new(Scene::new(EtcdOnHosts::builder(Etcd::V3_5)));
     let generation = lives.write_generation();
     let mut kills = 0;
-    while kill_at_step(&mut lives.scene.run_though_healthy(), kills) {
+    while lives.scene.kill_at_step(&mut lives.scene.run_though_healthy(), kills) {
         kills += 1;
     }
     assert!(kills >= 10, "{kills} kills");
@@ -107,7 +114,7 @@ fn a_run_and_its_rollback_killed_at_every_step_come_to_their_end() {
     lives.scene.assert_clients_run();
 
     let mut back = 0;
-    while kill_at_step(&mut lives.scene.recover("rollback", [""; 0]), back) {
+    while lives.scene.kill_at_step(&mut lives.scene.recover("rollback", [""; 0]), back) {
         back += 1;
     }
     assert!(back >= 10, "{back} kills");
@@ -121,13 +128,37 @@ fn a_run_killed_at_any_step_is_rolled_back() {
     let mut step = 0;
     loop {
         let generation = lives.write_generation();
-        if !kill_at_step(&mut lives.scene.run_though_healthy(), step) {
+        if !lives.scene.kill_at_step(&mut lives.scene.run_though_healthy(), step) {
             break;
         }
         lives.roll_back(&generation);
         step += 1;
     }
     assert!(step >= 7, "{step} kills");
+}
+
+/// Goal: repeating a run that was killed after its end loses nothing. That is a second recovery,
+/// and its rollback names the first one, whose rollback brings the old data back.
+#[test]
+fn a_run_killed_after_its_end_and_repeated_takes_two_rollbacks() {
+    let mut lives = lives();
+    let generation = lives.write_generation();
+    let scene = &lives.scene;
+    let mut run = WatchedRun::start(&mut scene.run_though_healthy());
+    assert!(run.wait_for(|line| line.contains("brings the old data back")).is_some());
+    run.kill();
+    run.end();
+    assert_eq!(scene.finished_runs(), 1);
+    let first = only_run(scene);
+
+    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&[&first, "never committed"]);
+    let back = Run::of(&mut scene.recover("rollback", [""; 0])).ok();
+    scene.assert_serves_old_data(BACKED_UP);
+    back.stderr_has(&[&format!("`lifeboat recover rollback {first} --state-dir ")]);
+
+    let mut back = lifeboat().command(["recover", "rollback", &first, "--yes", "--state-dir"]);
+    Run::of(back.arg(&scene.state_dir)).ok();
+    scene.assert_serves_old_data(&generation);
 }
 
 /// Kills at instants from the seed; as often as not, several before the end.
@@ -142,21 +173,27 @@ fn killed_at_random(seed: u64, kills: usize) {
     let mut killed = 0;
     while killed < kills {
         let generation = lives.write_generation();
-        let known = lives.runs();
+        let (known, finished) = (lives.runs(), lives.scene.finished_runs());
         let mut begins_again = true;
         while begins_again && killed < kills {
             let time = Duration::from_millis(random.below(whole));
             let mut run = lives.scene.run_though_healthy();
-            let was_killed = kill_after(&mut run, time);
+            let was_killed = lives.scene.kill_after(&mut run, time);
             killed += usize::from(was_killed);
             begins_again = was_killed && random.below(3) > 0;
         }
         println!("{killed} kills, life {}", lives.number);
+        let started = lives.runs().len() - known.len();
+        assert!(started <= 1, "{started} runs: an interrupted run was not resumed");
         if random.below(2) == 0 {
-            lives.finish();
+            if lives.scene.finished_runs() == finished {
+                Run::of(&mut lives.scene.run_though_healthy()).ok();
+            }
+            lives.scene.assert_serves_backup();
+            lives.end();
             continue;
         }
-        if lives.runs() == known {
+        if started == 0 {
             // Killed before a run was begun: there is nothing to take back.
             lives.scene.assert_serves_old_data(&generation);
             continue;
@@ -164,7 +201,7 @@ fn killed_at_random(seed: u64, kills: usize) {
         if random.below(2) == 0 && killed < kills {
             let time = Duration::from_millis(random.below(whole));
             let mut rollback = lives.scene.recover("rollback", [""; 0]);
-            killed += usize::from(kill_after(&mut rollback, time));
+            killed += usize::from(lives.scene.kill_after(&mut rollback, time));
         }
         lives.roll_back(&generation);
     }

@@ -11,7 +11,6 @@ use crate::{
     Gate, Scene, WatchedRun, command,
     guards::only_run,
     is_step,
-    killed::kill_at_step,
     kubelet::{self, MANIFESTS},
     lifeboat,
 };
@@ -316,7 +315,7 @@ fn a_replacement_killed_at_every_step_comes_to_its_end() {
     let lost = last_member_id(&scene);
     lose_last_member(&scene, &format!("rm -rf {}/member/wal", scene.cluster.data_dir(2)));
     let mut kills = 0;
-    while kill_at_step(&mut replace(&scene, "m3", &["--yes"]), kills) {
+    while scene.kill_at_step(&mut replace(&scene, "m3", &["--yes"]), kills) {
         kills += 1;
         if kills == 5 {
             let refused = scene.run();

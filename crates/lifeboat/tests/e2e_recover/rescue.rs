@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use testbed::{DiskImage, Etcd, EtcdOnHosts, Hosts, Run, until};
 
-use crate::killed::{kill_after, kills};
+use crate::killed::kills;
 use crate::{BACKED_UP, GENERATION, Random, Scene, WatchedRun, is_step};
 
 impl Scene {
@@ -186,6 +186,9 @@ fn of_two_stopped_members_of_3_4_the_newer_one_is_taken_however_often_the_run_is
         kills += 1;
         run.kill();
         run.end();
+        if scene.finished_runs() > 0 {
+            break;
+        }
         if kills == 1 {
             // As after a reboot of the host.
             scene.hosts[1].ssh("systemctl start --no-block etcd");
@@ -262,7 +265,7 @@ fn a_rescue_that_is_killed_at_random_instants_loses_nothing() {
     while killed < kills {
         let within = if killed % 2 == 0 { 4_000 } else { 8_000 };
         let time = Duration::from_millis(random.below(within));
-        if !kill_after(&mut scene.run_from("m2"), time) || random.below(4) == 0 {
+        if !scene.kill_after(&mut scene.run_from("m2"), time) || random.below(4) == 0 {
             // It was done, or it shall be: from the beginning again.
             Run::of(&mut scene.recover("rollback", [""; 0]));
             scene.beside().into_iter().for_each(|path| fs::remove_dir_all(path).unwrap());
