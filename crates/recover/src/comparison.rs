@@ -10,8 +10,13 @@ use crate::{
     text::{count_revisions, format_age},
 };
 use jiff::{SignedDuration, Timestamp};
+use recovered::{ServedLast, compare_across_recovery, doubt_ranking};
+use requested::{advise_on_point, describe_member_point};
 use std::fmt::Write as _;
 use units::Revision;
+
+mod recovered;
+mod requested;
 
 /// Smaller differences between the times of two machines mean nothing, as clocks differ and files have times in whole seconds.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(5);
@@ -55,6 +60,12 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
     for survivor in &plan.survivors {
         let held = &survivor.held;
         let chosen = plan.rescue.as_ref().is_some_and(|rescue| rescue.member == survivor.label);
+        let point = plan.rescue.as_ref().and_then(|rescue| rescue.at.as_ref());
+        if let Some(point) = point.filter(|_| chosen) {
+            let name = format!("* {}'s data at {point}", survivor.label);
+            rows.push(table_row(name, None, None, now, "all later writes".to_owned()));
+        }
+        let chosen = chosen && point.is_none();
         let runs = if survivor.etcd_runs { ", etcd runs" } else { "" };
         let name = format!("{} {}'s data{runs}", choice_mark(chosen), survivor.label);
         let side = ComparedSource { name: &survivor.label, contents: held.lineage() };
@@ -138,7 +149,10 @@ fn advice_lines(
     }
     let sound = plan.survivors.iter().filter(|survivor| survivor.held.revision.is_some());
     let sound = sound.filter(|survivor| survivor.is_usable()).count();
-    if sound > plan.hosts().iter().filter(|host| host.member.is_some()).count() / 2 {
+    let member_point =
+        plan.rescue.as_ref().and_then(|rescue| describe_member_point(plan, &rescue.member));
+    let wants_latest = plan.requested_point().is_none() && member_point.is_none();
+    if wants_latest && sound >= plan.quorum() {
         lines.push(
             "A majority of the members has its data. If these members can be started, do that instead: nothing is lost then.".to_owned(),
         );
@@ -150,17 +164,23 @@ fn advice_lines(
             survivor.held.log.map_or(0, |log| log.entries)
         ));
     }
-    let Some(best) = best else { return lines };
-    match &plan.rescue {
-        None => lines.push(recommend_source(best, &plan.backup)),
-        Some(rescue) => lines.extend(describe_chosen_member(plan, rescue, best, backup)),
+    if let Some(line) = member_point {
+        lines.push(line);
+        return lines;
     }
+    let Some(best) = best else { return lines };
+    match (&plan.rescue, plan.requested_point()) {
+        (None, Some(at)) => lines.push(advise_on_point(plan, at, best)),
+        (None, None) => lines.push(recommend_source(plan, best)),
+        (Some(rescue), _) => lines.extend(describe_chosen_member(plan, rescue, best, backup)),
+    }
+    lines.extend(doubt_ranking(plan, best).filter(|_| wants_latest));
     lines
 }
 
 /// Recommends the backup or the data of a member, where the backup is planned.
-fn recommend_source(best: &SurvivingData, backup: &ChosenBackup) -> String {
-    let label = &best.label;
+fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> String {
+    let (label, backup) = (&best.label, &plan.backup);
     let flag = format!("to take them instead of the backup: --from-member {label}");
     let (Some(held), Some(of_backup)) = (best.held.greatest_revision(), backup.revision) else {
         return compare_times(best, backup, &flag);
@@ -174,12 +194,13 @@ fn recommend_source(best: &SurvivingData, backup: &ChosenBackup) -> String {
         LineageRelation::SameCluster => {
             format!("Recommended: the backup; {label}'s data are not newer")
         }
-        LineageRelation::Recovered if held > of_backup => format!(
-            "Recommended: {label}'s data, which the cluster has served last. It was recovered since the backup, which raised its revisions, so their difference does not tell how much is lost with the backup; {flag}"
-        ),
-        LineageRelation::Recovered => format!(
-            "Recommended: the backup; {label}'s data are from before the cluster was recovered, which raised its revisions"
-        ),
+        LineageRelation::Recovered => match compare_across_recovery(plan, best, backup) {
+            (ServedLast::Backup, text) => text,
+            (ServedLast::Member, text) => format!("{text}; {flag}"),
+            (ServedLast::Unknown, text) => {
+                format!("{text}. To restore {label}'s data: --from-member {label}")
+            }
+        },
         LineageRelation::OtherCluster => format!("{}; {flag}", describe_strangers(label)),
         LineageRelation::Unknown => format!("{}; {flag}", describe_unknown_relation(label)),
     }
@@ -240,14 +261,21 @@ fn describe_chosen_member(
     });
     let instead = "To take it: leave out --from-member";
     match kinship {
-        Some(LineageRelation::SameCluster) if is_older => lines.push(format!(
-            "Recommended: the backup; {label}'s data are not newer. {instead}"
-        )),
-        Some(LineageRelation::Recovered) if is_older => lines.push(format!(
-            "Recommended: the backup; {label}'s data are from before the cluster was recovered, which raised its revisions. {instead}"
-        )),
-        Some(LineageRelation::OtherCluster) => lines.push(format!("{}. {instead}", describe_strangers(label))),
-        Some(LineageRelation::Unknown) => lines.push(format!("{}. {instead}", describe_unknown_relation(label))),
+        Some(LineageRelation::SameCluster) if is_older => {
+            lines.push(format!("Recommended: the backup; {label}'s data are not newer. {instead}"));
+        }
+        Some(LineageRelation::Recovered) => {
+            let compared = backup.map(|backup| compare_across_recovery(plan, chosen, backup));
+            if let Some((ServedLast::Backup | ServedLast::Unknown, text)) = compared {
+                lines.push(format!("{text}. To restore the backup, omit --from-member"));
+            }
+        }
+        Some(LineageRelation::OtherCluster) => {
+            lines.push(format!("{}. {instead}", describe_strangers(label)));
+        }
+        Some(LineageRelation::Unknown) => {
+            lines.push(format!("{}. {instead}", describe_unknown_relation(label)));
+        }
         _ => {}
     }
     if lines.is_empty() && best.compare_recency(chosen).is_gt() {
@@ -441,6 +469,7 @@ What there is to bring it back from (*: what this plan takes)
         assert!(!text.contains("1000000003"), "{text}");
         plan.survivors[0].held.revision = Some(Revision(90));
         plan.backup.revision = Some(Revision(1_000_000_103));
+        plan.backup.taken = Some(now());
         says(
             &plan,
             &["Recommended: the backup; m2's data are from before the cluster was recovered"],

@@ -21,6 +21,7 @@ mod journal;
 mod lineage;
 mod plan;
 mod replace;
+mod request;
 mod rescue;
 mod run;
 mod runbook;
@@ -53,6 +54,7 @@ pub use plan::{
     RevisionBump,
 };
 pub use replace::{DENIED, LEARNER_ON_DISK, MemberReplacement, ReplaceError};
+pub use request::{PointMatch, RecoveryRequest, RequestedPoint};
 pub use rescue::{
     DataDirContents, LogBeyondDatabase, RescueSource, RescuedSnapshot, SurvivingData,
     load_rescued_snapshot, most_recent_data,

@@ -5,6 +5,7 @@ use crate::{
     facts::{EtcdDirectory, HostFacts},
     lineage::DataLineage,
     replace::MemberReplacement,
+    request::RecoveryRequest,
     rescue::{RescueSource, SurvivingData},
     shell::ScriptFrame,
     spec::{ClusterSpec, ResolvedHost},
@@ -47,6 +48,9 @@ pub struct RecoveryPlan {
     pub token: String,
     /// The backup, or the description of the member's data, that the cluster is restored from.
     pub backup: ChosenBackup,
+    /// What the user asked for. Replacements and plans of earlier releases do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<RecoveryRequest>,
     /// How far the revision of the backup is raised.
     pub bump: RevisionBump,
     /// The member whose data are restored, if that is not a backup.
@@ -100,6 +104,9 @@ pub struct ChosenBackup {
     /// The highest revision that the repository's history had recorded, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recorded: Option<Revision>,
+    /// Whether the repository lacks the requested point, and this is the nearest one before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_before_point: bool,
 }
 
 /// What hosts need to fetch the backup from the repository by themselves.
@@ -195,6 +202,11 @@ impl RecoveryPlan {
     /// The hosts in the order of the cluster's file, each with the settings that hold for it.
     pub fn hosts(&self) -> Vec<ResolvedHost> {
         self.spec.resolve_hosts()
+    }
+
+    /// The number of members that form a majority.
+    pub(crate) fn quorum(&self) -> usize {
+        self.hosts().iter().filter(|host| host.member.is_some()).count() / 2 + 1
     }
 
     /// What was found on a host; the default if it was not inspected.
@@ -382,7 +394,9 @@ hosts:
                 version: Some("3.5.16".to_owned()),
                 replay: None,
                 recorded: None,
+                is_before_point: false,
             },
+            request: None,
             bump: RevisionBump {
                 margin: 1000,
                 recorded: None,

@@ -5,6 +5,7 @@ use crate::{
     comparison::render_comparison,
     lineage::LineageRelation,
     plan::RecoveryPlan,
+    rescue::RescueSource,
     spec::ResolvedHost,
     ssh::ssh_command_line,
     steps::{HostCommands, RunStep, StepKind, list_steps},
@@ -246,6 +247,7 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
         _ => String::new(),
     };
     match (&plan.rescue, backup.taken) {
+        (Some(RescueSource { at: Some(at), .. }), _) => format!("all writes after {at}"),
         (Some(rescue), _) => {
             format!("what only other members had, and {} had not yet{seen}", rescue.member)
         }

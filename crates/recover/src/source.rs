@@ -173,7 +173,7 @@ impl ChosenSource {
             from: format!("{label}'s data in {data_dir} on {}{log}{at}", host.host),
             // The revision is known only when the log was applied. Otherwise it is found out when the data are read.
             revision: held.revision.filter(|_| !db_only && !is_gathered && !held.counted_only),
-            taken: held.written,
+            taken: held.written.filter(|_| rescue.at.is_none()),
             bytes: held.bytes,
             version: survey.facts.get(label).and_then(|facts| facts.etcd_version.clone()),
             ..ChosenBackup::default()

@@ -164,6 +164,7 @@ impl ClusterSurvey {
             begun_by: None,
             left: None,
             backup: ChosenBackup::default(),
+            request: None,
             bump: RevisionBump::default(),
             rescue: None,
             survivors: self.surviving_data,

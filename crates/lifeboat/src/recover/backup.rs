@@ -28,12 +28,15 @@ use recover::{
     spec::ClusterSpec,
 };
 use repository::{ClusterName, Repository, RepositoryError};
+use request::PointArg;
 use restore::BUMP_AUTO;
 use snapshot::{DigestRule, Fetched, Snapshot};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+mod request;
 
 /// The ways to name a backup.
 const WAYS: &str = "give --backup FILE or --backup REPO (a folder, or a URL such as s3://backups/etcd); or write it into the cluster's file, as `backup: {repo: REPO}` or `backup: {file: FILE}`; --repo, LIFEBOAT_REPO and --config name a repository too";
@@ -64,7 +67,7 @@ pub(super) struct BackupArgs {
     ///
     /// With --from-member, which state of its data: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
-    at: Option<RestorePoint>,
+    at: Option<PointArg>,
 
     /// The cluster's name in the repository, if it is another than in the cluster's file
     #[arg(long, value_name = "NAME")]
@@ -194,12 +197,16 @@ impl BackupArgs {
 
     /// Which point of the repository the flags ask for.
     fn repository_point(&self) -> Option<&RestorePoint> {
-        self.at.as_ref().filter(|_| !self.rescue.is_requested())
+        self.at.as_ref().map(|at| &at.point).filter(|_| !self.rescue.is_requested())
     }
 
     /// Which state of a member's data is asked for, if it is not the last one.
     fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
-        self.at.as_ref().filter(|_| self.rescue.is_requested()).map_or(Ok(None), as_member_point)
+        self.at
+            .as_ref()
+            .map(|at| &at.point)
+            .filter(|_| self.rescue.is_requested())
+            .map_or(Ok(None), as_member_point)
     }
 
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
@@ -248,7 +255,7 @@ impl BackupArgs {
             None => self.open_file(Path::new(&plan.backup.from)),
             Some(point) => {
                 let again = Self {
-                    at: Some(parse_point(&point)?),
+                    at: Some(parse_point(&point)?.into()),
                     backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
                     ..self.clone_args()
                 };
@@ -261,10 +268,10 @@ impl BackupArgs {
                     ) =>
                     {
                         again.open_repository(context, &plan.spec, None).or_else(|_| {
-                            again.open_repository(context, &plan.spec, Some(&plan.backup.from))
+                            again.open_repository(context, &plan.spec, Some(plan.repository_url()))
                         })
                     }
-                    None => again.open_repository(context, &plan.spec, Some(&plan.backup.from)),
+                    None => again.open_repository(context, &plan.spec, Some(plan.repository_url())),
                 }
             }
         }?;
@@ -513,8 +520,9 @@ impl BackupArgs {
         let pull = self.pull_settings(&spec)?;
         let ChosenSource { backup, rescue, other_backup } = chosen;
         bump.recorded = other_backup.as_ref().unwrap_or(&backup).recorded;
+        let request = Some(self.to_request(&spec));
         let plan = survey.into_plan(spec, agent);
-        Ok(RecoveryPlan { backup, rescue, other_backup, bump, pull, ..plan })
+        Ok(RecoveryPlan { backup, request, rescue, other_backup, bump, pull, ..plan })
     }
 
     /// Refuses to continue a run with another backup, or other data, than it was begun with.
@@ -523,12 +531,8 @@ impl BackupArgs {
         plan: &RecoveryPlan,
         next: &NextCommands,
     ) -> Result<(), Failure> {
-        self.rescue.check_same_source(plan, self.history_point()?, next)?;
-        if let Some(point) = self.repository_point().and(plan.backup.to_fixed_point()) {
-            stderr_line!(
-                "note: the run keeps the point that it was begun with, {point}, whatever --at means now"
-            );
-        }
+        self.rescue.check_same_source(plan, next)?;
+        self.check_same_request(plan, next)?;
         if !self.is_named() || self.rescue.is_requested() {
             return Ok(());
         }

@@ -80,6 +80,7 @@ impl RepositoryPoint {
             version: manifest.etcd.version.clone(),
             replay: chosen.replay.as_ref().map(|replay| replay.describe_way(manifest)),
             recorded: Some(chosen.recorded).filter(|recorded| *recorded > Revision::UNSET),
+            is_before_point: !chosen.is_exact,
         }
     }
 

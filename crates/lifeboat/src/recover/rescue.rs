@@ -82,22 +82,25 @@ impl RescueArgs {
     pub(super) fn check_same_source(
         &self,
         plan: &RecoveryPlan,
-        at: Option<HistoryPoint>,
         next: &NextCommands,
     ) -> Result<(), Failure> {
         let Some(wanted) = &self.from_member else { return Ok(()) };
-        if plan
-            .rescue
-            .as_ref()
-            .is_some_and(|rescue| wanted.is_met_by(rescue) && (at.is_none() || at == rescue.at))
-        {
-            return Ok(());
-        }
-        let at = at.map(|point| format!(" at {point}")).unwrap_or_default();
+        let difference = match &plan.rescue {
+            Some(rescue) if wanted.is_met_by(rescue) => {
+                if self.db_only && !rescue.db_only {
+                    " with --db-only"
+                } else if self.salvage && !rescue.salvage {
+                    " with --salvage"
+                } else {
+                    return Ok(());
+                }
+            }
+            _ => "",
+        };
         Err(Failure::new(
             Exit::Refused,
             format!(
-                "run {} was begun with {}, not {wanted}'s data{at}",
+                "run {} was begun with {}, not {wanted}'s data{difference}",
                 plan.run, plan.backup.from
             ),
             format!("to begin with these, take the run back first: {}", next.rollback(&plan.run)),
@@ -192,7 +195,9 @@ fn explain_damaged_data(plan: &RecoveryPlan, error: RunError) -> Failure {
         None => "\nhelp: from a backup: the same command with --backup, and without --from-member",
     };
     let failure = Failure::from(error);
-    if failure.exit == Exit::Damaged {
+    // Salvage yields only the latest state.
+    let wants_latest = plan.rescue.as_ref().is_some_and(|rescue| rescue.at.is_none());
+    if failure.exit == Exit::Damaged && wants_latest {
         help += "\nhelp: what the damaged pages still hold, which is not exact: the same command with --salvage";
     }
     Failure { help: Some(help), ..failure }

@@ -119,6 +119,7 @@ impl RunArgs {
                 Err(next.refuse_unfinished_run(&plan))
             }
             Some((plan, RunState::Unfinished)) => {
+                self.backup.check_same_source(&plan, &next)?;
                 output::print_result(&render_runbook(&plan, Timestamp::now()))
             }
             Some((plan, RunState::RollingBack)) => Err(next.refuse_during_rollback(&plan)),

@@ -28,12 +28,12 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
         command.envs(s3.env(Identity::Admin)).env("LIFEBOAT_SPOOL_DIR", scene.hosts.folder());
         command
     };
-    let recover = |verb: &str, more: &str| {
-        let mut command =
-            scene.recover(verb, ["--pull", "--backup", &repo, "--at", "mark:good", more]);
+    let recover_at = |verb: &str, at: &str, more: &str| {
+        let mut command = scene.recover(verb, ["--pull", "--backup", &repo, "--at", at, more]);
         command.envs(s3.env(Identity::Admin));
         command
     };
+    let recover = |verb: &str, more: &str| recover_at(verb, "mark:good", more);
     let write_and_mark = |generation: &str, mark: &str| {
         scene.write_generation(generation);
         Run::of(&mut history(&["mark", mark])).ok();
@@ -51,6 +51,8 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     let export = script.stdout.lines().find(|line| line.contains("lifeboat export"));
     assert!(export.is_some_and(|line| line.ends_with(&format!("@{good}"))), "{script}");
 
+    assert!(export.is_some_and(|line| line.contains(&format!("--repo '{repo}' "))), "{script}");
+
     is_stalled.store(true, Ordering::SeqCst);
     let before = proxy.seen().len();
     let mut run = WatchedRun::start(&mut recover("run", "--even-though-healthy"));
@@ -67,6 +69,15 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     write_and_mark("later", "good");
     capture.kill();
 
+    for (at, more, flag) in [
+        ("mark:bad", "--even-though-healthy", "--at mark:good, not mark:bad"),
+        ("latest", "--dry-run", "--at mark:good, not latest"),
+        ("mark:good", "--backup-cluster=other", "--backup-cluster prod, not other"),
+        ("mark:good", "--bump-revision=0", "--bump-revision 1000000000, not 0"),
+    ] {
+        let refused = Run::of(&mut recover_at("run", at, more)).code_is(5);
+        refused.stderr_has(&[flag, "lifeboat recover rollback"]);
+    }
     Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["going on with run"]);
     scene.assert_serves_old_data("wanted");
     assert!(scene.client().revision() >= recorded + 1_000_000_000);

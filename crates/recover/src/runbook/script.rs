@@ -25,10 +25,10 @@ pub fn render_shell_script(plan: &RecoveryPlan, now: Timestamp) -> String {
         text.push('\n');
     }
     if let Some((point, cluster)) = plan.backup.to_fixed_point().zip(plan.backup.cluster.as_ref()) {
-        let repo = quote(&plan.backup.from);
+        let repo = plan.repository_flags().replace('\n', "\n# ");
         let _ = writeln!(
             text,
-            "#\n# The snapshot: lifeboat export SNAPSHOT.db --repo {repo} --cluster {cluster} --at {point}"
+            "#\n# The snapshot: lifeboat export SNAPSHOT.db {repo} --cluster {cluster} --at {point}"
         );
     }
     text += "#\n# Usage: sh THIS-FILE SNAPSHOT.db      after a stop, run it again: what is done is found done\n\

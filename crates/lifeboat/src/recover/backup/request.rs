@@ -1,0 +1,118 @@
+//! Records what a run was asked to restore, and checks that a resuming command asks for the same.
+
+use super::{BackupArgs, BackupLocation};
+use crate::{
+    backups::setting,
+    recover::next_commands::NextCommands,
+    report::{Exit, Failure},
+};
+use history::RestorePoint;
+use recover::{PointMatch, RecoveryPlan, RecoveryRequest, RequestedPoint, spec::ClusterSpec};
+use std::{path::PathBuf, str::FromStr};
+
+/// A value of `--at` with its text, which stays the same while a relative time moves.
+#[derive(Clone, Debug)]
+pub(super) struct PointArg {
+    text: String,
+    pub(super) point: RestorePoint,
+}
+
+impl FromStr for PointArg {
+    type Err = <RestorePoint as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self { text: text.to_owned(), point: text.parse()? })
+    }
+}
+
+impl From<RestorePoint> for PointArg {
+    fn from(point: RestorePoint) -> Self {
+        Self { text: point.to_string(), point }
+    }
+}
+
+impl PointArg {
+    /// Returns the point as a plan stores it, or `None` for `latest`.
+    fn to_requested(&self) -> Option<RequestedPoint> {
+        (self.point != RestorePoint::Latest)
+            .then(|| RequestedPoint { text: self.text.clone(), resolved: self.point.to_string() })
+    }
+}
+
+impl BackupArgs {
+    /// Describes the point and the repository as the flags, variables and cluster file specify them.
+    pub(super) fn to_request(&self, spec: &ClusterSpec) -> RecoveryRequest {
+        let (repo, config) = match self.locate_backup(spec) {
+            BackupLocation::File(_) => (None, None),
+            BackupLocation::Repo(repo) => (Some(repo), None),
+            BackupLocation::Configured => {
+                let from_env = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
+                let config = self.repository.config.clone().or_else(from_env);
+                (setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO"), config)
+            }
+        };
+        if self.rescue.is_requested() {
+            // The repository is optional here, so its URL may be an invalid one with credentials.
+            let at = self.at.as_ref().and_then(PointArg::to_requested);
+            return RecoveryRequest { at, ..RecoveryRequest::default() };
+        }
+        let has_repository = repo.is_some() || config.is_some();
+        let of_spec = || spec.backup.as_ref().filter(|_| has_repository)?.at.as_ref()?.parse().ok();
+        let at = self.at.clone().or_else(of_spec).and_then(|at| at.to_requested());
+        RecoveryRequest { at, repo, config }
+    }
+
+    /// Refuses to resume a run with a flag that selects other data. An omitted flag keeps the
+    /// run's value.
+    pub(super) fn check_same_request(
+        &self,
+        plan: &RecoveryPlan,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
+        let refuse = |flag: &str, old: &str, new: &str| {
+            Err(Failure::new(
+                Exit::Refused,
+                format!("unfinished run {} restores with {flag} {old}, not {new}", plan.run),
+                format!(
+                    "to use {flag} {new}, roll the run back first: `{}`; to resume it unchanged, omit {flag}",
+                    next.rollback(&plan.run)
+                ),
+            ))
+        };
+        if let Some((new, old)) = self.backup_cluster.as_ref().zip(plan.backup.cluster.as_ref())
+            && new.as_str() != old
+        {
+            return refuse("--backup-cluster", old, new.as_str());
+        }
+        if let Some(new) = &self.bump_revision
+            && self.bump_margin()? != plan.bump.margin
+        {
+            return refuse("--bump-revision", &plan.bump.margin.to_string(), new);
+        }
+        let Some(at) = &self.at else { return Ok(()) };
+        let of_member = plan.rescue.as_ref().and_then(|rescue| rescue.at.as_ref());
+        let pinned = plan.backup.to_fixed_point().or_else(|| of_member.map(ToString::to_string));
+        let pinned = pinned.as_deref().unwrap_or("latest");
+        match plan.match_point(at.to_requested().as_ref()) {
+            PointMatch::Same if pinned == at.text => {}
+            PointMatch::Same => {
+                stderr_line!(
+                    "note: --at {} was resolved to {pinned} when the run started",
+                    at.text
+                );
+            }
+            PointMatch::Unknown => stderr_line!(
+                "warning: --at {} is ignored: an earlier release started this run and did not record --at; the run restores {pinned}",
+                at.text
+            ),
+            PointMatch::Different => {
+                let old = match &plan.request {
+                    Some(request) => request.at.as_ref().map_or("latest", |at| &at.text),
+                    None => pinned,
+                };
+                return refuse("--at", old, &at.text);
+            }
+        }
+        Ok(())
+    }
+}
