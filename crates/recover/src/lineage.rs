@@ -87,14 +87,17 @@ impl DataLineage {
     /// Finds out whether the revisions of two sets of data can be compared.
     pub(crate) fn relation_to(&self, other: &Self) -> LineageRelation {
         let revisions = self.revision.zip(other.revision);
+        let distance = revisions.map_or(0, |(ours, theirs)| ours.0.abs_diff(theirs.0));
         // Members in common do not exclude a recovery, as a person who restores by hand may reuse the old token.
-        if revisions.is_some_and(|(ours, theirs)| ours.0.abs_diff(theirs.0) >= BUMP_AUTO) {
+        if distance >= BUMP_AUTO {
             return LineageRelation::Recovered;
         }
         match (self.members.is_empty() || other.members.is_empty(), &self.members & &other.members)
         {
             (true, _) => LineageRelation::Unknown,
             (false, common) if common.is_empty() => LineageRelation::OtherCluster,
+            // After a rollback, each write to the original cluster shortens the distance.
+            (false, _) if distance >= BUMP_AUTO / 2 => LineageRelation::Recovered,
             (false, _) => LineageRelation::SameCluster,
         }
     }
@@ -141,6 +144,7 @@ mod tests {
             (of(150, &[]), LineageRelation::Unknown),
             (of(1_000_000_103, &[4, 5]), LineageRelation::Recovered),
             (of(1_000_000_103, &[1, 2, 3]), LineageRelation::Recovered),
+            (of(1_000_000_050, &[1, 2, 3]), LineageRelation::Recovered),
         ] {
             assert_eq!(backup.relation_to(&other), kinship, "{other:?}");
             assert_eq!(other.relation_to(&backup), kinship, "{other:?}");
