@@ -16,6 +16,7 @@ mod clock;
 mod error;
 mod files;
 mod glance;
+mod key_search;
 mod kubernetes;
 mod log;
 mod member;
@@ -33,8 +34,9 @@ pub use clock::TimeBounds;
 pub use error::OfflineError;
 pub use etcd_apply::{GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
 pub use glance::{Glance, glance};
+pub use key_search::{DeletionMark, KeySearch};
 pub use member::{BackupSupply, StoppedMember, UseLog};
-pub use point::{HistoryPoint, KeySearch, NotAPoint, PointError};
+pub use point::{HistoryPoint, NotAPoint, PointError};
 pub use report::{
     BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };

@@ -2,14 +2,13 @@
 
 use crate::{
     clock::{Clock, TimeBounds},
-    kubernetes::is_being_deleted,
+    key_search::KeySearch,
     search::Unfit,
 };
 use etcd_apply::{Applied, ApplyError};
-use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use std::{fmt, str::FromStr};
-use units::{InvalidPoint, Point, Revision};
+use units::{InvalidPoint, Point, Revision, describe_future_time};
 
 /// A state that a cluster has had.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,10 +60,16 @@ impl HistoryPoint {
             Self::BeforeChange { key, revision } => (key, Some(*revision)),
             Self::Revision(_) | Self::Time(_) => return None,
         };
-        Some(KeySearch { key: key.clone(), up_to, was_marked: false, change: None })
+        Some(KeySearch::new(key.clone(), up_to))
     }
 
-    pub(crate) fn resolve(&self, history: &Applied<'_>, clock: &Clock) -> Result<Revision, Unfit> {
+    /// Finds the revision, and adds a warning if it may not be the one that was meant.
+    pub(crate) fn resolve(
+        &self,
+        history: &Applied<'_>,
+        clock: &Clock,
+        warnings: &mut Vec<String>,
+    ) -> Result<Revision, Unfit> {
         let (oldest, newest) = (
             Revision(history.oldest_revision().map_err(ApplyError::from)?),
             Revision(history.revision),
@@ -74,10 +79,14 @@ impl HistoryPoint {
                 history.visit_changes(&mut |change, _| {
                     search.observe(Revision(change.revision()), &change.kv, change.id.tombstone);
                 })?;
+                warnings.extend(search.describe_doubt());
                 search.found()
             }
             (Self::Revision(revision), _) => Some(*revision),
-            (Self::Time(time), _) => clock.find_revision(*time),
+            (Self::Time(time), _) => {
+                warnings.extend(describe_future_time(*time, Timestamp::now()));
+                clock.find_revision(*time)
+            }
             _ => None,
         };
         let absent = || {
@@ -101,40 +110,6 @@ impl HistoryPoint {
                 format!("no change of the key {key:?} is there up to revision {revision}")
             }
         }
-    }
-}
-
-/// Looks through changes, in their order, for the last one of a key or for the beginning of its last deletion.
-#[derive(Clone, Debug)]
-pub struct KeySearch {
-    key: String,
-    /// Any change up to this revision counts. Without it, only a deletion does.
-    up_to: Option<Revision>,
-    was_marked: bool,
-    change: Option<Revision>,
-}
-
-impl KeySearch {
-    /// Takes in the next change.
-    pub fn observe(&mut self, revision: Revision, kv: &KeyValue<'_>, is_delete: bool) {
-        if kv.key != self.key.as_bytes() || revision > self.up_to() {
-            return;
-        }
-        let is_marked = self.up_to.is_none() && is_being_deleted(kv.value);
-        if self.up_to.is_some() || !self.was_marked && (is_marked || is_delete) {
-            self.change = Some(revision);
-        }
-        self.was_marked = is_marked;
-    }
-
-    /// The last revision that matters.
-    pub fn up_to(&self) -> Revision {
-        self.up_to.unwrap_or(Revision::MAX)
-    }
-
-    /// The revision before the change that was found.
-    pub fn found(&self) -> Option<Revision> {
-        self.change.map(|change| Revision(change.0 - 1))
     }
 }
 

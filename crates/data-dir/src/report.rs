@@ -25,6 +25,8 @@ pub struct StateReport {
     pub loss: Option<LogLoss>,
     /// The earlier point that was asked for.
     pub point: Option<ReachedPoint>,
+    /// Why that point may not be the one that was meant.
+    pub point_warnings: Vec<String>,
     /// The verdict on each key, if pages were salvaged.
     pub salvage: Option<SalvageReport>,
 }

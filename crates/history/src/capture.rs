@@ -8,6 +8,7 @@
 //! All parts are futures of one task. A recording lasts as long as its timeline; `resume` finds where the next one begins.
 //! Nothing excludes a second capture of the same cluster: segments may overlap.
 
+mod clock;
 mod event;
 mod options;
 mod recorder;

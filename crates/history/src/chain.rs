@@ -114,8 +114,13 @@ impl ChainAccess {
         }
         files.sort_by_key(|file| (file.revisions.last, file.written));
         let mut warnings = Vec::new();
-        let end = self.find_end(&files, at, &mut warnings).await?;
+        let mut search = at.and_then(HistoryPoint::search_key);
+        let end = self.find_end(&files, at, &mut search, &mut warnings).await?;
         let (full, base) = self.fetch_base(&files, end).await?;
+        if let Some(mut search) = search {
+            search.inspect_base(&base.db());
+            warnings.extend(search.describe_doubt());
+        }
         let revisions = RevisionRange {
             after: base.survey().revision().max(Revision::FIRST),
             last: end.revision,
@@ -131,15 +136,19 @@ impl ChainAccess {
         &self,
         files: &[ChainFile],
         at: Option<&HistoryPoint>,
+        search: &mut Option<KeySearch>,
         warnings: &mut Vec<String>,
     ) -> Result<ReplayEnd, HistoryError> {
         let last = find_last_revision(files);
         let (revision, time) = match at {
             None => (last, Timestamp::MAX),
-            Some(HistoryPoint::Time(time)) => (last, *time),
+            Some(HistoryPoint::Time(time)) => {
+                warnings.extend(units::describe_future_time(*time, Timestamp::now()));
+                (last, *time)
+            }
             Some(HistoryPoint::Revision(revision)) => (*revision, Timestamp::MAX),
             Some(point) => {
-                let search = point.search_key().expect("the other points name a key");
+                let search = search.as_mut().expect("the other points name a key");
                 let found = self.search_deltas(files, search, warnings).await?;
                 (found.ok_or_else(|| ChainError::NoSuchChange(point.clone()))?, Timestamp::MAX)
             }
@@ -152,19 +161,20 @@ impl ChainAccess {
     }
 
     /// Searches each unbroken run of deltas, the newest first.
+    /// Leaves `result` as it was at the end of the run with the change.
     async fn search_deltas(
         &self,
         files: &[ChainFile],
-        search: KeySearch,
+        result: &mut KeySearch,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Revision>, HistoryError> {
         let runs = RevisionRange::join(
             files.iter().filter(|file| !file.is_full).map(|file| file.revisions),
         );
-        let last = find_last_revision(files).min(search.up_to());
+        let last = find_last_revision(files).min(result.up_to());
         for run in runs.iter().rev().filter(|run| run.after < last) {
             let (run, mut search) =
-                (RevisionRange { last: run.last.min(last), ..*run }, search.clone());
+                (RevisionRange { last: run.last.min(last), ..*run }, result.clone());
             let searching = read_deltas(files, run, &self.spool_dir, move |reader| {
                 reader.visit(&mut |next| {
                     for change in &next.changes.changes {
@@ -174,9 +184,11 @@ impl ChainAccess {
                     }
                     Ok(ControlFlow::Continue(()))
                 })?;
-                Ok(search.found())
+                Ok(search)
             });
-            if let Some(after) = searching.await? {
+            let search = searching.await?;
+            if let Some(after) = search.found() {
+                *result = search;
                 let unsearched = RevisionRange { after, last }.subtract(&runs);
                 warnings.extend(unsearched.iter().map(|gap| {
                     format!("no delta has {gap}, where the key may have changed again")

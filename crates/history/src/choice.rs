@@ -167,7 +167,7 @@ impl HistoryAccess {
             }
             (Some(target), _) => self.choose_nearest(target, &from, now).await?,
             (None, _) => {
-                self.choose_named(point, &catalog, &stretches).await.inspect_err(|_| {
+                self.choose_named(point, &catalog, &stretches, warn).await.inspect_err(|_| {
                     status
                         .timelines
                         .iter()
@@ -184,6 +184,7 @@ impl HistoryAccess {
         chosen.recorded = catalog.highest_revision();
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
+        self.check_time(point, &mut chosen, (&catalog, &listing), now, warn).await?;
         self.describe_other_keys(&chosen, &catalog).await.into_iter().for_each(warn);
         Ok(chosen)
     }
@@ -282,6 +283,7 @@ impl HistoryAccess {
         point: &RestorePoint,
         catalog: &HistoryCatalog,
         stretches: &[Stretch<'_>],
+        warn: &(dyn Fn(String) + Sync),
     ) -> Result<ChosenPoint, HistoryError> {
         let cluster = self.cluster.clone();
         if stretches.is_empty() {
@@ -310,7 +312,7 @@ impl HistoryAccess {
                 (stretch.revisions.reaches(search.up_to()), stretch.standing != Standing::Abandoned)
             });
             for stretch in ordered.into_iter().rev() {
-                if let Some(revision) = self.search_stretch(stretch, &search).await? {
+                if let Some(revision) = self.search_stretch(stretch, &search, warn).await? {
                     return self.plan_replay((stretch, revision)).await;
                 }
             }

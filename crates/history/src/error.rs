@@ -85,7 +85,7 @@ impl HistoryError {
             }
             Self::NotCaptured { .. } => (
                 FailureKind::Failed,
-                advise!("see `lifeboat history status` and the log of the capture", "wait longer" => Wait),
+                advise!("see `lifeboat history status` and the log of the capture, and compare its clock with this machine's", "wait longer" => Wait),
             ),
             Self::Unreadable { missing, .. } => go_back_to(format!("revision:{}", missing.after)),
             Self::Conflict { revision, .. } => go_back_to(format!("revision:{}", revision.0 - 1)),

@@ -1,18 +1,24 @@
 //! Finds the revision before a change of a key. What people undo is mostly recent, so the search begins at the end.
 
-use crate::{HistoryAccess, HistoryError};
-use data_dir::KeySearch;
+use crate::{HistoryAccess, HistoryError, run_blocking};
+use backup::Watcher;
+use data_dir::{DeletionMark, KeySearch};
 use etcd_schema::KeyValue;
-use repository::history::{RevisionRange, Stretch};
+use repository::{
+    Manifest,
+    history::{RevisionRange, Stretch},
+};
+use snapshot::DigestRule;
 use units::Revision;
 
 impl HistoryAccess {
-    /// Reads from ever earlier bases, until an earlier one no longer changes the answer: a deletion in Kubernetes is several
-    /// changes, and a backup may lie between them.
+    /// Reads from ever earlier bases until the start of the change is found: a deletion in
+    /// Kubernetes is several changes, and any number of backups may lie between them.
     pub(crate) async fn search_stretch(
         &self,
         stretch: &Stretch<'_>,
         search: &KeySearch,
+        warn: &(dyn Fn(String) + Sync),
     ) -> Result<Option<Revision>, HistoryError> {
         let last = stretch.revisions.last.min(search.up_to());
         let mut starts: Vec<_> = stretch
@@ -22,28 +28,48 @@ impl HistoryAccess {
             .filter(|start| *start < last)
             .collect();
         starts.dedup();
-        let (mut found, mut bases_back) = (None, 0);
+        let (mut result, mut bases_back) = (search.clone(), 0);
         while bases_back < starts.len() {
             bases_back = (bases_back * 2).clamp(1, starts.len());
-            let (revisions, mut search) =
-                (RevisionRange { after: starts[starts.len() - bases_back], last }, search.clone());
+            let (after, mut search) = (starts[starts.len() - bases_back], search.clone());
+            let revisions = RevisionRange { after, last };
             let reading = self.read_changes(stretch.timeline.start.id, revisions, move |reader| {
                 reader.visit(|revision, changes, _| {
-                    changes.changes.iter().try_for_each(|change| {
-                        search.observe(
-                            revision,
-                            &KeyValue::parse(&change.record).map_err(HistoryError::of_records)?,
-                            change.is_delete,
-                        );
-                        Ok(())
-                    })
+                    for change in &changes.changes {
+                        let kv =
+                            KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
+                        search.observe(revision, &kv, change.is_delete);
+                    }
+                    Ok(())
                 })?;
-                Ok(search.found())
+                Ok(search)
             });
-            if std::mem::replace(&mut found, reading.await?) == found && found.is_some() {
+            result = reading.await?;
+            if *result.mark_at_found() == DeletionMark::Unknown {
+                // If the base cannot be read, the mark stays unknown, which causes a warning.
+                let base = &stretch.base_for(after).manifest;
+                result = self.inspect_base(base, result.clone()).await.unwrap_or(result);
+            }
+            let may_start_earlier =
+                matches!(result.mark_at_found(), DeletionMark::Present | DeletionMark::Unknown);
+            if result.found().is_some() && !may_start_earlier {
                 break;
             }
         }
-        Ok(found)
+        result.describe_doubt().into_iter().for_each(warn);
+        Ok(result.found())
+    }
+
+    async fn inspect_base(
+        &self,
+        base: &Manifest,
+        mut search: KeySearch,
+    ) -> Result<KeySearch, HistoryError> {
+        let fetched = self.fetch_backup(base, &Watcher::none()).await?;
+        run_blocking(move || {
+            search.inspect_base(&fetched.verify(DigestRule::Skip, &mut drop)?.db());
+            Ok(search)
+        })
+        .await
     }
 }

@@ -31,6 +31,7 @@ mod reader;
 mod replay;
 mod same_past;
 mod state;
+mod time_doubts;
 
 pub use chain::{ChainAccess, ChainError, ChainPoint};
 pub use choice::{ChosenPoint, ReplayPlan};

@@ -2,11 +2,41 @@
 
 use crate::{HistoryAccess, HistoryError, RestorePoint};
 use jiff::Timestamp;
-use repository::{history::Mark, keep::PinName};
-use std::time::Duration;
+use repository::{
+    RepositoryError,
+    history::{HistoryCatalog, Mark, SegmentName},
+    keep::PinName,
+};
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// Waits for a segment that has every write that etcd had acknowledged when the wait started.
+///
+/// The times of changes cannot show that: they are those of their arrival, however late it was.
+/// Nor can a segment that was already stored, because its clock may have been ahead.
+struct CatchUp {
+    started: Timestamp,
+    seen: BTreeSet<SegmentName>,
+    /// The end of the first new segment that was dated in the future. A confirmation that is also
+    /// in the future must be later than this.
+    ahead: Option<Timestamp>,
+}
+
+impl CatchUp {
+    /// Returns true if a new segment with this confirmation has all the writes.
+    fn is_confirmed(&mut self, caught_up: Timestamp, until: Timestamp, now: Timestamp) -> bool {
+        if caught_up <= now {
+            return caught_up >= self.started;
+        }
+        caught_up > *self.ahead.get_or_insert(until)
+    }
+}
+
+fn list_segments(catalog: &HistoryCatalog) -> impl Iterator<Item = SegmentName> {
+    catalog.timelines.iter().flat_map(|timeline| &timeline.segments).map(|segment| segment.name)
+}
 
 impl HistoryAccess {
     /// Marks a state that the cluster has during this call, once a capture has stored it.
@@ -15,65 +45,96 @@ impl HistoryAccess {
         name: &PinName,
         patience: Duration,
     ) -> Result<Mark, HistoryError> {
-        let (present, began) = (Timestamp::now(), Instant::now());
-        loop {
-            if let Some(mark) = self.find_state_after(present).await? {
-                self.repository.set_mark(&self.cluster, name, &mark).await?;
+        let (began, cluster) = (Instant::now(), self.cluster.clone());
+        let catalog = self.repository.history(&cluster).await?;
+        if catalog.timelines.is_empty() {
+            return Err(HistoryError::NoHistory { cluster });
+        }
+        let seen = list_segments(&catalog).collect();
+        let mut catch_up = CatchUp { started: Timestamp::now(), seen, ahead: None };
+        let mut confirmed: Option<SegmentName> = None;
+        while began.elapsed() < patience {
+            sleep(LOOK_EVERY).await;
+            let catalog = self.repository.history(&cluster).await?;
+            confirmed = self.find_confirmed(&catalog, &mut catch_up).await?.or(confirmed);
+            // Only the timeline that the cluster is on counts: a copy may be captured next to it.
+            let current = catalog.timelines.last().map(|timeline| timeline.start.id);
+            let Some(segment) = confirmed.filter(|segment| Some(segment.timeline) == current)
+            else {
+                continue;
+            };
+            let (listing, revision) =
+                (self.repository.backups(&cluster).await?, segment.revisions.last);
+            let has_base = catalog.stretches(&listing).iter().any(|stretch| {
+                stretch.timeline.start.id == segment.timeline && stretch.revisions.reaches(revision)
+            });
+            if has_base {
+                let mark = Mark::new(segment.timeline, revision, Timestamp::now());
+                self.repository.set_mark(&cluster, name, &mark).await?;
                 return Ok(mark);
             }
-            if began.elapsed() >= patience {
-                return Err(HistoryError::NotCaptured {
-                    cluster: self.cluster.clone(),
-                    waited: patience,
-                });
-            }
-            sleep(LOOK_EVERY).await;
         }
+        Err(HistoryError::NotCaptured { cluster, waited: patience })
     }
 
-    /// Finds a state that can be restored, and has every write that etcd had acknowledged by this time. The times of changes
-    /// cannot tell that: they are those of their arrival, however late it was.
-    async fn find_state_after(&self, time: Timestamp) -> Result<Option<Mark>, HistoryError> {
-        let catalog = self.repository.history(&self.cluster).await?;
-        if catalog.timelines.is_empty() {
-            return Err(HistoryError::NoHistory { cluster: self.cluster.clone() });
-        }
-        // Only the timeline that the cluster is on counts: a copy may be captured next to it.
-        if let Some(timeline) = catalog.timelines.last() {
-            let Some(last) = timeline.last_segment().filter(|last| last.until >= time) else {
-                return Ok(None);
+    /// Reads the segments that are new, and returns the last one that has all the writes.
+    async fn find_confirmed(
+        &self,
+        catalog: &HistoryCatalog,
+        catch_up: &mut CatchUp,
+    ) -> Result<Option<SegmentName>, HistoryError> {
+        let mut confirmed = None;
+        for segment in list_segments(catalog) {
+            if !catch_up.seen.insert(segment) || segment.until < catch_up.started {
+                continue;
+            }
+            let blocks = match self.repository.read_segment(&self.cluster, segment).await {
+                Err(RepositoryError::Store(error)) if error.is_not_found() => continue,
+                read => read?.0,
             };
-            let (blocks, _) = self.repository.read_segment(&self.cluster, last).await?;
-            if blocks.iter().any(|block| block.index.caught_up >= time) {
-                let (listing, revision) =
-                    (self.repository.backups(&self.cluster).await?, last.revisions.last);
-                let has_base = timeline
-                    .stretches(&listing)
-                    .iter()
-                    .any(|stretch| stretch.revisions.reaches(revision));
-                return Ok(
-                    has_base.then(|| Mark::new(timeline.start.id, revision, Timestamp::now()))
-                );
+            // A segment of several blocks is a merge or a recovered journal, so it is not new.
+            if let [block] = &blocks[..]
+                && catch_up.is_confirmed(block.index.caught_up, segment.until, Timestamp::now())
+            {
+                confirmed = Some(segment);
             }
         }
-        Ok(None)
+        Ok(confirmed)
     }
 
-    /// Marks a point of history.
+    /// Marks a point of history. Also returns the warnings about the choice of that point.
     pub async fn mark_point(
         &self,
         name: &PinName,
         point: &RestorePoint,
-    ) -> Result<Mark, HistoryError> {
-        let chosen = self.choose_point(point, Timestamp::now(), &drop).await?;
+    ) -> Result<(Mark, Vec<String>), HistoryError> {
+        let (warn, warnings) = std::sync::mpsc::channel();
+        let chosen =
+            self.choose_point(point, Timestamp::now(), &|text| _ = warn.send(text)).await?;
+        let warnings: Vec<_> = warnings.try_iter().collect();
         let Some(replay) = chosen.replay.filter(|_| chosen.is_exact) else {
-            return Err(HistoryError::NoSuchPoint {
-                cluster: self.cluster.clone(),
-                what: format!("the point {point}"),
-            });
+            let what = [vec![format!("the point {point}")], warnings].concat().join("; ");
+            return Err(HistoryError::NoSuchPoint { cluster: self.cluster.clone(), what });
         };
         let mark = Mark::new(replay.timeline, replay.revision, Timestamp::now());
         self.repository.set_mark(&self.cluster, name, &mark).await?;
-        Ok(mark)
+        Ok((mark, warnings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_ahead_must_confirm_twice() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let mut catch_up = CatchUp { started: at(100), seen: BTreeSet::new(), ahead: None };
+        let mut check = |caught_up, until| catch_up.is_confirmed(at(caught_up), at(until), at(110));
+        assert!(!check(99, 105), "the capture is behind");
+        assert!(!check(900, 901), "this may have been on its way when the wait started");
+        assert!(!check(900, 905));
+        assert!(check(902, 905));
+        assert!(check(100, 105));
     }
 }

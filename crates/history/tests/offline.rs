@@ -137,6 +137,7 @@ impl Archive {
         let mut draft = BlockDraft::after(&previous);
         (after + 1..=last)
             .for_each(|revision| draft.push(self.watch[&revision].clone(), time_of(revision)));
+        draft.index.caught_up = draft.index.until;
         let keys = self.last_state.db().bucket(bucket::KEY).unwrap().unwrap();
         let hash = etcd_schema::hash_kv(
             || etcd_schema::records(&keys),
@@ -561,14 +562,32 @@ async fn the_present_is_not_marked_while_a_capture_still_catches_up() {
     let (blocks, _) =
         repository.read_segment(cluster, archive.store(360, 400).await).await.unwrap();
     let mut draft = BlockDraft::after(&blocks[0].index);
-    let received = Timestamp::now() + Duration::from_hours(1);
-    for (revision, caught_up, marked) in [(401, time_of(400), None), (402, received, Some(402))] {
+    let mut store = async |revision, received, caught_up| {
         draft.push(archive.watch[&revision].clone(), received);
-        draft.index.caught_up = caught_up;
+        (draft.index.until, draft.index.caught_up) = (received, caught_up);
         let block = draft.take().seal(&archive.target.encoding).unwrap();
         repository.write_segment(cluster, &[block]).await.unwrap();
-        let mark = archive.access.mark_present(&name, Duration::ZERO).await;
-        assert_eq!(mark.ok().map(|mark| mark.revision.0), marked);
+    };
+    // A stopped capture whose clock was ahead has left this.
+    let ahead = Timestamp::now() + Duration::from_hours(1);
+    store(401, ahead, ahead).await;
+    let behind = store(402, ahead, time_of(400));
+    let (mark, ()) =
+        tokio::join!(archive.access.mark_present(&name, Duration::from_secs(1)), behind);
+    assert!(matches!(mark, Err(HistoryError::NotCaptured { .. })), "{mark:?}");
+
+    let confirming = async {
+        for revision in 403..=600 {
+            let now = Timestamp::now();
+            store(revision, now, now).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::select! {
+        mark = archive.access.mark_present(&name, Duration::MAX) => {
+            assert!(mark.unwrap().revision.0 > 402);
+        }
+        () = confirming => panic!("no mark was set"),
     }
 }
 

@@ -184,8 +184,10 @@ impl<'a> Search<'a> {
 
     fn rewind(&self, state: &mut FoundState<'_>, point: &HistoryPoint) -> Result<(), Unfit> {
         let clock = Clock::read(&state.applied, self.sources.files.segment_times())?;
-        let (revision, newest) =
-            (point.resolve(&state.applied, &clock)?, Revision(state.applied.revision));
+        let (revision, newest) = (
+            point.resolve(&state.applied, &clock, &mut state.report.point_warnings)?,
+            Revision(state.applied.revision),
+        );
         if revision == newest {
             return Ok(());
         }

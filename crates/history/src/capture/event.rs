@@ -48,6 +48,7 @@ pub enum CaptureEvent {
     Filled(RevisionRange),
     AuthChanged,
     AuthCheckLimited,
+    ClockStepped(jiff::SignedDuration),
     BaseMade {
         manifest: Box<Manifest>,
         reason: &'static str,
@@ -94,6 +95,7 @@ impl CaptureEvent {
             | Self::StoppedUnproved(_)
             | Self::Hole(_)
             | Self::AuthCheckLimited
+            | Self::ClockStepped(_)
             | Self::Failed { .. } => true,
             _ => false,
         }
@@ -160,6 +162,14 @@ impl fmt::Display for CaptureEvent {
                 "a hole in history: no member can deliver {revisions} any more; `lifeboat history fill` reads a member's log"
             ),
             Self::Filled(revisions) => write!(f, "filled in {revisions} from the member's log"),
+            Self::ClockStepped(step) => write!(
+                f,
+                "the system clock jumped {} by {}; a restore to an affected time will warn",
+                if step.is_negative() { "back" } else { "forward" },
+                units::humanize_age(
+                    (step.abs() + jiff::SignedDuration::from_millis(500)).as_secs()
+                )
+            ),
             Self::AuthChanged => write!(f, "users or roles have changed"),
             Self::AuthCheckLimited => write!(
                 f,

@@ -2,10 +2,14 @@
 
 use super::{
     CaptureEvent,
+    clock::{CaptureClock, ClockChange, ClockReading},
     recording::{Observation, Recording, RecordingEnd},
 };
-use crate::{BlockDraft, HistoryError, RevisionChanges, run_blocking};
-use jiff::Timestamp;
+use crate::{
+    BlockDraft, HistoryError, RevisionChanges, run_blocking,
+    time_doubts::{DELAY_MAX, SILENCE_MAX, is_delayed},
+};
+use jiff::{SignedDuration, Timestamp};
 use repository::history::{AuthState, BlockIndex, RevisionRange};
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 use tokio::{
@@ -33,6 +37,14 @@ pub(super) struct Recorder<'r> {
     checksums: BTreeMap<Revision, u32>,
     /// A revision that has not arrived yet, and a time at which the cluster had no later one.
     awaited: Option<(Revision, Timestamp)>,
+    /// Whether this recording has caught up with the cluster at least once.
+    has_caught_up: bool,
+    /// The end of the last sealed block.
+    sealed_until: Timestamp,
+    clock: CaptureClock,
+    /// An empty block that dates a backward clock step by the new clock. It is stored if the
+    /// step lasts.
+    held_step: Option<BlockIndex>,
 }
 
 impl<'r> Recorder<'r> {
@@ -46,6 +58,10 @@ impl<'r> Recorder<'r> {
             joint: (previous.revisions().last, previous.fingerprint),
             checksums: BTreeMap::new(),
             awaited: None,
+            has_caught_up: false,
+            sealed_until: previous.until,
+            clock: CaptureClock::new(ClockReading::now()),
+            held_step: None,
         }
     }
 
@@ -105,8 +121,10 @@ impl<'r> Recorder<'r> {
         &mut self,
         observation: Observation,
     ) -> Result<ControlFlow<String>, HistoryError> {
+        self.check_clock().await?;
         match observation {
             Observation::Revisions(revisions, received) => {
+                let received = self.clock.date(received);
                 for (revision, changes) in revisions {
                     if !self.agrees_with_past(revision, &changes) {
                         return Ok(ControlFlow::Break(format!(
@@ -116,11 +134,14 @@ impl<'r> Recorder<'r> {
                     self.add_revision(revision, changes, received).await?;
                 }
             }
-            Observation::Newest(revision, time) if revision <= self.last_revision() => {
-                self.note_caught_up(time);
+            Observation::Newest(_, asked) if self.clock.is_before_step(asked) => {}
+            Observation::Newest(revision, asked) if revision <= self.last_revision() => {
+                self.note_caught_up(self.clock.date(asked)).await?;
             }
             // The oldest is kept: a capture of a busy cluster might never reach the newest.
-            Observation::Newest(revision, time) => _ = self.awaited.get_or_insert((revision, time)),
+            Observation::Newest(revision, asked) => {
+                self.awaited.get_or_insert((revision, self.clock.date(asked)));
+            }
             Observation::Lost(revision) if revision > self.last_revision() => {
                 self.skip_hole(revision).await?;
             }
@@ -140,16 +161,57 @@ impl<'r> Recorder<'r> {
         }
         let last = self.last_revision();
         if let Some((_, time)) = self.awaited.take_if(|(revision, _)| *revision <= last) {
-            self.note_caught_up(time);
+            self.note_caught_up(time).await?;
         }
         self.recording.last.send_replace(last);
         Ok(ControlFlow::Continue(()))
     }
 
-    fn note_caught_up(&mut self, time: Timestamp) {
+    async fn note_caught_up(&mut self, time: Timestamp) -> Result<(), HistoryError> {
+        // Delayed revisions keep the old confirmation, which is the lower bound of their times.
+        let index = &self.draft.index;
+        if index.times.last().is_some_and(|received| is_delayed(index.caught_up, *received)) {
+            self.cut_segment().await?;
+        }
         self.draft.extend_until(time);
         self.draft.index.caught_up = self.draft.index.caught_up.max(time);
-        self.has_news = true;
+        (self.has_news, self.has_caught_up) = (true, true);
+        Ok(())
+    }
+
+    /// Seals the block at a clock step, and records the step as an empty block.
+    async fn check_clock(&mut self) -> Result<(), HistoryError> {
+        let reading = ClockReading::now();
+        let (step, is_held) = match self.clock.update(reading) {
+            None => return Ok(()),
+            Some(ClockChange::Returned) => {
+                self.held_step = None;
+                return Ok(());
+            }
+            Some(ClockChange::Held(step)) => (step, true),
+            Some(ClockChange::Stepped(step)) => (step, false),
+        };
+        if self.held_step.is_none() || step.is_positive() {
+            (self.recording.capture.tell)(CaptureEvent::ClockStepped(step));
+        }
+        self.cut_segment().await?;
+        let mut index = BlockIndex { until: reading.wall, ..self.draft.index.clone() };
+        if index.caught_up > reading.wall {
+            let shifted = index.caught_up.checked_add(step).unwrap_or(reading.wall);
+            index.caught_up = shifted.min(reading.wall);
+        }
+        if is_held {
+            self.held_step = Some(index);
+            return Ok(());
+        }
+        if let Some(held) = self.held_step.take().filter(|_| step.is_negative()) {
+            self.spool(BlockDraft::after(&held)).await?;
+        }
+        // A time in the future would make every new base look too old.
+        index.auth.changed = index.auth.changed.min(reading.wall);
+        self.recording.auth_changed.set(index.auth.changed);
+        (self.draft.index, self.awaited, self.has_news) = (index, None, true);
+        self.cut_segment().await
     }
 
     /// Compares a revision with what another watcher, or an earlier capture, has delivered under its number.
@@ -176,6 +238,15 @@ impl<'r> Recorder<'r> {
             self.last_revision().saturating_add(1),
             "a watcher begins at what is recorded, and leaves no gap"
         );
+        let index = &self.draft.index;
+        if index.times.is_empty() && received.duration_since(self.sealed_until) > SILENCE_MAX / 2 {
+            self.cut_segment().await?;
+        }
+        if !self.has_caught_up {
+            // It was written before this recording, so it must count as delayed after any outage.
+            let bound = received.checked_sub(DELAY_MAX + SignedDuration::from_millis(1));
+            self.draft.index.caught_up = self.draft.index.caught_up.min(bound.unwrap_or(received));
+        }
         self.draft.push(changes, received);
         self.has_news = true;
         if self.draft.is_full() { self.cut_segment().await } else { Ok(()) }
@@ -187,7 +258,7 @@ impl<'r> Recorder<'r> {
         self.has_news = true;
         self.cut_segment().await?;
         (self.draft.index.after, self.draft.index.fingerprint, self.has_news) = (last, 0, true);
-        self.draft.extend_until(Timestamp::now());
+        self.draft.extend_until(self.clock.date(Instant::now().into_std()));
         self.cut_segment().await?;
         self.recording.hole_end.set(last);
         self.ask_for_base(CaptureEvent::Hole(hole));
@@ -213,7 +284,13 @@ impl<'r> Recorder<'r> {
         if !std::mem::take(&mut self.has_news) {
             return Ok(());
         }
-        let (capture, draft) = (self.recording.capture, self.draft.take());
+        let draft = self.draft.take();
+        self.sealed_until = draft.index.until;
+        self.spool(draft).await
+    }
+
+    async fn spool(&mut self, draft: BlockDraft) -> Result<(), HistoryError> {
+        let capture = self.recording.capture;
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
         run_blocking(move || spool.add(draft.seal(&encoding)?)).await?;
         self.journalled = 0;

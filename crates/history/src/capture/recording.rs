@@ -9,6 +9,7 @@ use repository::history::TimelineId;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    time::Instant,
 };
 use tokio::sync::{Notify, mpsc, watch};
 use units::Revision;
@@ -16,12 +17,12 @@ use units::Revision;
 /// A member that hangs during a compaction loses its watch the changes in between. A second member has delivered them by then.
 const WATCHERS: usize = 2;
 
-/// What the recorder is told.
+/// What the recorder is told. Times are monotonic; the recorder converts them.
 pub(super) enum Observation {
     /// Revisions without a gap, and when they arrived.
-    Revisions(Vec<(Revision, RevisionChanges)>, Timestamp),
+    Revisions(Vec<(Revision, RevisionChanges)>, Instant),
     /// At this time the cluster had no revision above this one.
-    Newest(Revision, Timestamp),
+    Newest(Revision, Instant),
     /// No member that answers can deliver the revisions up to this one.
     Lost(Revision),
     Hash(Checkpoint),

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::Checkpoint;
 use etcd_live::{Connection, Refusal};
-use jiff::Timestamp;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use units::Revision;
@@ -62,7 +61,7 @@ impl Recording<'_> {
     /// Waits for the revision that the cluster has now. Returns whether a member has told it.
     async fn catch_up(&self) -> bool {
         for connection in self.list_watched() {
-            let asked = Timestamp::now();
+            let asked = Instant::now().into_std();
             let Ok(newest) = self.ask_newest(&connection).await else { continue };
             let _ = self.last.subscribe().wait_for(|last| *last >= newest.revision).await;
             self.observe(Observation::Newest(newest.revision, asked)).await;

@@ -8,7 +8,6 @@ use crate::{Change, RevisionChanges};
 use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchedChange};
 use etcd_schema::MemberId;
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
 use repository::history::RevisionRange;
 use std::{
     cell::Cell,
@@ -71,7 +70,10 @@ impl Recording<'_> {
     /// Each connection logs in anew, so a watch is never opened with a token that has run out.
     async fn watch_member(&self, endpoint: &Endpoint) -> Result<WatchEnd, LiveError> {
         let connection = self.capture.job.connector.connect(endpoint).await?;
-        let member = self.ask_newest(&connection).await?.member_id;
+        let asked = Instant::now().into_std();
+        let newest = self.ask_newest(&connection).await?;
+        self.observe(Observation::Newest(newest.revision, asked)).await;
+        let member = newest.member_id;
         if self.watched.borrow().contains_key(&member) {
             return Ok(WatchEnd::Taken);
         }
@@ -150,7 +152,7 @@ impl MemberWatcher<'_> {
                 }
                 WatchBatch::Compacted(compacted) => return Ok(WatchEnd::Lost(compacted)),
             };
-            let received = Timestamp::now();
+            let received = Instant::now().into_std();
             revisions.retain(|(revision, _)| *revision > from);
             let (before, mut delivered) = (self.delivered.get(), self.delivered.get());
             let behind_gap = cut_at_gap(&mut revisions, &mut delivered);
@@ -213,7 +215,7 @@ impl MemberWatcher<'_> {
         while stalled_probes < STALLED_PROBES_MAX {
             let before = self.delivered.get();
             sleep(PROBE_EVERY).await;
-            let (connection, asked) = (self.connection(), Timestamp::now());
+            let (connection, asked) = (self.connection(), Instant::now().into_std());
             let newest = match recording.ask_newest(&connection).await {
                 // A running watch outlives its token, its role and its user, and is worth keeping.
                 Err(error) if error.is_denied() => self.log_in_again(connection.endpoint()).await,

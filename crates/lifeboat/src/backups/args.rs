@@ -4,7 +4,7 @@ use super::encoding::usage;
 use crate::report::{Exit, Failure};
 use codec::{Identities, SecretString};
 use jiff::Timestamp;
-use repository::{ClusterName, Manifest, Repository};
+use repository::{ClusterName, Manifest, Repository, listing::Target};
 use settings::{RepositoryAccess, RepositorySettings, Settings};
 use std::{
     io::{self, IsTerminal},
@@ -347,6 +347,17 @@ pub(crate) async fn one_cluster(
                 ),
                 "say which one is meant, with --cluster",
             ))
+        }
+    }
+}
+
+/// Warns about each `time:` in the future.
+pub(super) fn warn_future_targets<'t>(targets: impl IntoIterator<Item = &'t Target>) {
+    for target in targets {
+        if let Target::Time(time) = target
+            && let Some(warning) = units::describe_future_time(*time, Timestamp::now())
+        {
+            stderr_line!("warning: {warning}");
         }
     }
 }

@@ -81,6 +81,7 @@ pub(crate) struct CopyArgs {
 
 impl CopyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        super::args::warn_future_targets(&self.targets);
         let place = self.repository.place()?;
         let to = self.repository.place_of(Some(&self.to))?;
         let options = self.options(&place, &to)?;

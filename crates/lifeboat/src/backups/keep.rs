@@ -78,6 +78,7 @@ impl Done<'_> {
 
 impl KeepArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        super::args::warn_future_targets(&self.target);
         context.block_on(async {
             let repository = self.repository.open().await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;

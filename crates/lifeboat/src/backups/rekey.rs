@@ -79,6 +79,7 @@ impl DoneJson<'_> {
 
 impl RekeyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        super::args::warn_future_targets(&self.targets);
         let encoding = self.encoding.read()?;
         if !encoding.is_encrypted() {
             return Err(usage(

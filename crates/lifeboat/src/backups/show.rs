@@ -34,6 +34,7 @@ pub(crate) struct ShowArgs {
 
 impl ShowArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        super::args::warn_future_targets([&self.target]);
         let (url, backup) = context.block_on(async {
             let repository = self.repository.open().await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;

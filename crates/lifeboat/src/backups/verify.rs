@@ -136,6 +136,7 @@ impl VerifyArgs {
     }
 
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        super::args::warn_future_targets(&self.targets);
         let place = self.repository.place()?;
         let interrupt = Interrupt::watch()?;
         context.block_on(async {

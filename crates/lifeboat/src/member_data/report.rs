@@ -28,6 +28,7 @@ pub(crate) fn report_state(report: &StateReport) {
         (Some(replayed), None) => report_log(report, replayed),
         (None, None) => info_line!("the write-ahead log was left out, as --db-only says"),
     }
+    report.point_warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
     if let Some(point) = report.point {
         let later = point.newest.writes_since(report.revision);
         info_line!(

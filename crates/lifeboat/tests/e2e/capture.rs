@@ -3,6 +3,7 @@
 mod faults;
 mod points;
 mod timelines;
+mod uncertainty;
 mod upgrades;
 
 use crate::{lifeboat, text};

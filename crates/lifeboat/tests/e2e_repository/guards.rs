@@ -223,7 +223,7 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     repo.run(["show", "time:yesterday"]).code_is(2).stderr_has(&["time of day", "write 'time:"]);
     repo.run(["show", "time:now"]).ok();
     for point in ["time:2999-01-01", "time:2999-01-01T10:00", "time:2999-01-01T10:00:00Z"] {
-        repo.run(["show", point]).ok();
+        repo.run(["show", point]).ok().stderr_has(&["warning:", "in the future"]);
     }
     repo.run(["prune", "--grace", "2d"]).ok();
     let shown = repo.run(["show"]).ok().stdout;

@@ -64,7 +64,11 @@ impl MarkArgs {
             }
             let access = HistoryAccess { repository, cluster: cluster.clone(), identities, spool_dir: std::env::temp_dir() };
             let mark = match self.at {
-                Some(point) => access.mark_point(name, &point).await?,
+                Some(point) => {
+                    let (mark, warnings) = access.mark_point(name, &point).await?;
+                    warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
+                    mark
+                }
                 None => {
                     info_line!("waiting until the capture has stored this moment");
                     access.mark_present(name, self.wait.0).await?
