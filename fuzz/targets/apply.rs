@@ -8,7 +8,7 @@ use std::io::Cursor;
 use std::sync::LazyLock;
 
 use bolt::{Builder, Db, Options};
-use etcd_apply::{Change, RaftLog, apply, salvage};
+use etcd_apply::{Change, RaftLog, Salvage, apply};
 use etcd_raftfiles::raftpb::{Entry, EntryType, HardState, Metadata};
 use etcd_raftfiles::wal::{Encoder, Segment, SegmentName, Wal};
 use etcd_schema::{KeyValue, Lease, Meta, RecordRevision, RevisionKey, lease_key};
@@ -25,7 +25,8 @@ fuzz_target!(|input: &[u8]| {
     let wal = Wal::read(&[Segment { name, bytes: &log }], APPLIED).expect("we wrote it");
     let db = Db::open(&DATABASE).expect("we wrote it");
     let log = RaftLog::of(&wal);
-    let (salvaged, _) = salvage(&DATABASE, Some(&log), true).expect("the database is sound");
+    let salvage = Salvage::new(&DATABASE, std::slice::from_ref(&log), Some(0));
+    let salvaged = salvage.finish(None).expect("the database is sound").applied;
     salvaged.write(&mut std::io::empty(), &|| false).expect("keys ascend");
     let mut changes = Vec::new();
     let Ok(applied) = apply(&db, log.entries, &mut |_, made| changes.extend_from_slice(made))

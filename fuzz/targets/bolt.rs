@@ -9,8 +9,8 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
     // A salvage reads pages that nothing points to, and needs no meta.
-    if let Ok((salvaged, _)) = etcd_apply::salvage(input, None, false) {
-        let _ = salvaged.write(&mut std::io::empty(), &|| false);
+    if let Ok(salvaged) = etcd_apply::Salvage::new(input, &[], None).finish(None) {
+        let _ = salvaged.applied.write(&mut std::io::empty(), &|| false);
     }
     read(input);
     // Almost no mutation hits the right checksum, and without a valid meta nothing behind it is seen.

@@ -32,7 +32,7 @@ pub use changes::{
 };
 pub use clock::TimeBounds;
 pub use error::OfflineError;
-pub use etcd_apply::{GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
+pub use etcd_apply::{Doubt, GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
 pub use glance::{Glance, glance};
 pub use key_search::{DeletionMark, KeySearch};
 pub use member::{BackupSupply, StoppedMember, UseLog};

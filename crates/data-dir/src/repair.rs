@@ -146,7 +146,10 @@ fn decide<'a>(
     let own = members
         .iter()
         .find(|listed| listed.id == id)
-        .ok_or(RepairError::NotAMember { id })?
+        .ok_or(match state.salvage {
+            Some(_) if members.is_empty() => RepairError::MembersLost { id },
+            _ => RepairError::NotAMember { id },
+        })?
         .clone();
     let in_base = consistent_index(&applied.base).map_err(unreadable)?;
     let starting_point = find_starting_point(member, log);

@@ -4,6 +4,7 @@
 //! all, backups, other members' databases. The first that leads to the end of the log is taken. Where the log has a hole and none
 //! does, it is the one that leads furthest.
 
+mod salvage;
 mod trial;
 
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
 };
 use bolt::Db;
 use etcd_apply::{
-    Applied, ApplyError, RaftLog, Witnesses, consistent_index, empty_database, salvage,
+    Applied, ApplyError, RaftLog, Salvaged, Witnesses, consistent_index, empty_database,
 };
 use etcd_raftfiles::wal::EndKind;
 use snapshot::{Depth, Finding, Snapshot, Verified, survey};
@@ -32,6 +33,7 @@ pub(crate) struct Sources {
     pub(crate) files: MemberFiles,
     other_members: Vec<MemberFiles>,
     backup: OnceCell<Snapshot<Verified>>,
+    salvage_backup: OnceCell<Snapshot<Verified>>,
 }
 
 /// A state of the member, ready to be written.
@@ -50,6 +52,7 @@ pub(crate) struct Search<'a> {
     /// `None` if it is left out.
     pub(crate) log: Option<MemberLog<'a>>,
     witnesses: Witnesses<'a>,
+    salvaged: OnceCell<Salvaged<'a>>,
 }
 
 /// How far a search has come.
@@ -70,6 +73,7 @@ impl Sources {
             files,
             other_members: others.collect::<Result<_, _>>()?,
             backup: OnceCell::new(),
+            salvage_backup: OnceCell::new(),
         })
     }
 }
@@ -99,6 +103,7 @@ impl<'a> Search<'a> {
             sources,
             log,
             witnesses: Witnesses::gather(sources.files.database_bytes()),
+            salvaged: OnceCell::new(),
         })
     }
 
@@ -279,27 +284,6 @@ impl<'a> Search<'a> {
             }
         }
         best
-    }
-
-    fn salvage_pages(&self) -> Result<FoundState<'a>, OfflineError> {
-        // Behind a hole that a power cut has left lie only scraps, so the longest stretch tells the most.
-        let stretch = self
-            .log
-            .as_ref()
-            .and_then(|log| log.stretches.iter().max_by_key(|stretch| stretch.entries.len()));
-        let is_complete = stretch
-            .is_some_and(|stretch| stretch.last_index() >= self.newest_index())
-            && !self.ends_in_damage();
-        let (applied, report) = salvage(self.sources.files.database_bytes(), stretch, is_complete)
-            .map_err(|error| OfflineError::of_apply(self.member, error.into()))?;
-        let revision = Revision(applied.revision);
-        let report = StateReport {
-            revision,
-            base: BaseOrigin::Salvage,
-            salvage: Some(report),
-            ..StateReport::default()
-        };
-        Ok(FoundState { applied, report, stretch: None, reach: 0 })
     }
 
     /// The greatest index that the member is known to have had, by its log or by its database.

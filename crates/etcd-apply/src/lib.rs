@@ -26,7 +26,7 @@
 //!
 //! A database that was torn by a power cut may look sound. [`compare_with_replay`] holds all of it against an older state
 //! and the log since, [`check_newest_records`] its end against the log alone. One that is damaged still has [`Witnesses`] of
-//! its history, and what else is left in its pages is for [`salvage()`], the one thing here that is not exact, and says so of
+//! its history, and what else is left in its pages is for [`Salvage`], the one thing here that is not exact, and says so of
 //! each key.
 //!
 //! Memory grows with the keys that the log touches, and neither with its length nor with the database: keys and values stay
@@ -64,5 +64,5 @@ pub use error::{ApplyError, Impossible};
 pub use lost::check_newest_records;
 pub use raft_log::RaftLog;
 pub use request::request_id;
-pub use salvage::{Doubt, KeyVerdict, SalvageReport, salvage};
+pub use salvage::{Doubt, KeyVerdict, MemberList, Salvage, SalvageReport, Salvaged, Unrelated};
 pub use witnesses::Witnesses;

@@ -5,6 +5,7 @@ mod decoding;
 mod harness;
 mod lost;
 mod refusals;
+mod salvage;
 mod split;
 
 use etcd_schema::Lease;

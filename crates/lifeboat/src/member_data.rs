@@ -6,6 +6,7 @@ mod log;
 mod point;
 mod repair;
 mod report;
+mod salvage;
 
 pub(crate) use args::{BaseArgs, BaseRepositoryArgs, StateArgs};
 pub(crate) use backups::{FileBackup, RepositoryBackups};

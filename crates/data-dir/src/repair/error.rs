@@ -24,6 +24,9 @@ pub enum RepairError {
     /// The state does not list the member whose log it is.
     #[error("the data do not list {id}, whose log this is, as a member")]
     NotAMember { id: MemberId },
+    /// Neither the salvaged pages nor a raft snapshot list the member whose log it is.
+    #[error("cannot repair member {id} in place: no database or raft snapshot lists its peer URLs")]
+    MembersLost { id: MemberId },
     /// A file system is too full.
     #[error("{} are needed in {}, and {} are free", humanize_bytes(.0.needed), .0.path.display(), humanize_bytes(.0.available))]
     NoRoom(Room),
@@ -75,6 +78,10 @@ impl Explain for RepairError {
             )
             .about(name),
             Self::NotAMember { .. } => advise!("make a new cluster of these data: `lifeboat restore --from-data-dir DIR`"),
+            Self::MembersLost { .. } => advise!(
+                "name a backup of this cluster" => BaseBackup,
+                "create a new cluster from the salvaged data: `lifeboat restore --from-data-dir DIR --salvage --data-dir NEW`",
+            ),
             Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 advise!("run as the user that owns the data directory, or with sudo")
             }

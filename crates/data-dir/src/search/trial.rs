@@ -33,6 +33,8 @@ pub(crate) enum Unfit {
         "it looks sound but is damaged: its tree lacks revision {revision}, which other pages of the file have"
     )]
     Outdated { revision: i64 },
+    #[error("its pages are valid, but the value written at revision {revision} is damaged")]
+    DamagedValue { revision: i64 },
     #[error("etcd has purged the entries before {first}")]
     Purged { first: u64 },
     #[error("the cluster was restored from a backup, so it did not begin empty")]
@@ -82,6 +84,9 @@ impl<'a> Search<'a> {
         let stretch =
             self.log.as_ref().map(|log| find_stretch(log, origin, &base)).transpose()?.flatten();
         let check = self.check_base(origin, base, stretch)?;
+        if check != DatabaseCheck::Complete && !matches!(origin, BaseOrigin::Backup(_)) {
+            self.check_values(&base)?;
+        }
         let index = consistent_index(&base)?;
         let entries = stretch.map_or_else(Entries::default, |stretch| match self.member.log {
             UseLog::Committed => stretch.entries.after(index).up_to(stretch.commit),

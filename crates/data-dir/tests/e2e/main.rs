@@ -5,6 +5,7 @@
 mod history;
 mod power_cuts;
 mod repairs;
+mod salvage;
 mod users;
 
 use data_dir::{OfflineError, SavedOffline, StoppedMember, save_offline_to_file};

@@ -7,7 +7,7 @@ use data_dir::{
 };
 use testbed::{Cluster, DiskImage, Etcd, Workload, bolt_check};
 
-fn run_repair(member: &StoppedMember) -> Result<RepairPlan, RepairError> {
+pub(crate) fn run_repair(member: &StoppedMember) -> Result<RepairPlan, RepairError> {
     let (on_finding, on_plan) = (&mut drop, &mut |_: &RepairPlan| {});
     repair(
         member,
@@ -22,7 +22,7 @@ fn run_repair(member: &StoppedMember) -> Result<RepairPlan, RepairError> {
 }
 
 /// The cluster's id, and the ids, names and URLs of its members, as the first of them has them.
-fn identity(cluster: &Cluster) -> String {
+pub(crate) fn identity(cluster: &Cluster) -> String {
     testbed::until(
         "a list of all members with their URLs",
         || {

@@ -1,147 +1,295 @@
-//! What the pages of a damaged database hold, before the log is asked.
+//! The newest record of each key in all databases at hand, before the log is consulted.
+//!
+//! etcd never changes a record, so all copies of one revision are equal unless they are damaged.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
-use bolt::{Db, Leaf, Remains, TreePart};
-use etcd_schema::{AlarmMember, Lease, Member, Meta, RevisionKey, bucket, lease_key};
+use bolt::{Leaf, Remains};
+use etcd_schema::{RecordRevision, RevisionKey};
 
+use super::leaf::{Integrity, Pages, RecordCopy};
+use super::tree::Tree;
 use crate::change::Change;
 
-/// The newest record of a key in any page.
+/// Where a copy was found. Among copies of equal integrity, the last variant is preferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    LoosePage,
+    OwnTree,
+    Backup,
+    OtherMember,
+    Log,
+}
+
+/// Whether compaction has deleted a record, which means that its key was changed or deleted later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Compacted {
+    No,
+    /// No tree has it, but it is in a leaf that shows no sign of being outdated.
+    Unlikely,
+    /// Its place in the tree is lost.
+    Possibly,
+    /// The tree has no gap at its place and lacks it. `is_in_current_leaf` is true if that may be
+    /// due to a stale page.
+    ByTree {
+        is_in_current_leaf: bool,
+    },
+    /// A leaf has records before and after it, and lacks it.
+    ByLeaf,
+}
+
+/// The newest record of a key.
 #[derive(Clone, Copy)]
 pub(super) struct FoundRecord<'a> {
-    pub(super) change: Change<'a>,
-    /// Whether the tree of the newest root leads to it.
-    pub(super) is_in_tree: bool,
-    /// Whether all pages that it lies on are known to be of one write.
-    pub(super) is_whole: bool,
+    /// The best copy.
+    pub(super) copy: RecordCopy<'a>,
+    pub(super) origin: Origin,
+    /// Whether another copy of equal integrity differs.
+    pub(super) is_disputed: bool,
+    pub(super) is_in_own_tree: bool,
+    /// The revision up to which it is known to be the newest record of its key.
+    pub(super) newest_until: i64,
+    pub(super) compacted: Compacted,
+    /// How many leaves have it within their anchored range.
+    leaves: usize,
+    /// How many trees have it, of those that have compacted its revision.
+    compacted_trees: usize,
+}
+
+/// What is known about all versions of a key.
+#[derive(Clone, Copy)]
+pub(super) struct FoundKey<'a> {
+    pub(super) newest: FoundRecord<'a>,
+    /// The best copy of the newest put that shows no sign of damage.
+    pub(super) undamaged: Option<RecordCopy<'a>>,
+    /// The newest record at or below the member's last finished compaction.
+    last_compacted: Option<RevisionKey>,
 }
 
 pub(super) struct PageFindings<'a> {
-    remains: Remains<'a>,
-    /// The root that has come furthest in the log.
-    pub(super) root: Option<Db<'a>>,
-    pub(super) meta: Meta,
-    pub(super) records: BTreeMap<&'a [u8], FoundRecord<'a>>,
-    /// Revisions of which the tree may lack records, ascending. The last is all that came after it.
-    pub(super) gaps: Vec<RangeInclusive<i64>>,
+    /// The member's own tree comes first.
+    pub(super) trees: Vec<Tree<'a>>,
+    pub(super) keys: BTreeMap<&'a [u8], FoundKey<'a>>,
     pub(super) newest_revision: i64,
+    /// The first and the last anchored revision of every leaf, each list sorted on its own.
+    leaf_bounds: [Vec<RecordRevision>; 2],
+}
+
+impl<'a> FoundRecord<'a> {
+    pub(super) fn change(&self) -> Change<'a> {
+        self.copy.change
+    }
+
+    fn add_copy(&mut self, copy: RecordCopy<'a>, origin: Origin) {
+        let (known, is_equal) = (self.copy.integrity, copy.change == self.copy.change);
+        if (copy.integrity, origin) > (known, self.origin) {
+            (self.copy, self.origin) = (copy, origin);
+        }
+        if is_equal && known.min(copy.integrity) > Integrity::Damaged {
+            self.copy.integrity = self.copy.integrity.max(Integrity::Intact);
+        } else if !is_equal && copy.integrity >= known {
+            self.is_disputed = copy.integrity == known;
+        }
+    }
 }
 
 impl<'a> PageFindings<'a> {
-    pub(super) fn gather(file: &'a [u8]) -> Self {
-        let remains = Remains::of(file);
-        // A compaction commits several times at one index. Of equal ones the last wins, which is the root in force.
-        let roots = remains
-            .roots()
-            .chain(Db::open(file))
-            .filter_map(|root| Some((root, Meta::of(&root).ok()?)));
-        let (root, meta) =
-            roots.max_by_key(|(_, meta)| (meta.consistent_index, meta.finished_compact)).unzip();
-        let meta = meta.unwrap_or_default();
-        let newest_revision = meta.compact_revision().unwrap_or(1);
+    pub(super) fn gather(trees: Vec<Tree<'a>>) -> Self {
+        let newest_revision = trees.iter().map(Tree::compacted).fold(1, i64::max);
         let mut found = Self {
-            remains,
-            root,
-            meta,
-            records: BTreeMap::new(),
-            gaps: Vec::new(),
+            trees: Vec::new(),
+            keys: BTreeMap::new(),
             newest_revision,
+            leaf_bounds: Default::default(),
         };
-        found.read_tree();
-        remains.leaves().for_each(|leaf| found.read_leaf(leaf, false));
-        // A torn page can make a second key of one record. The one that nothing vouches for goes.
-        let whole = found.records.values().filter(|record| record.is_whole);
-        let (mut taken, mut kept): (HashSet<_>, HashSet<_>) =
-            (whole.map(|record| record.change.id).collect(), HashSet::new());
-        found.records.retain(|_, record| {
-            if record.is_whole { &mut kept } else { &mut taken }.insert(record.change.id)
-        });
+        let own = &trees[0];
+        for tree in &trees {
+            found.read_database(tree, own);
+        }
+        found.trees = trees;
+        found.leaf_bounds.iter_mut().for_each(|bounds| bounds.sort_unstable());
+        found.drop_duplicates();
+        found.find_compacted();
         found
     }
 
-    /// Hands out the sound rows of a small bucket, and says whether these were all.
-    pub(super) fn read_rows(&self, name: &[u8], take: &mut dyn FnMut(&[u8], &[u8])) -> bool {
-        let Some(Ok(Some(rows))) = self.root.map(|root| root.bucket(name)) else { return false };
-        let mut is_complete = true;
-        self.remains.walk(&rows, &mut |part| match part {
-            TreePart::Missing => is_complete = false,
-            TreePart::Leaf(leaf) => leaf.pairs().for_each(|found| match found.pair {
-                (key, value) if is_row_of(name, key, value) => take(key, value),
-                _ => is_complete = false,
-            }),
-        });
-        is_complete
+    pub(super) fn own(&self) -> &Tree<'a> {
+        &self.trees[0]
     }
 
-    fn read_tree(&mut self) {
-        let compacted = self.meta.compact_revision().unwrap_or(1);
-        // The last revision that was seen, and whether something is missing after it.
-        let (mut last, mut is_broken) = (1, false);
-        let keys = self.root.and_then(|root| root.bucket(bucket::KEY).ok().flatten());
-        let remains = self.remains;
-        let visit = &mut |part| {
-            let TreePart::Leaf(leaf) = part else { return is_broken = true };
-            self.read_leaf(leaf, true);
-            // A record without a value is the marker of a restore.
-            for found in leaf.pairs().filter(|found| !found.pair.1.is_empty()) {
-                let Some(revision) = Change::recognise(found.pair).map(|change| change.revision())
-                else {
-                    is_broken = true;
+    /// Returns the revisions of which every tree may lack records, ascending.
+    pub(super) fn gaps(&self) -> Vec<RangeInclusive<i64>> {
+        let mut gaps = self.own().gaps().to_vec();
+        for tree in &self.trees[1..] {
+            let overlaps = gaps.iter().flat_map(|ours| {
+                let first = tree.gaps().partition_point(|gap| gap.end() < ours.start());
+                let later = tree.gaps()[first..].iter().take_while(|gap| gap.start() < ours.end());
+                later.map(|gap| *ours.start().max(gap.start())..=*ours.end().min(gap.end()))
+            });
+            gaps = overlaps.collect();
+        }
+        gaps
+    }
+
+    fn read_database(&mut self, tree: &Tree<'a>, own: &Tree<'a>) {
+        let Some(pages) = tree.pages else {
+            let records = tree.root.iter().flat_map(Change::all_in).flatten().flatten();
+            for change in records.filter(|change| !change.kv.key.is_empty()) {
+                let (integrity, trusted_bytes) = (Integrity::Verified, change.kv.value.len());
+                let copy = RecordCopy { change, integrity, trusted_bytes, is_anchored: false };
+                self.add_record(copy, Origin::Backup, tree, own);
+            }
+            return;
+        };
+        let origin = if std::ptr::eq(tree, own) { Origin::OwnTree } else { Origin::OtherMember };
+        let in_tree = tree.leaves.iter().map(|leaf| (*leaf, origin));
+        let loose = loose_leaves(tree, pages).map(|leaf| (leaf, Origin::LoosePage));
+        for (leaf, origin) in in_tree.chain(loose) {
+            let records = pages.read_records(leaf, origin != Origin::LoosePage);
+            let anchored = || records.iter().filter(|copy| copy.is_anchored);
+            if let Some((first, last)) = anchored().next().zip(anchored().next_back()) {
+                self.leaf_bounds[0].push(first.change.id.revision);
+                self.leaf_bounds[1].push(last.change.id.revision);
+            }
+            for copy in records {
+                self.add_record(copy, origin, tree, own);
+            }
+        }
+    }
+
+    fn add_record(
+        &mut self,
+        copy: RecordCopy<'a>,
+        origin: Origin,
+        tree: &Tree<'_>,
+        own: &Tree<'_>,
+    ) {
+        let (id, revision) = (copy.change.id, copy.change.revision());
+        self.newest_revision = self.newest_revision.max(revision);
+        let record = FoundRecord {
+            copy,
+            origin,
+            is_disputed: false,
+            is_in_own_tree: false,
+            newest_until: revision,
+            compacted: Compacted::Possibly,
+            leaves: 0,
+            compacted_trees: 0,
+        };
+        let new_key = FoundKey { newest: record, undamaged: None, last_compacted: None };
+        let is_new = !self.keys.contains_key(copy.change.kv.key);
+        let key = self.keys.entry(copy.change.kv.key).or_insert(new_key);
+        let known = &mut key.newest;
+        if id > known.change().id {
+            // The member's tree would have this record if it were part of its history.
+            if known.is_in_own_tree && !std::ptr::eq(tree, own) && !own.may_lack(revision) {
+                return;
+            }
+            *known = record;
+        } else if id == known.change().id && !is_new {
+            known.add_copy(copy, origin);
+        }
+        if id == known.change().id {
+            known.leaves += usize::from(copy.is_anchored);
+            if origin != Origin::LoosePage {
+                // A record that has outlived a compaction was the newest of its key up to there.
+                let until = tree.complete_until(revision.max(tree.finished()));
+                known.newest_until = known.newest_until.max(until);
+                known.is_in_own_tree |= origin == Origin::OwnTree;
+                known.compacted_trees += usize::from(tree.has_compacted(revision));
+            }
+        }
+        let rank = |copy: RecordCopy<'_>| (copy.change.id, copy.integrity);
+        if !id.tombstone
+            && copy.integrity >= Integrity::Unverified
+            && Some(rank(copy)) > key.undamaged.map(rank)
+        {
+            key.undamaged = Some(copy);
+        }
+        if revision <= own.finished() {
+            key.last_compacted = key.last_compacted.max(Some(id));
+        }
+    }
+
+    /// A torn page can make a second key out of one record. The better copy stays.
+    fn drop_duplicates(&mut self) {
+        let mut best = HashMap::new();
+        for (key, FoundKey { newest, .. }) in &self.keys {
+            let rank = (newest.copy.integrity, newest.origin, *key);
+            let known = best.entry(newest.change().id).or_insert(rank);
+            *known = rank.max(*known);
+        }
+        self.keys.retain(|key, found| best[&found.newest.change().id].2 == *key);
+    }
+
+    /// Decides for each newest record how long it was the newest, and whether it was compacted.
+    fn find_compacted(&mut self) {
+        let (trees, [firsts, lasts]) = (&self.trees, &self.leaf_bounds);
+        for FoundKey { newest, .. } in self.keys.values_mut() {
+            // A tree has all records after its compaction, so one can continue where another ends.
+            for tree in trees.iter().cycle().take(trees.len() * trees.len()) {
+                if newest.newest_until >= tree.compacted() {
+                    newest.newest_until = tree.complete_until(newest.newest_until);
+                }
+            }
+            let id = newest.change().id;
+            let spanning = firsts.partition_point(|first| *first <= id.revision)
+                - lasts.partition_point(|last| *last < id.revision);
+            let compacting = trees.iter().filter(|tree| tree.has_compacted(id.revision.main));
+            let is_missing_from_tree = compacting.count() > newest.compacted_trees;
+            let is_in_tree = newest.is_in_own_tree || newest.compacted_trees > 0;
+            newest.compacted = if id.tombstone || is_in_tree && !is_missing_from_tree {
+                Compacted::No
+            } else if spanning > newest.leaves {
+                Compacted::ByLeaf
+            } else if is_missing_from_tree {
+                Compacted::ByTree { is_in_current_leaf: false }
+            } else if trees.iter().all(|tree| tree.compacted() <= newest.newest_until) {
+                Compacted::No
+            } else {
+                Compacted::Possibly
+            };
+        }
+        self.mark_current_leaves();
+    }
+
+    /// A lost branch page leaves current leaves unreferenced. Freed leaves usually differ from
+    /// those in that they still have a record that is known to be compacted.
+    fn mark_current_leaves(&mut self) {
+        let own = &self.trees[0];
+        let Some(pages) = own.pages else { return };
+        for leaf in loose_leaves(own, pages) {
+            let changes: Vec<_> =
+                leaf.pairs().filter_map(|found| Change::recognise(found.pair)).collect();
+            let is_compacted = |change: &Change<'_>| {
+                change.id.tombstone && change.revision() < own.finished()
+                    || self.keys.get(change.kv.key).is_some_and(|key| {
+                        Some(change.id) < key.last_compacted
+                            || key.newest.compacted == Compacted::ByLeaf
+                    })
+            };
+            if changes.iter().any(is_compacted) {
+                continue;
+            }
+            for change in changes {
+                let Some(FoundKey { newest, .. }) = self.keys.get_mut(change.kv.key) else {
                     continue;
                 };
-                if std::mem::take(&mut is_broken) || revision - 1 > last.max(compacted) {
-                    self.gaps.push(last..=revision);
-                }
-                last = revision;
-            }
-        };
-        keys.iter().for_each(|keys| remains.walk(keys, visit));
-        self.gaps.push(last..=i64::MAX);
-    }
-
-    fn read_leaf(&mut self, leaf: Leaf<'a>, is_in_tree: bool) {
-        let pairs: Vec<_> = leaf
-            .pairs()
-            .filter_map(|found| Some((found, Change::recognise(found.pair)?)))
-            .collect();
-        let is_consistent =
-            pairs.len() == leaf.pairs().count() && pairs.is_sorted_by(|a, b| a.1.id < b.1.id);
-        // An overflow page has no header. It is of this leaf if a record begins in it just where the leaf says.
-        let is_vouched_for = |page| {
-            page == 0
-                || is_in_tree
-                    && is_consistent
-                    && pairs.iter().any(|(found, _)| found.first_page == page)
-        };
-        for &(found, change) in &pairs {
-            let record = FoundRecord {
-                change,
-                is_in_tree,
-                is_whole: (found.first_page..=found.last_page).all(is_vouched_for),
-            };
-            self.newest_revision = self.newest_revision.max(change.revision());
-            let known = self.records.entry(change.kv.key).or_insert(record);
-            if change.id > known.change.id {
-                *known = record;
-            } else if change.id == known.change.id && !known.is_whole {
-                let is_equal_copy =
-                    change == known.change && !std::ptr::eq(change.kv.key, known.change.kv.key);
-                if record.is_whole || is_equal_copy {
-                    (known.change, known.is_whole) = (change, true);
-                }
+                newest.compacted = match newest.compacted {
+                    other if newest.change().id != change.id => other,
+                    Compacted::Possibly => Compacted::Unlikely,
+                    Compacted::ByTree { .. } => Compacted::ByTree { is_in_current_leaf: true },
+                    other => other,
+                };
             }
         }
     }
 }
 
-/// The page of a small bucket may have been used for something else since.
-fn is_row_of(name: &[u8], key: &[u8], value: &[u8]) -> bool {
-    match name {
-        bucket::LEASE => Lease::parse(value).is_ok_and(|lease| lease_key(lease.id) == key),
-        bucket::MEMBERS => Member::parse(value).is_ok(),
-        bucket::ALARM => AlarmMember::parse(key).is_ok(),
-        _ => RevisionKey::parse(key).is_err(),
-    }
+/// Returns the leaves of the file that are not in the tree's bucket `key`.
+fn loose_leaves<'a>(tree: &Tree<'a>, pages: Pages<'a>) -> impl Iterator<Item = Leaf<'a>> + use<'a> {
+    let position = move |leaf: &Leaf<'_>| Some(pages.offset_of(leaf.pairs().next()?.pair.0));
+    let in_tree: HashSet<_> = tree.leaves.iter().map(position).collect();
+    Remains::of(pages.bytes).leaves().filter(move |leaf| !in_tree.contains(&position(leaf)))
 }

@@ -10,7 +10,8 @@ use std::ops::RangeInclusive;
 use etcd_raftfiles::wal::Entries;
 use etcd_schema::{KeyValue, bucket};
 
-use super::pages::{FoundRecord, PageFindings};
+use super::leaf::Integrity;
+use super::pages::{Compacted, FoundKey, FoundRecord, Origin, PageFindings};
 use super::{Doubt, KeyVerdict};
 use crate::alarms::{Alarms, Gate};
 use crate::auth::AuthStore;
@@ -35,13 +36,18 @@ pub(super) enum KeyState<'a> {
 /// All that is known of one key.
 #[derive(Clone, Copy, Default)]
 pub(super) struct KeyTrace<'a> {
-    found: Option<FoundRecord<'a>>,
+    pub(super) found: Option<FoundRecord<'a>>,
+    /// The newest version in any page that shows no sign of damage.
+    undamaged: Option<KeyValue<'a>>,
     /// How many operations of the log can have made that record.
     makers: usize,
     state: KeyState<'a>,
     doubt: Option<Doubt>,
     /// The greatest revision that a transaction has expected the key to have.
-    expected_revision: i64,
+    pub(super) expected_revision: i64,
+    /// Whether the last condition on it expected a mod revision. Clients expect the revision that
+    /// they have read, so the outcome of such a condition can be inferred reliably.
+    expects_revision: bool,
 }
 
 /// Whether an operation was carried out, or a condition held.
@@ -74,27 +80,56 @@ impl<'a> KeyState<'a> {
 }
 
 impl<'a> KeyTrace<'a> {
-    /// The state at the end, with the revisions of its record if it has that value.
-    pub(super) fn final_state(&self) -> KeyState<'a> {
-        match (self.state, self.found.map(|found| KeyState::of(found.change))) {
-            (KeyState::Logged(kv), Some(KeyState::Stored(found)))
-                if (kv.value, kv.lease) == (found.kv.value, found.kv.lease) =>
-            {
-                KeyState::Stored(found)
-            }
-            (state, _) => state,
+    /// Returns the state to write and its verdict, which is `None` for a key that is gone for certain.
+    pub(super) fn conclude(&self) -> (KeyState<'a>, Option<KeyVerdict>) {
+        let Some(kv) = self.state.key_value() else {
+            let is_deleted =
+                matches!(self.state, KeyState::Deleted) || self.doubt == Some(Doubt::MayBeOutdated);
+            let verdict = if is_deleted { KeyVerdict::LikelyDeleted } else { KeyVerdict::Lost };
+            return (self.state, self.doubt.map(|_| verdict));
+        };
+        let (mut state, mut doubt) = (self.state, self.doubt);
+        if doubt == Some(Doubt::UnknownOutcome) && self.expects_revision {
+            doubt = Some(Doubt::InferredOutcome);
         }
+        let has_this_value = |found: &FoundRecord<'_>| {
+            !found.change().id.tombstone && found.change().kv.value == kv.value
+        };
+        if let Some(found) = self.found.filter(has_this_value) {
+            let stored = found.change();
+            if kv.lease == stored.kv.lease {
+                state = KeyState::Stored(stored);
+            }
+            if doubt == Some(Doubt::UnknownOutcome) && self.makers > 0 {
+                doubt = Some(Doubt::InferredOutcome);
+            }
+            let is_from_log = !std::ptr::eq(kv.value, stored.kv.value);
+            doubt = match found.copy.integrity {
+                _ if found.compacted == Compacted::ByLeaf && !is_from_log => {
+                    return (KeyState::Deleted, Some(KeyVerdict::LikelyDeleted));
+                }
+                _ if is_from_log => doubt,
+                Integrity::Damaged => return self.fall_back(&stored.kv),
+                _ if found.is_disputed && found.origin == Origin::Log => {
+                    Some(Doubt::UnknownOutcome)
+                }
+                _ if found.is_disputed => Some(Doubt::LooksDamaged),
+                Integrity::Suspicious => Some(Doubt::LooksDamaged),
+                Integrity::Unverified => doubt.or(Some(Doubt::MayBeMixed)),
+                Integrity::Intact | Integrity::Verified => doubt,
+            };
+        }
+        (state, Some(doubt.map_or(KeyVerdict::Sure, KeyVerdict::Doubtful)))
     }
 
-    /// `None` for a key that is gone for certain.
-    pub(super) fn verdict(&self) -> Option<KeyVerdict> {
-        match (self.state.key_value(), self.doubt) {
-            (Some(_), None) => Some(KeyVerdict::Sure),
-            (Some(_), Some(doubt)) => Some(KeyVerdict::Doubtful(doubt)),
-            (None, Some(_)) if matches!(self.state, KeyState::Deleted) => {
-                Some(KeyVerdict::LikelyDeleted)
+    /// Replaces a damaged value with an older one, unless the key was deleted in between.
+    fn fall_back(&self, damaged: &KeyValue<'_>) -> (KeyState<'a>, Option<KeyVerdict>) {
+        match self.undamaged.filter(|older| older.create_revision == damaged.create_revision) {
+            Some(older) => {
+                let doubt = Doubt::OlderVersion { revision: older.mod_revision };
+                (KeyState::Logged(older), Some(KeyVerdict::Doubtful(doubt)))
             }
-            (None, doubt) => doubt.map(|_| KeyVerdict::Lost),
+            None => (KeyState::Unknown, Some(KeyVerdict::Damaged)),
         }
     }
 
@@ -106,8 +141,11 @@ impl<'a> KeyTrace<'a> {
         // A client expects the revision that it has read, so the first who expects a newer one is mostly right.
         let is_newer = expected > self.expected_revision;
         self.expected_revision = self.expected_revision.max(expected);
-        let by_state =
-            |kv| Guess { is_likely: holds_for(compare, kv), is_certain: self.doubt.is_none() };
+        self.expects_revision = expected > 0;
+        let is_value_unsure = matches!(compare.target, Target::Value(_) | Target::Lease(_))
+            && self.found.is_some_and(|found| found.copy.integrity < Integrity::Intact);
+        let is_certain = self.doubt.is_none() && !is_value_unsure;
+        let by_state = |kv| Guess { is_likely: holds_for(compare, kv), is_certain };
         let unknown = Guess { is_likely: expected == 0 || is_newer, is_certain: false };
         match (self.state, compare.target) {
             (KeyState::Stored(change), _) if expected <= change.revision() => {
@@ -132,7 +170,7 @@ impl<'a> KeyTrace<'a> {
             return;
         }
         if let Some(found) = self.found.filter(|found| self.makers == 1 && is_maker(op, found)) {
-            (self.state, self.doubt) = (KeyState::of(found.change), None);
+            (self.state, self.doubt) = (KeyState::of(found.change()), None);
             return;
         }
         let (after, is_known) = match (op, self.state.key_value()) {
@@ -155,7 +193,7 @@ impl<'a> KeyTrace<'a> {
 
 /// Whether the operation can have made the record, and would vouch for its value. A tombstone tells too little for that.
 fn is_maker(op: &Op<'_>, found: &FoundRecord<'_>) -> bool {
-    matches!(op, Op::Put(put) if !put.ignore_value) && op.may_have_made(&found.change)
+    matches!(op, Op::Put(put) if !put.ignore_value) && op.may_have_made(&found.change())
 }
 
 impl Guess {
@@ -169,17 +207,19 @@ impl Guess {
 }
 
 impl<'a> LogReading<'a> {
-    /// `leases` are those of the database. `is_complete` says whether the entries reach the last that the member had.
+    /// `logged` are the revisions that the entries are seen to have written, and `leases` those of
+    /// the database. `is_complete` says whether the entries reach the last that the member had.
     pub(super) fn read(
         pages: &PageFindings<'a>,
         entries: &Entries<'a>,
+        logged: Option<RangeInclusive<i64>>,
         leases: BTreeSet<i64>,
         is_complete: bool,
     ) -> Self {
-        let traces = pages
-            .records
-            .iter()
-            .map(|(key, found)| (*key, KeyTrace { found: Some(*found), ..KeyTrace::default() }));
+        let traces = pages.keys.iter().map(|(key, FoundKey { newest, undamaged, .. })| {
+            let undamaged = undamaged.map(|copy| copy.change.kv);
+            (*key, KeyTrace { found: Some(*newest), undamaged, ..KeyTrace::default() })
+        });
         let leases = leases.into_iter().chain([0]).map(|id| (id, true)).collect();
         let mut reading = Self {
             keys: traces.collect(),
@@ -188,7 +228,6 @@ impl<'a> LogReading<'a> {
             attached: HashMap::new(),
         };
         let is_unrestricted = reading.find_makers(entries) && is_unrestricted(pages);
-        let logged = reading.find_logged_revisions();
         reading.begin_with_records(
             pages,
             entries,
@@ -203,7 +242,7 @@ impl<'a> LogReading<'a> {
             }
         }
         let last_logged = logged.map_or(0, |logged| *logged.end());
-        let is_behind_root = pages.meta.consistent_index > entries.last_index();
+        let is_behind_root = pages.trees.iter().any(|tree| tree.index > entries.last_index());
         if !is_complete || is_behind_root || reading.has_unlogged_put(last_logged) {
             reading.end_with_records(last_logged);
         }
@@ -232,14 +271,6 @@ impl<'a> LogReading<'a> {
         is_unrestricted
     }
 
-    /// The revisions that the log is seen to have made. The two oldest matches are not believed: a request may repeat an old value.
-    fn find_logged_revisions(&self) -> Option<RangeInclusive<i64>> {
-        let matched = self.keys.values().filter(|trace| trace.makers == 1);
-        let revisions: BTreeSet<i64> =
-            matched.filter_map(|trace| Some(trace.found?.change.revision())).collect();
-        Some(*revisions.iter().nth(2)?..=*revisions.last()?)
-    }
-
     /// Gives each key the state that it had before the log, as far as its record tells.
     fn begin_with_records(
         &mut self,
@@ -247,31 +278,32 @@ impl<'a> LogReading<'a> {
         entries: &Entries<'_>,
         first_logged: i64,
     ) {
-        let before_log = pages.gaps.iter().filter(|gap| *gap.start() < first_logged);
+        let before_log = pages.gaps().into_iter().filter(|gap| *gap.start() < first_logged);
         self.lost_revisions =
             before_log.map(|gap| *gap.start()..=first_logged.min(*gap.end())).collect();
         let last_lost = self.lost_revisions.last().map_or(0, |lost| *lost.end());
-        let compacted = pages.meta.compact_revision().unwrap_or(0);
-        let finished = pages.meta.finished_compact.map_or(0, |revision| revision.main);
+        let compacted = pages.own().compacted();
         let is_compaction_settled = is_compaction_settled(entries, first_logged);
         for trace in self.keys.values_mut() {
-            let Some(FoundRecord { change, is_in_tree, is_whole }) = trace.found else { continue };
-            let revision = change.revision();
-            let may_be_compacted = !is_in_tree && revision <= compacted && !change.id.tombstone;
-            // What has outlived a compaction was the newest record of its key up to there.
-            let newest_until = if is_in_tree { revision.max(finished) } else { revision };
-            let outdated = (newest_until < last_lost
+            let Some(found) = trace.found else { continue };
+            let (change, revision) = (found.change(), found.change().revision());
+            let outdated = (found.newest_until < last_lost
                 || revision <= compacted && !is_compaction_settled)
                 .then_some(Doubt::MayBeOutdated);
-            (trace.state, trace.doubt) = if may_be_compacted {
-                (KeyState::of(change), Some(Doubt::MayBeDeleted))
-            } else if change.id.tombstone {
-                // The log may have made it, so that it says nothing of the time before.
-                (KeyState::Unknown, outdated)
-            } else if trace.makers > 0 || revision >= first_logged {
-                (KeyState::of(change), Some(Doubt::UnknownOutcome))
-            } else {
-                (KeyState::of(change), outdated.or((!is_whole).then_some(Doubt::MayBeMixed)))
+            let stored = KeyState::of(change);
+            (trace.state, trace.doubt) = match found.compacted {
+                Compacted::ByTree { is_in_current_leaf: true } if !is_compaction_settled => {
+                    (stored, Some(Doubt::MayBeDeleted))
+                }
+                // The log may have deleted the key, so this says nothing about the time before it.
+                Compacted::ByTree { .. } | Compacted::ByLeaf => (KeyState::Unknown, outdated),
+                _ if change.id.tombstone => (KeyState::Unknown, outdated),
+                Compacted::Possibly => (stored, Some(Doubt::MayBeDeleted)),
+                Compacted::Unlikely => (stored, Some(Doubt::Unreferenced)),
+                Compacted::No if trace.makers > 0 || revision >= first_logged => {
+                    (stored, Some(Doubt::UnknownOutcome))
+                }
+                Compacted::No => (stored, outdated),
             };
             self.attached.entry(change.kv.lease).or_default().push(change.kv.key);
         }
@@ -283,9 +315,9 @@ impl<'a> LogReading<'a> {
             self.keys.values().filter(|trace| trace.makers == 0).filter_map(|trace| trace.found);
         last_logged > 0
             && unlogged.any(|found| {
-                found.is_whole
-                    && !found.change.id.tombstone
-                    && found.change.revision() > last_logged
+                found.copy.integrity >= Integrity::Intact
+                    && !found.change().id.tombstone
+                    && found.change().revision() > last_logged
             })
     }
 
@@ -295,10 +327,11 @@ impl<'a> LogReading<'a> {
             self.lost_revisions.push(last_logged..=i64::MAX);
         }
         for trace in self.keys.values_mut() {
-            if let Some(found) =
-                trace.found.filter(|found| last_logged > 0 && found.change.revision() > last_logged)
+            if let Some(found) = trace
+                .found
+                .filter(|found| last_logged > 0 && found.change().revision() > last_logged)
             {
-                (trace.state, trace.doubt) = (KeyState::of(found.change), None);
+                (trace.state, trace.doubt) = (KeyState::of(found.change()), None);
             }
             if trace.state.key_value().is_some() {
                 trace.doubt.get_or_insert(Doubt::MayBeOutdated);
@@ -379,7 +412,7 @@ impl<'a> LogReading<'a> {
 
 /// Whether the database is known to have neither authentication nor an alarm.
 fn is_unrestricted(pages: &PageFindings<'_>) -> bool {
-    pages.root.is_some_and(|root| {
+    pages.own().root.is_some_and(|root| {
         let alarms = root.bucket(bucket::ALARM).ok().and_then(|rows| Alarms::read(rows).ok());
         AuthStore::read(&root).is_ok_and(|auth| !auth.is_enabled)
             && alarms.is_some_and(|alarms| alarms.gate() == Gate::Open)

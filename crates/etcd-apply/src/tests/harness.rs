@@ -82,7 +82,7 @@ fn copy_pairs<'a>(
     pairs.map(Result::unwrap).map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
-fn read_log(bytes: &[u8]) -> RaftLog<'_> {
+pub(super) fn read_log(bytes: &[u8]) -> RaftLog<'_> {
     RaftLog::of(
         &Wal::read(&[Segment { name: SegmentName { seq: 0, first_index: 0 }, bytes }], 0).unwrap(),
     )
@@ -295,7 +295,7 @@ impl World {
         self.rows.entry(bucket.to_vec()).or_default().insert(key.to_vec(), value.to_vec());
     }
 
-    fn db(&self) -> Vec<u8> {
+    pub(super) fn db(&self) -> Vec<u8> {
         let mut file = Cursor::new(Vec::new());
         let mut builder = Builder::new(&mut file, bolt::Options::default()).unwrap();
         for (name, pairs) in &self.rows {
@@ -316,7 +316,7 @@ impl World {
     }
 
     /// The log, and before it the last entry that is in the database.
-    fn segment(&self) -> Vec<u8> {
+    pub(super) fn segment(&self) -> Vec<u8> {
         let mut wal = Encoder::new(0);
         wal.metadata(Metadata { node_id: self.owner_of_log(), cluster_id: 2 })
             .snapshot(&WalSnapshot::default());

@@ -1,10 +1,8 @@
 //! What a state was made of and what may be missing in it, for people and as JSON.
 
-use crate::{commands::findings::print_finding, control_characters::escape_bytes};
-use data_dir::{
-    BaseOrigin, DatabaseCheck, GUESSED_TTL_SECONDS, KeyVerdict, Replayed, SalvageReport,
-    StateReport, TimeBounds,
-};
+use super::salvage::{SalvageJson, report_salvage};
+use crate::commands::findings::print_finding;
+use data_dir::{BaseOrigin, DatabaseCheck, GUESSED_TTL_SECONDS, Replayed, StateReport, TimeBounds};
 use jiff::Timestamp;
 use serde::Serialize;
 use snapshot::Finding;
@@ -82,34 +80,6 @@ fn report_log(
     }
 }
 
-fn report_salvage(salvage: &SalvageReport) {
-    let keys = SalvageJson::new(salvage).keys;
-    for key in ["doubtful", "lost"]
-        .iter()
-        .flat_map(|verdict| keys.iter().filter(|key| key.verdict == *verdict))
-    {
-        key.why.iter().for_each(|why| stderr_line!("{}: {}: {why}", key.verdict, key.key));
-    }
-    for lost in &salvage.lost_revisions {
-        let end =
-            if *lost.end() == i64::MAX { "the end".to_owned() } else { lost.end().to_string() };
-        stderr_line!(
-            "lost: records between revision {} and {end}: keys that were last written there may have left no trace",
-            lost.start()
-        );
-    }
-    salvage
-        .lost_buckets
-        .iter()
-        .for_each(|name| stderr_line!("lost: some or all rows of the bucket {name}"));
-    let [sure, doubtful, lost] = ["sure", "doubtful", "lost"]
-        .map(|verdict| keys.iter().filter(|key| key.verdict == verdict).count());
-    stderr_line!(
-        "warning: the data are salvaged, and not exact: {sure} keys are sure, {doubtful} doubtful, {lost} lost; a key of which neither \
-         pages nor log have a trace cannot be counted"
-    );
-}
-
 /// The fields that tell how a state was found.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -167,23 +137,6 @@ pub(super) struct TimeBoundsJson {
     not_after: Option<Timestamp>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct SalvageJson {
-    keys: Vec<SalvagedKeyJson>,
-    /// The first and the last revision of each range; no last one where it is the end.
-    lost_revisions: Vec<(i64, Option<i64>)>,
-    lost_buckets: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct SalvagedKeyJson {
-    key: String,
-    verdict: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<String>,
-}
-
 impl From<&StateReport> for StateJson {
     fn from(report: &StateReport) -> Self {
         let (base, base_name) = match &report.base {
@@ -230,32 +183,5 @@ impl From<&StateReport> for StateJson {
 impl From<TimeBounds> for TimeBoundsJson {
     fn from(bounds: TimeBounds) -> Self {
         Self { not_before: bounds.earliest, not_after: bounds.latest }
-    }
-}
-
-impl SalvageJson {
-    fn new(salvage: &SalvageReport) -> Self {
-        let keys = salvage.keys.iter().map(|(key, verdict)| {
-            let (verdict, why) = match verdict {
-                KeyVerdict::Sure => ("sure", None),
-                KeyVerdict::Doubtful(doubt) => ("doubtful", Some(doubt.to_string())),
-                KeyVerdict::LikelyDeleted => {
-                    ("doubtful", Some("it was most likely deleted, and is left out".to_owned()))
-                }
-                KeyVerdict::Lost => {
-                    ("lost", Some("it may have existed, but no value is left".to_owned()))
-                }
-            };
-            SalvagedKeyJson { key: escape_bytes(key), verdict, why }
-        });
-        let ranges = salvage
-            .lost_revisions
-            .iter()
-            .map(|lost| (*lost.start(), Some(*lost.end()).filter(|end| *end < i64::MAX)));
-        Self {
-            keys: keys.collect(),
-            lost_revisions: ranges.collect(),
-            lost_buckets: salvage.lost_buckets.clone(),
-        }
     }
 }
