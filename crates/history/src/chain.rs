@@ -9,7 +9,7 @@ mod reader;
 pub use error::ChainError;
 
 use crate::{
-    HistoryError,
+    HistoryError, KeyCount, KeyLoss, KeyTrend,
     replay::sum_last_revision,
     run_blocking,
     state::{ReplayPurpose, ReplayedDatabase},
@@ -59,6 +59,8 @@ pub struct ChainPoint {
     pub received: Timestamp,
     /// The highest revision in the chain, which clients may have seen.
     pub recorded: Revision,
+    /// Set if the replayed deltas delete most of the keys.
+    pub key_loss: Option<KeyLoss>,
     /// What a person should know of it.
     pub warnings: Vec<String>,
 }
@@ -249,6 +251,7 @@ impl ChainReplay {
         }
         let (mut last, mut received, mut bytes) = (after, full.written, 0);
         let mut compact_to = Revision::UNSET;
+        let mut trend = KeyTrend::new(KeyCount { revision: after, keys: base.live_keys()? }, 0);
         let database =
             ReplayedDatabase::build(&base.db(), dir, ReplayPurpose::Snapshot, |writer| {
                 warnings.extend(reader.visit(&mut |next| {
@@ -256,6 +259,11 @@ impl ChainReplay {
                         return Ok(ControlFlow::Break(()));
                     }
                     (last, received) = (next.revision, next.received);
+                    for change in &next.changes.changes {
+                        let kv =
+                            KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
+                        trend.observe(last, &kv, change.is_delete);
+                    }
                     bytes += next
                         .changes
                         .changes
@@ -283,6 +291,7 @@ impl ChainReplay {
             revisions: RevisionRange { after, last },
             received,
             recorded,
+            key_loss: KeyLoss::within(&trend),
             warnings,
         })
     }

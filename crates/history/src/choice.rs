@@ -60,11 +60,6 @@ impl ChosenPoint {
         self.replay.as_ref().map_or(self.backup.manifest.etcd.revision, |replay| replay.revision)
     }
 
-    /// What to add to the revision of the data, so that it ends up `bump` above all that was recorded. A bump of 0 stays 0.
-    pub fn widen_bump(&self, bump: u64) -> u64 {
-        if bump == 0 { 0 } else { bump.saturating_add(self.recorded.writes_since(self.revision())) }
-    }
-
     /// Whether it has changes beyond its backup.
     pub fn replays_changes(&self) -> bool {
         self.revision() > self.backup.manifest.etcd.revision

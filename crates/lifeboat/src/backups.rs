@@ -14,10 +14,11 @@ mod prune;
 mod rekey;
 mod restore;
 mod show;
-mod source;
 mod verify;
 
-pub(crate) use args::{IdentityArgs, RepositoryArgs, one_cluster, place, setting};
+pub(crate) use args::{
+    ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, place, setting, spool_dir,
+};
 pub(crate) use backup::BackupArgs;
 pub(crate) use copy::CopyArgs;
 pub(crate) use events::Show;

@@ -50,6 +50,7 @@ mod recover;
 mod report;
 mod restore_args;
 mod serve;
+mod source_args;
 mod stderr;
 #[cfg(feature = "operator")]
 mod volume;

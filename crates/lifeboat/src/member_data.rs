@@ -3,7 +3,6 @@
 mod args;
 mod backups;
 mod log;
-mod point;
 mod repair;
 mod report;
 mod salvage;
@@ -11,6 +10,5 @@ mod salvage;
 pub(crate) use args::{BaseArgs, BaseRepositoryArgs, StateArgs};
 pub(crate) use backups::{FileBackup, RepositoryBackups};
 pub(crate) use log::LogArgs;
-pub(crate) use point::as_member_point;
 pub(crate) use repair::RepairArgs;
 pub(crate) use report::{StateJson, print_first_findings, report_state};

@@ -1,5 +1,6 @@
 //! Making data directories from a snapshot: the flags and the steps that `snapshot restore` and `restore` share.
 
+mod hosts;
 mod members;
 mod notes;
 
@@ -19,6 +20,7 @@ use restore::{
     format_members, raised, release_of,
 };
 use snapshot::{DigestRule, Fetched, Snapshot};
+use source::PinnedPoint;
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 use units::Revision;
 
@@ -170,6 +172,9 @@ pub(crate) struct PlannedCluster {
     /// Notes for the user on what was assumed, and on what becomes of learners. For a backup they are printed with the plan,
     /// for a file once it has been read.
     pub(crate) notes: Vec<String>,
+    /// The request to use instead if the members are restored one by one. It is checked when the
+    /// snapshot has been read, because a file's members are not known earlier.
+    pub(crate) pinned: Option<PinnedPoint>,
 }
 
 impl PlannedCluster {
@@ -302,6 +307,7 @@ impl NewClusterArgs {
                 target
             }
         };
+        let pinned = planned.pinned.take();
         if planned.revision.is_none() {
             // For a file, only now is it known who the members were.
             planned = self.plan_cluster_after(&snapshot.survey().members)?;
@@ -313,6 +319,7 @@ impl NewClusterArgs {
             }
             planned.notes.iter().for_each(|note| info_line!("note: {note}"));
         }
+        self.check_same_on_each_host(&planned, pinned)?;
         let destination = self.destination(&planned.name);
         if self.dry_run {
             let needed = self.space_needed(&planned, snapshot.db().size());

@@ -107,6 +107,9 @@ pub struct ChosenBackup {
     /// Whether the repository lacks the requested point, and this is the nearest one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_before_point: bool,
+    /// The number of keys as text, with the last good point if most keys were lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<String>,
 }
 
 /// What hosts need to fetch the backup from the repository by themselves.
@@ -182,12 +185,8 @@ impl RevisionBump {
 
     /// What must be added to a backup of this revision. It is more than the margin if a later revision was seen or recorded.
     pub fn amount_above(&self, backup_revision: Revision) -> u64 {
-        if self.margin == 0 {
-            return 0;
-        }
-        let ahead =
-            self.last_seen.max(self.recorded).map_or(0, |seen| seen.writes_since(backup_revision));
-        self.margin.saturating_add(ahead)
+        let highest = self.last_seen.max(self.recorded).unwrap_or_default();
+        restore::bump_past(highest, backup_revision, self.margin)
     }
 }
 
@@ -395,6 +394,7 @@ hosts:
                 replay: None,
                 recorded: None,
                 is_before_point: false,
+                keys: None,
             },
             request: None,
             bump: RevisionBump {

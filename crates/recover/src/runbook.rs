@@ -129,6 +129,9 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         ),
         (None, None) => {}
     }
+    if let Some(keys) = &backup.keys {
+        line("keys", keys.clone());
+    }
     line("lost", describe_loss(plan, now));
     if plan.hosts().iter().any(|host| plan.has_old_data(host)) {
         line("kept", "the old data, on their hosts, beside the new".to_owned());

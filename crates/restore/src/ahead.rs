@@ -98,6 +98,12 @@ impl Destination {
     }
 }
 
+/// Returns the bump that puts data of `revision` at least `margin` above `highest`, the highest
+/// revision that clients may have seen. A margin of 0 turns the bump off.
+pub fn bump_past(highest: Revision, revision: Revision, margin: u64) -> u64 {
+    if margin == 0 { 0 } else { margin.saturating_add(highest.writes_since(revision)) }
+}
+
 /// The revision that a cluster begins at whose snapshot is of `revision`, raised by `by`.
 pub fn raised(revision: Revision, by: u64) -> Result<Revision, RestoreError> {
     revision.checked_add(by).ok_or(RestoreError::BumpTooFar { revision, by })

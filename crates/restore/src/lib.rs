@@ -27,7 +27,7 @@ mod plan;
 mod staging;
 mod target;
 
-pub use ahead::{Room, raised};
+pub use ahead::{Room, bump_past, raised};
 pub use cluster::{ClusterError, check_advertised, find_member, format_members, parse_cluster};
 pub use error::RestoreError;
 pub use etcd_raftfiles::restore::RestoredCluster;

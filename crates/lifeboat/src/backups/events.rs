@@ -139,13 +139,3 @@ fn tell_hash_kv(revision: Revision, agreed: &[String], differed: &[String], unas
         );
     }
 }
-
-/// Prints the warnings of a replay, and how far it was proved.
-pub(super) fn print_replay_notes(point: &history::FetchedPoint) {
-    point.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
-    if let Some(revision) = point.checked_at {
-        info_line!(
-            "replayed history: at revision {revision} it has the HashKV that etcd had answered"
-        );
-    }
-}

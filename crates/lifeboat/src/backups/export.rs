@@ -1,25 +1,19 @@
 //! `export`: a backup, a point of history, or what another tool has stored, as a plain snapshot file.
 
-use super::{
-    args::{IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
-    encoding::usage,
-    events::{Show, print_replay_notes},
-    list::warn_fallen,
-    source::fetch_source,
-};
+use super::{args::spool_dir, encoding::usage, events::Show};
 use crate::{
     commands::findings::print_finding,
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
+    source_args::{SourceArgs, report_choice},
 };
 use backup::fetch::fetch_backup_into;
-use history::{ChosenPoint, HistoryAccess, RestorePoint};
-use jiff::Timestamp;
-use repository::{ClusterName, Repository};
+use repository::ClusterName;
 use restore::Room;
 use snapshot::{DigestRule, Existing, Fetched, PartFile, Snapshot, Verified};
+use source::{RepositoryPoint, ResolvedPoint};
 use std::{
     io::{self, IsTerminal, Seek, Write},
     path::{Path, PathBuf},
@@ -41,17 +35,9 @@ pub(crate) struct ExportArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
-    #[arg(long, value_name = "POINT", default_value = "latest")]
-    at: RestorePoint,
-
     /// File, folder or URL that another tool has written, instead of a repository; deltas of etcd-backup-restore are applied
-    #[arg(long, value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
+    #[arg(id = "source", long = "from", value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     from: Option<String>,
-
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
 
     /// Replace FILE if it exists
     #[arg(long)]
@@ -62,10 +48,7 @@ pub(crate) struct ExportArgs {
     spool_dir: Option<PathBuf>,
 
     #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
+    source_args: SourceArgs,
 }
 
 #[derive(serde::Serialize)]
@@ -83,6 +66,7 @@ struct ExportedJson {
 /// A snapshot that is still to be proved.
 struct FetchedExport {
     snapshot: Snapshot<Fetched>,
+    rule: DigestRule,
     cluster: Option<ClusterName>,
     name: String,
     /// Whether it was decoded right into the file that is to be written.
@@ -97,25 +81,28 @@ impl ExportArgs {
                 "name a file, or redirect stdout",
             ));
         }
-        let spool = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
-        // A passphrase is asked for before signals are watched.
-        match &self.from {
-            Some(source) => {
-                let identities = self.identities.read()?;
-                self.write_snapshot(context, async |_| {
-                    let (snapshot, _) =
-                        fetch_source(source, &self.at, DigestRule::Required, &identities, spool)
-                            .await?;
-                    let name = snapshot.path().display().to_string();
-                    Ok(FetchedExport { snapshot, cluster: None, name, is_in_place: false })
-                })
+        let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
+        if !self.is_for_stdout() {
+            PartFile::check_target(&self.file, self.existing_file_rule())?;
+        }
+        // Signals are not watched yet: a passphrase may be asked for, and no file has a name.
+        let source = self.source_args.open(self.from.as_deref(), spool)?;
+        let (point, identity_failure) = context.block_on(source.resolve())?;
+        identity_failure.map_or(Ok(()), Err)?;
+        match point {
+            ResolvedPoint::Repository(point) => {
+                report_choice(&point);
+                self.write_snapshot(context, async |part| self.fetch_point(&point, part).await)
             }
-            None => {
-                let (access, chosen) = context.block_on(self.choose_point(spool))?;
-                self.write_snapshot(context, async |part| {
-                    self.fetch_point(&access, &chosen, part).await
+            ResolvedPoint::Loaded(point) => self.write_snapshot(context, async |_| {
+                Ok(FetchedExport {
+                    name: point.snapshot.path().display().to_string(),
+                    snapshot: point.snapshot,
+                    rule: point.rule,
+                    cluster: None,
+                    is_in_place: false,
                 })
-            }
+            }),
         }
     }
 
@@ -123,44 +110,16 @@ impl ExportArgs {
         self.file == Path::new("-")
     }
 
-    async fn choose_point(
-        &self,
-        spool_dir: PathBuf,
-    ) -> Result<(HistoryAccess, ChosenPoint), Failure> {
-        let (place, now) = (self.repository.place()?, Timestamp::now());
-        let repository = Repository::open(place.store.clone()).await?;
-        let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-        let identities = place.identities_to_find(&self.identities, &self.at)?;
-        let mut access = HistoryAccess { repository, cluster, identities, spool_dir };
-        let chosen = access
-            .choose_point(&self.at, now, &|warning| stderr_line!("warning: {warning}"))
-            .await?;
-        warn_fallen(chosen.fallen.as_ref());
-        for (id, unfit) in &chosen.skipped {
-            stderr_line!("warning: passed over {id}: {unfit}");
-        }
-        let nearest = if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
-        if let Some(replay) = &chosen.replay {
-            info_line!(
-                "taking {}{nearest}: {}",
-                replay.describe(&self.at, now),
-                replay.describe_way(&chosen.backup.manifest)
-            );
-        } else if !chosen.is_exact {
-            info_line!("taking {}{nearest}", chosen.backup.id());
-        }
-        if chosen.may_need_key() && access.identities.is_empty() {
-            access.identities = place.configured_identities(&self.identities)?;
-        }
-        Ok((access, chosen))
+    fn existing_file_rule(&self) -> Existing {
+        if self.force { Existing::Replace } else { Existing::Keep }
     }
 
     async fn fetch_point(
         &self,
-        access: &HistoryAccess,
-        chosen: &ChosenPoint,
+        point: &RepositoryPoint,
         part: Option<&PartFile>,
     ) -> Result<FetchedExport, Failure> {
+        let RepositoryPoint { access, chosen, .. } = point;
         let manifest = &chosen.backup.manifest;
         let room = part.map(|_| self.check_room(chosen.estimate_bytes())).transpose()?;
         let in_place = part.zip(room).filter(|_| !chosen.replays_changes());
@@ -177,15 +136,11 @@ impl ExportArgs {
                 )
                 .await?
             }
-            None => {
-                let point = access.fetch_point(manifest, chosen.replay.as_ref(), &watcher).await?;
-                drop(watcher);
-                print_replay_notes(&point);
-                point.snapshot
-            }
+            None => point.fetch_snapshot(watcher).await?,
         };
         Ok(FetchedExport {
             snapshot,
+            rule: DigestRule::Required,
             cluster: Some(manifest.cluster.clone()),
             name: manifest.id.to_string(),
             is_in_place: in_place.is_some(),
@@ -213,10 +168,7 @@ impl ExportArgs {
             return Ok(());
         }
         let interrupt = Interrupt::watch()?;
-        let part = PartFile::create(
-            &self.file,
-            if self.force { Existing::Replace } else { Existing::Keep },
-        )?;
+        let part = PartFile::create(&self.file, self.existing_file_rule())?;
         let fetched = context.block_on(interrupt.cut_short(fetch(Some(&part))))?;
         let is_in_place = fetched.is_in_place;
         let (snapshot, report) = self.prove_snapshot(context.format, fetched)?;
@@ -242,9 +194,8 @@ impl ExportArgs {
         format: Format,
         fetched: FetchedExport,
     ) -> Result<(Snapshot<Verified>, String), Failure> {
-        let snapshot = fetched
-            .snapshot
-            .verify(DigestRule::Required, &mut |finding| print_finding(&finding))?;
+        let snapshot =
+            fetched.snapshot.verify(fetched.rule, &mut |finding| print_finding(&finding))?;
         let exported = ExportedJson {
             path: self.file.display().to_string(),
             cluster: fetched.cluster,

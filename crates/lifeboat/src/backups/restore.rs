@@ -1,36 +1,31 @@
 //! `restore`: data directories from the repository, or from what another tool has stored.
 
-mod from_member;
 mod plan;
 
-use super::{
-    args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster},
-    events::{Show, print_replay_notes},
-    show::plural,
-    source::fetch_source,
-};
+use super::{args::setting, events::Show, show::plural};
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
+    source_args::SourceArgs,
 };
 use backup::{
     fetch::{FetchError, fetch_include},
     include::check_absent_or_empty,
 };
-use codec::{CodecError, Identities};
-use from_member::FromMemberArgs;
-use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
+use codec::Identities;
+use history::{ChosenPoint, HistoryError};
 use jiff::Timestamp;
 use plan::Plan;
 use repository::{
-    BackupId, ClusterName, Manifest, Repository,
+    BackupId, Manifest, Repository,
     listing::{ListedBackup, State},
 };
 use restore::{BUMP_AUTO, Room};
-use snapshot::DigestRule;
+use source::{LoadedPoint, RepositoryPoint, ResolvedPoint};
 use std::path::PathBuf;
+use units::is_relative_time;
 
 /// Make data directories for a new cluster from a backup
 ///
@@ -63,26 +58,11 @@ pub(crate) struct RestoreArgs {
     #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     source: Option<String>,
 
-    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
-    ///
-    /// Where no history has that revision or time, the nearest backup before it is taken. A backup that is named is restored
-    /// without the history after it. Points that name a key need history, deltas of etcd-backup-restore, or --from-data-dir.
-    #[arg(long, value_name = "POINT", default_value = "latest")]
-    at: RestorePoint,
-
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     /// Put the files that were kept with the backup into this folder: absent or empty
-    #[arg(long, value_name = "DIR", conflicts_with = "source")]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["source", "member_dir"])]
     include_to: Option<PathBuf>,
 
-    /// Accept a SOURCE without a digest, such as a copied `db`; pages and records are checked all the same
-    #[arg(long, requires = "source")]
-    skip_hash_check: bool,
-
-    /// Where the snapshot is unpacked [default: beside the data directories]
+    /// Where the snapshot is unpacked [default: beside the data directories] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
@@ -90,13 +70,7 @@ pub(crate) struct RestoreArgs {
     pub(crate) new_cluster: NewClusterArgs,
 
     #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
-    from_member: FromMemberArgs,
+    source_args: SourceArgs,
 }
 
 /// Damage is seen when a backup is read. Who needs a cluster back at night is then told which backup to take instead.
@@ -121,69 +95,84 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
 
 impl RestoreArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        match (&self.source, &self.from_member.data_dir) {
-            (Some(source), _) => self.restore_source(context, source),
-            (None, Some(data_dir)) => self.restore_member(context, data_dir),
-            (None, None) => self.restore_backup(context),
+        // Without a manifest, the members come from the flags, and are checked before any reading.
+        let planned = if self.source.is_some() || self.source_args.names_data_dir() {
+            let planned = self.new_cluster.plan_cluster()?;
+            self.new_cluster.check_feasible(&planned, self.margin())?;
+            Some(planned)
+        } else {
+            None
+        };
+        let source = self.source_args.open(self.source.as_deref(), self.spool()?)?;
+        let interrupt = Interrupt::watch()?;
+        match context.block_on(interrupt.cut_short(source.resolve()))? {
+            (ResolvedPoint::Repository(point), identity_failure) => {
+                self.restore_backup(context, &point, identity_failure, &interrupt)
+            }
+            (ResolvedPoint::Loaded(point), _) => {
+                let planned = planned.expect("the source is not a repository");
+                self.restore_loaded(context, planned, *point, &interrupt)
+            }
         }
     }
 
-    fn bump(&self) -> u64 {
+    fn margin(&self) -> u64 {
         self.new_cluster.given_bump().unwrap_or(BUMP_AUTO)
     }
 
     fn spool(&self) -> Result<PathBuf, Failure> {
-        self.spool_dir.clone().map_or_else(|| self.new_cluster.parent_folder(), Ok)
+        let variable = || setting(None, "LIFEBOAT_SPOOL_DIR").map(PathBuf::from);
+        let given = self.spool_dir.clone().or_else(variable);
+        given.map_or_else(|| self.new_cluster.parent_folder(), Ok)
     }
 
-    fn restore_backup(&self, context: &CommandContext) -> Result<(), Failure> {
-        let place = self.repository.place()?;
-        let identities = place.identities_to_find(&self.identities, &self.at)?;
-        let interrupt = Interrupt::watch()?;
-        let (mut access, mut chosen, with_files) =
-            context.block_on(interrupt.cut_short(async {
-                let repository = Repository::open(place.store.clone()).await?;
-                let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-                let access =
-                    HistoryAccess { repository, cluster, identities, spool_dir: self.spool()? };
-                let chosen = access
-                    .choose_point(&self.at, Timestamp::now(), &|warning| {
-                        stderr_line!("warning: {warning}");
-                    })
-                    .await?;
-                let with_files =
-                    match self.include_to.is_some() && chosen.backup.manifest.include.is_none() {
-                        true => newest_with_files(
-                            &access.repository.backups(&access.cluster).await?.backups,
-                        ),
-                        false => None,
-                    };
-                Ok((access, chosen, with_files))
-            }))?;
-        for (id, unfit) in &chosen.skipped {
-            stderr_line!("warning: passed over {id}: {unfit}");
-        }
-        // Hosts that restore one after the other must end at one revision, though a capture still records.
-        if matches!(self.at, RestorePoint::Fixed(..)) && self.new_cluster.given_bump().is_some() {
-            chosen.recorded = chosen.revision();
-        }
+    fn restore_loaded(
+        &self,
+        context: &CommandContext,
+        mut planned: PlannedCluster,
+        point: LoadedPoint,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        let (at, given_bump) = (&self.source_args.at, self.new_cluster.given_bump());
+        planned.pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
+        let bump = point.bump(given_bump);
+        self.new_cluster.restore(context, planned, point.snapshot, point.rule, bump, interrupt)
+    }
 
-        let manifest = &chosen.backup.manifest;
-        let planned = self.new_cluster.plan_cluster_of_point(&chosen)?;
-        let mut problems =
-            Vec::from_iter(self.add_identities(&place, &chosen, &mut access.identities).err());
-        let rooms = self.rooms(&planned, &chosen, &mut problems)?;
+    fn restore_backup(
+        &self,
+        context: &CommandContext,
+        point: &RepositoryPoint,
+        identity_failure: Option<Failure>,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        let RepositoryPoint { access, chosen, .. } = point;
+        let (manifest, given_bump) = (&chosen.backup.manifest, self.new_cluster.given_bump());
+        let planned = self.new_cluster.plan_cluster_of_point(chosen)?;
+        let mut problems = Vec::from_iter(
+            identity_failure.or_else(|| point.check_decryptable().err().map(Failure::from)),
+        );
+        let rooms = self.rooms(&planned, chosen, &mut problems)?;
+        let is_relative = is_relative_time(&self.source_args.at.text);
+        let pinned = point.pin(given_bump, is_relative, Timestamp::now());
+        problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned).err());
         let plan = Plan {
             args: self,
             url: access.repository.store().url(),
             manifest,
-            chosen: &chosen,
+            point,
+            chosen,
             planned: &planned,
             rooms,
         };
         plan.tell(context, &problems)?;
         if self.include_to.is_some() && manifest.include.is_none() {
-            info_line!("note: {}", no_files_kept(with_files));
+            let listing =
+                context
+                    .block_on(interrupt.cut_short(async {
+                        Ok(access.repository.backups(&access.cluster).await?)
+                    }))?;
+            info_line!("note: {}", no_files_kept(newest_with_files(&listing.backups)));
         }
         let mut problems = problems.into_iter();
         if let Some(first) = problems.next() {
@@ -193,50 +182,23 @@ impl RestoreArgs {
         if self.new_cluster.dry_run {
             return Ok(());
         }
-        let watcher = Show::reading(manifest.db.bytes).watcher();
-        let point = context.block_on(interrupt.cut_short(async {
-            access.fetch_point_to_restore(manifest, chosen.replay.as_ref(), &watcher).await.map_err(
-                |error| match error {
-                    HistoryError::Fetch(error) => name_next_backup(error.into(), &chosen),
-                    error => error.into(),
-                },
-            )
+        let (snapshot, rule) = context.block_on(interrupt.cut_short(async {
+            let watcher = Show::reading(manifest.db.bytes).watcher();
+            point.fetch_database(watcher).await.map_err(|error| match error {
+                HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
+                error => error.into(),
+            })
         }))?;
-        drop(watcher);
-        print_replay_notes(&point);
         // Before anything is put in place: whatever is wrong with them is known then.
         self.unpack_include(context, &access.repository, manifest, &access.identities)?;
         self.new_cluster.restore(
             context,
             planned,
-            point.snapshot,
-            point.rule,
-            chosen.widen_bump(self.bump()),
-            &interrupt,
+            snapshot,
+            rule,
+            point.bump(given_bump),
+            interrupt,
         )
-    }
-
-    /// Reads the identities if they are needed and not read yet. The manifest tells whether they fit before anything is fetched.
-    fn add_identities(
-        &self,
-        place: &ChosenRepository,
-        chosen: &ChosenPoint,
-        identities: &mut Identities,
-    ) -> Result<(), Failure> {
-        if chosen.may_need_key() && identities.is_empty() {
-            *identities = place.configured_identities(&self.identities)?;
-        }
-        let manifest = &chosen.backup.manifest;
-        let Some(encryption) = &manifest.encryption else { return Ok(()) };
-        let ours = identities.recipients().keys();
-        match encryption.recipients.iter().any(|recipient| ours.contains(recipient)) {
-            true => Ok(()),
-            false => Err(CodecError::NotForUs {
-                object: plan::object(manifest),
-                recipients: encryption.recipients.clone(),
-            }
-            .into()),
-        }
     }
 
     /// The room that it takes; and all that speaks against it before anything is fetched.
@@ -247,7 +209,7 @@ impl RestoreArgs {
         problems: &mut Vec<Failure>,
     ) -> Result<Vec<Room>, Failure> {
         let (manifest, bytes) = (&chosen.backup.manifest, chosen.estimate_bytes());
-        problems.extend(self.new_cluster.check_feasible(planned, self.bump()).err());
+        problems.extend(self.new_cluster.check_feasible(planned, self.margin()).err());
         let tar = manifest.include.as_ref().map_or(0, |include| include.tar.bytes);
         let mut needs = vec![self.new_cluster.space_needed(planned, bytes), (self.spool()?, bytes)];
         if let Some(folder) = self.include_to.as_ref().filter(|_| tar > 0) {
@@ -260,19 +222,6 @@ impl RestoreArgs {
         let rooms = Room::of(&needs)?;
         problems.extend(rooms.iter().filter_map(|room| room.check().err()).map(Failure::from));
         Ok(rooms)
-    }
-
-    fn restore_source(&self, context: &CommandContext, source: &str) -> Result<(), Failure> {
-        let planned = self.new_cluster.plan_cluster()?;
-        self.new_cluster.check_feasible(&planned, self.bump())?;
-        let interrupt = Interrupt::watch()?;
-        let identities = self.identities.read()?;
-        let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
-        let fetching = fetch_source(source, &self.at, rule, &identities, self.spool()?);
-        let (snapshot, left_out) = context.block_on(interrupt.cut_short(fetching))?;
-        // Clients have seen the revisions that are left out, too.
-        let bump = self.new_cluster.given_bump().unwrap_or(self.bump().saturating_add(left_out));
-        self.new_cluster.restore(context, planned, snapshot, rule, bump, &interrupt)
     }
 
     fn unpack_include(

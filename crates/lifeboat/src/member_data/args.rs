@@ -16,8 +16,10 @@ use repository::ClusterName;
 use snapshot::{DigestRule, Snapshot, Verified};
 use std::{
     path::{Path, PathBuf},
+    str::FromStr,
     sync::Arc,
 };
+use units::{InvalidPoint, Point};
 
 const HEADING: &str = "Data directory";
 
@@ -38,7 +40,7 @@ pub(crate) struct BaseArgs {
 pub(crate) struct StateArgs {
     /// An earlier state: revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m (so long ago)
     #[arg(long, value_name = "POINT", requires = "member_dir", help_heading = HEADING)]
-    at: Option<HistoryPoint>,
+    at: Option<MemberPoint>,
 
     /// Where nothing gives the data exactly, take what the damaged pages still hold, and list each key that is doubtful or lost
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
@@ -46,6 +48,21 @@ pub(crate) struct StateArgs {
 
     #[command(flatten)]
     pub(crate) bases: BaseArgs,
+}
+
+/// A point of a data directory. `None` is its latest state.
+#[derive(Clone, Debug)]
+struct MemberPoint(Option<HistoryPoint>);
+
+impl FromStr for MemberPoint {
+    type Err = InvalidPoint;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse()? {
+            Point::Latest => Ok(Self(None)),
+            point => point.try_into().map(Some).map(Self),
+        }
+    }
 }
 
 /// The repository in which a backup is looked for, for commands that have none otherwise
@@ -83,7 +100,7 @@ impl BaseArgs {
 impl StateArgs {
     pub(crate) fn choose_state(&self, data_dir: &Path, wal_dir: Option<PathBuf>) -> StoppedMember {
         StoppedMember {
-            at: self.at.clone(),
+            at: self.at.clone().and_then(|at| at.0),
             salvage: self.salvage,
             ..StoppedMember::new(data_dir, wal_dir)
         }

@@ -2,19 +2,25 @@ use super::{
     BaseArgs, BaseRepositoryArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson,
 };
 use crate::{
-    backups::one_cluster,
+    backups::{Show, one_cluster, spool_dir},
+    commands::findings::print_finding,
     context::CommandContext,
     control_characters::escape_bytes,
     output::{self, Format},
     report::{Exit, Failure},
+    source_args::{OpenedSource, report_choice},
 };
+use backup::fetch::{From as FetchFrom, list_chain};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use data_dir::{
     ChangePage, ChangeQuery, ListedChange, StoppedMember, list_changes, list_changes_of_snapshot,
     read_new_changes,
 };
-use history::HistoryAccess;
-use repository::Repository;
+use history::{HistoryAccess, RestorePoint};
+use jiff::Timestamp;
+use repository::{Repository, listing::Target};
+use snapshot::{DigestRule, Snapshot, Verified};
+use source::ResolvedPoint;
 use std::{
     ffi::OsString,
     io::{self, Write},
@@ -49,7 +55,7 @@ const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LE
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct LogArgs {
-    /// A data directory or a snapshot file; with --repo also the name of a backup, `newest`, or `history`
+    /// A data directory or a snapshot file; with --repo also `history`, `newest`, the name of a backup, or a point such as mark:NAME
     #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
     source: PathBuf,
 
@@ -127,15 +133,15 @@ impl LogArgs {
                 "leave --timeline out",
             ));
         }
-        if !self.source.is_dir() {
+        if !self.source.is_dir() || self.is_chain(context) {
             return self.print_page(
                 context,
-                &self.read_backup(&query)?,
+                &self.read_backup(context, &query)?,
                 "an older backup has more",
             );
         }
         let member = StoppedMember::new(&self.source, self.wal_dir.clone());
-        let member = self.repository.add_to(member, &self.bases, &std::env::temp_dir())?;
+        let member = self.repository.add_to(member, &self.bases, &self.spool()?)?;
         let page = list_changes(&member, &query)?;
         page.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
         match self.follow {
@@ -162,17 +168,23 @@ impl LogArgs {
             cluster: one_cluster(&repository, self.repository.cluster.as_ref()).await?,
             repository,
             identities: place.configured_identities(&self.repository.identities)?,
-            spool_dir: std::env::temp_dir(),
+            spool_dir: self.spool()?,
         };
         let page = access.list_changes(self.timeline, query).await?;
         page.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
         Ok(page)
     }
 
-    fn read_backup(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
+    fn read_backup(
+        &self,
+        context: &CommandContext,
+        query: &ChangeQuery,
+    ) -> Result<ChangePage, Failure> {
         if self.follow {
-            let message =
-                format!("{} is no folder, so it cannot be followed", self.source.display());
+            let message = format!(
+                "{} is not a data directory, so it cannot be followed",
+                self.source.display()
+            );
             return Err(Failure::new(
                 Exit::Usage,
                 message,
@@ -180,21 +192,42 @@ impl LogArgs {
             ));
         }
         let (BaseRepositoryArgs { repository, cluster, identities }, spool) =
-            (self.repository.clone(), std::env::temp_dir());
-        let name = self
-            .source
-            .to_str()
-            .filter(|name| repository.is_given() && !name.contains('/') && !self.source.exists());
-        let (snapshot, made) = match name.and_then(|name| name.parse().ok()) {
-            Some(wanted) => {
-                let (snapshot, manifest) =
-                    RepositoryBackups { repository, cluster, identities, spool }
-                        .fetch_backup(&wanted)?;
+            (self.repository.clone(), self.spool()?);
+        let point = self.source.to_str().filter(|_| repository.is_given() && !self.source.exists());
+        let (snapshot, made) = match point.and_then(|point| point.parse().ok()) {
+            // Unlike `--at latest`, this has always meant the latest backup, without history.
+            Some(RestorePoint::Latest) => {
+                let backups = RepositoryBackups { repository, cluster, identities, spool };
+                let (snapshot, manifest) = backups.fetch_backup(&Target::Newest)?;
                 (snapshot, Some(manifest.finished))
+            }
+            Some(at) => {
+                let place = repository.place()?;
+                let source = OpenedSource::repository(place, cluster, &identities, at, spool)?;
+                context.block_on(fetch_point(source))?
+            }
+            None if self.source.is_dir() => {
+                let (from, at) = (FetchFrom::File(self.source.clone()), RestorePoint::Latest);
+                let source =
+                    OpenedSource::external(from, DigestRule::Required, &identities, at, spool)?;
+                context.block_on(fetch_point(source))?
             }
             None => (open_snapshot(&self.source, &identities, &spool)?, None),
         };
         Ok(list_changes_of_snapshot(&snapshot, made, query)?)
+    }
+
+    fn spool(&self) -> Result<PathBuf, Failure> {
+        spool_dir(None, &self.repository.repository)
+    }
+
+    /// Returns true if the directory holds the files of etcd-backup-restore.
+    fn is_chain(&self, context: &CommandContext) -> bool {
+        let from = FetchFrom::File(self.source.clone());
+        !self.source.join("member").exists()
+            && context
+                .block_on(async { Ok(list_chain(&from).await?) })
+                .is_ok_and(|files| !files.is_empty())
     }
 
     fn print_page(
@@ -268,6 +301,22 @@ impl LogArgs {
         }
         align_columns(&rows)
     }
+}
+
+/// Returns the verified snapshot of a point, and the latest time at which it can have been written.
+async fn fetch_point(
+    source: OpenedSource,
+) -> Result<(Snapshot<Verified>, Option<Timestamp>), Failure> {
+    let (point, identity_failure) = source.resolve().await?;
+    identity_failure.map_or(Ok(()), Err)?;
+    let mut made = None;
+    if let ResolvedPoint::Repository(point) = &point {
+        report_choice(point);
+        let (finished, replay) = (point.chosen.backup.manifest.finished, &point.chosen.replay);
+        made = Some(replay.as_ref().map_or(finished, |replay| replay.received.max(finished)));
+    }
+    let (snapshot, rule) = point.into_snapshot(|bytes| Show::reading(bytes).watcher()).await?;
+    Ok((snapshot.verify(rule, &mut |finding| print_finding(&finding))?, made))
 }
 
 fn list_cells(change: &ListedChange) -> [String; HEADERS.len()] {

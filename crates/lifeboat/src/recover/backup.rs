@@ -2,15 +2,16 @@
 
 use super::{
     next_commands::NextCommands,
-    point::{HeldPoint, RepositoryPoint},
+    point::{HeldPoint, hold_against_pruning, resolve_point, to_planned},
     rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, Show, one_cluster, place},
+    backups::{IdentityArgs, RepositoryArgs, Show, place},
     context::CommandContext,
     interrupt::Interrupt,
-    member_data::{FileBackup, RepositoryBackups, as_member_point},
+    member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
+    source_args::{OpenedSource, PointArg},
 };
 use ::backup::{
     fetch::{FetchError, From as FetchFrom, fetch},
@@ -18,7 +19,7 @@ use ::backup::{
 };
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
-use history::{HistoryAccess, RestorePoint};
+use history::RestorePoint;
 use jiff::Timestamp;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
@@ -28,9 +29,9 @@ use recover::{
     spec::ClusterSpec,
 };
 use repository::{ClusterName, Repository, RepositoryError};
-use request::PointArg;
 use restore::BUMP_AUTO;
 use snapshot::{DigestRule, Fetched, Snapshot};
+use source::{RepositoryPoint, to_unnamed_point};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -127,7 +128,7 @@ impl BackupSource {
     pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
         match &self.data {
             SourceData::File { .. } => None,
-            SourceData::Point(point) => point.hold_against_pruning(),
+            SourceData::Point(point) => hold_against_pruning(point),
         }
     }
 }
@@ -202,11 +203,8 @@ impl BackupArgs {
 
     /// Which state of a member's data is asked for, if it is not the last one.
     fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
-        self.at
-            .as_ref()
-            .map(|at| &at.point)
-            .filter(|_| self.rescue.is_requested())
-            .map_or(Ok(None), as_member_point)
+        let at = self.at.as_ref().map(|at| &at.point).filter(|_| self.rescue.is_requested());
+        Ok(at.map_or(Ok(None), to_unnamed_point)?)
     }
 
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
@@ -449,8 +447,7 @@ impl BackupArgs {
             (None, Some(at)) => parse_point(at)?,
             (None, None) => RestorePoint::Latest,
         };
-        let identities = place.identities_to_find(&self.identities, &at)?;
-        let mut point = context.block_on(async {
+        let cluster = context.block_on(async {
             let repository = match Repository::open(place.store.clone()).await {
                 Err(RepositoryError::NotARepository { url }) => {
                     return Err(Failure::new(
@@ -462,22 +459,19 @@ impl BackupArgs {
                 opened => opened?,
             };
             let known = repository.clusters().await?;
-            let said = match (&self.backup_cluster, &of_spec.cluster) {
+            Ok(match (&self.backup_cluster, &of_spec.cluster) {
                 (Some(name), _) => Some(name.clone()),
                 (None, Some(name)) => Some(name.parse()?),
                 (None, None) => {
                     spec.cluster.parse::<ClusterName>().ok().filter(|name| known.contains(name))
                 }
-            };
-            let cluster = one_cluster(&repository, said.as_ref()).await?;
-            // The run's folder does not exist yet, and nothing is unpacked to choose a point.
-            let spool_dir = std::env::temp_dir();
-            RepositoryPoint::choose(HistoryAccess { repository, cluster, identities, spool_dir }, &at).await
+            })
         })?;
-        if point.chosen.may_need_key() && point.access.identities.is_empty() {
-            point.access.identities = place.configured_identities(&self.identities)?;
-        }
-        Ok(BackupSource { chosen: point.to_planned(), data: SourceData::Point(Box::new(point)) })
+        // The run's folder does not exist yet, and nothing is unpacked to choose a point.
+        let source =
+            OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
+        let point = context.block_on(resolve_point(source))?;
+        Ok(BackupSource { chosen: to_planned(&point), data: SourceData::Point(point) })
     }
 
     /// The margin by which the revision is raised.
@@ -572,7 +566,8 @@ impl BackupArgs {
                 }
                 SourceData::Point(point) => {
                     let watcher = Show::reading(point.chosen.backup.manifest.db.bytes).watcher();
-                    Ok((point.fetch_snapshot(spool, &watcher).await?, DigestRule::Required))
+                    let snapshot = point.with_spool_dir(&spool).fetch_snapshot(watcher).await?;
+                    Ok((snapshot, DigestRule::Required))
                 }
             }
         }))

@@ -119,6 +119,7 @@ impl NewClusterArgs {
             revision: None,
             hash: None,
             notes,
+            pinned: None,
         })
     }
 }

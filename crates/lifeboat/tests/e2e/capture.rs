@@ -1,6 +1,7 @@
 //! `history capture` beside real clusters.
 
 mod faults;
+mod key_loss;
 mod points;
 mod timelines;
 mod uncertainty;

@@ -13,7 +13,7 @@ use crate::{
 };
 use k8s_openapi::api::{batch::v1::Job, core::v1::VolumeMount};
 use kube::{Resource, ResourceExt};
-use restore::{BUMP_AUTO, format_members};
+use restore::{BUMP_AUTO, bump_past, format_members};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -225,8 +225,9 @@ impl RestoreJobBuilder<'_> {
             None => None,
         };
         let recorded = self.status.history.as_ref().zip(self.status.revision);
-        let undone = recorded
-            .map_or(0, |(history, revision)| history.recorded_revision.writes_since(revision));
+        let bump = recorded.map_or(BUMP_AUTO, |(history, revision)| {
+            bump_past(history.recorded_revision, revision, BUMP_AUTO)
+        });
         Ok(DataToBuild {
             backup,
             object: source.url.as_deref().and_then(split_object_url).map(|(_, path)| path),
@@ -234,7 +235,7 @@ impl RestoreJobBuilder<'_> {
             token: cluster_token(self.restore),
             target_version: self.restore.spec.target_version.clone(),
             bump: match self.restore.spec.bump_revision {
-                BumpRevision::Auto => BUMP_AUTO.saturating_add(undone),
+                BumpRevision::Auto => bump,
                 BumpRevision::None => 0,
             },
         })

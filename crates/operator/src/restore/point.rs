@@ -13,11 +13,12 @@ use crate::{
     secrets,
 };
 use advice::{Explain, FailureKind};
-use codec::{CodecError, Identities};
-use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
+use codec::CodecError;
+use history::{ChosenPoint, HistoryError, RestorePoint};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use repository::{Manifest, Repository, RepositoryError};
+use source::{Notices, ReadOptions, RepositoryPoint};
 use std::sync::mpsc;
 use units::Revision;
 
@@ -35,45 +36,41 @@ pub(super) async fn resolve_point(
     });
     let at = kept.as_ref().map_or(&asked.at, |kept| &kept.point);
     let at: RestorePoint = at.parse().map_err(|error| refuse_field("at", &error))?;
-    let access = open_history(context, restore, &asked).await?;
     let (warn, warnings) = mpsc::channel();
-    let chosen = access.choose_point(&at, now, &|warning| _ = warn.send(warning)).await;
-    let chosen = chosen.map_err(|error| classify_error(&error))?;
-    check_decryptable(&chosen.backup.manifest, &access.identities, &asked.name)?;
+    let options = ReadOptions {
+        spool_dir: context.settings.spool.clone(),
+        notices: Notices::new(move |notice| _ = warn.send(notice.to_warning())),
+    };
+    let namespace = restore.namespace().unwrap_or_default();
+    let place = secrets::resolve_store_with_keys(context, &namespace, &asked.name).await?;
+    let cluster = asked.cluster.parse().map_err(|error| refuse_field("cluster", &error))?;
+    let repository =
+        Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error))?;
+    let identities = || place.identities;
+    let point = if kept.is_some() {
+        RepositoryPoint::choose(repository, cluster, &at, identities, &options).await
+    } else {
+        RepositoryPoint::resolve(repository, cluster, &at, identities, &options).await
+    };
+    let point = point.map_err(|error| classify_error(&error))?;
+    let chosen = &point.chosen;
+    point.check_decryptable().map_err(|_| missing_key(&chosen.backup.manifest, &asked.name))?;
     if is_confirmed && kept.is_none() {
         // Nobody has to take the hold back, however the restore ends: it expires.
-        access.hold_point(&chosen).await;
+        point.access.hold_point(chosen).await;
     }
     let history = kept.or_else(|| {
         let inexact = (!chosen.is_exact).then(|| format!("this is the nearest point before {at}"));
-        (chosen.recorded > Revision::UNSET).then(|| RestoredHistory {
+        (chosen.recorded > Revision::UNSET || point.key_loss.is_some()).then(|| RestoredHistory {
             asked: asked.clone(),
             chosen_at: whole_seconds(now),
             point: chosen.to_fixed_point().to_string(),
             time: chosen.replay.as_ref().map(|replay| whole_seconds(replay.received)),
             recorded_revision: chosen.recorded,
-            warnings: inexact.into_iter().chain(warnings.try_iter()).collect(),
+            warnings: inexact.into_iter().chain(warnings.try_iter().flatten()).collect(),
         })
     });
-    Ok(describe_source(&chosen, asked, history))
-}
-
-async fn open_history(
-    context: &OperatorContext,
-    restore: &EtcdRestore,
-    point: &StorePoint,
-) -> Result<HistoryAccess, SourceError> {
-    let namespace = restore.namespace().unwrap_or_default();
-    let place = secrets::resolve_store_with_keys(context, &namespace, &point.name).await?;
-    let cluster = point.cluster.parse().map_err(|error| refuse_field("cluster", &error))?;
-    let repository =
-        Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error))?;
-    Ok(HistoryAccess {
-        repository,
-        cluster,
-        identities: place.identities,
-        spool_dir: context.settings.spool.clone(),
-    })
+    Ok(describe_source(chosen, asked, history))
 }
 
 fn describe_source(
@@ -135,19 +132,10 @@ fn classify_error(error: &HistoryError) -> SourceError {
     })
 }
 
-/// Checks that one of the store's keys can decrypt the backup, while etcd is still running.
-fn check_decryptable(
-    manifest: &Manifest,
-    identities: &Identities,
-    store: &str,
-) -> Result<(), Failure> {
-    let Some(encryption) = &manifest.encryption else { return Ok(()) };
-    let ours = identities.recipients().keys();
-    if encryption.recipients.iter().any(|recipient| ours.contains(recipient)) {
-        return Ok(());
-    }
-    let recipients = encryption.recipients.join(", ");
-    Err(Failure {
+/// Reports that none of the store's keys can decrypt the backup.
+fn missing_key(manifest: &Manifest, store: &str) -> Failure {
+    let recipients = manifest.expected_db().recipients.join(", ");
+    Failure {
         reason: ConditionReason::KeyMissing,
         ..Failure::settings(
             format!(
@@ -156,5 +144,5 @@ fn check_decryptable(
             ),
             format!("name its private key in spec.encryption.identities of BackupStore {store:?}"),
         )
-    })
+    }
 }

@@ -7,14 +7,14 @@ use backup::{
 };
 use codec::Identities;
 use data_swap::{DataDirSwap, SwapState};
-use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint};
-use jiff::Timestamp;
+use history::{ChosenPoint, HistoryError, RestorePoint};
 use repository::{ClusterName, Repository};
 use restore::{
     Destination, RestoreError, RestorePlan, RestoredCluster, Room, TargetVersion, parse_cluster,
 };
 use serde::{Deserialize, Serialize};
 use snapshot::{DigestRule, Fetched, Snapshot};
+use source::{Notices, ReadOptions, RepositoryPoint};
 use std::{
     fs::{self, File},
     io::{self, Seek},
@@ -128,7 +128,7 @@ pub async fn probe_source(
 /// Where the snapshot comes from.
 enum SnapshotSource {
     /// A backup in a repository, and the history on top of it.
-    Point(Box<HistoryAccess>, Box<ChosenPoint>),
+    Point(Box<RepositoryPoint>),
     /// A plain snapshot.
     Object { store: Store, path: String },
 }
@@ -141,15 +141,16 @@ impl SnapshotSource {
     ) -> Result<Self, VolumeError> {
         match (&contents.backup, &contents.object) {
             (Some((cluster, point)), _) => {
-                let access = HistoryAccess {
-                    repository: Repository::open(store).await?,
-                    cluster: cluster.clone(),
-                    identities: identities.clone(),
-                    spool_dir: std::env::temp_dir(),
-                };
-                // The operator has reported the warnings when it chose the point.
-                let chosen = access.choose_point(point, Timestamp::now(), &drop).await?;
-                Ok(Self::Point(Box::new(access), Box::new(chosen)))
+                let notices = Notices::new(|notice| {
+                    if let Some(warning) = notice.to_warning() {
+                        eprintln!("warning: {warning}");
+                    }
+                });
+                let options = ReadOptions { spool_dir: std::env::temp_dir(), notices };
+                let (repository, keys) = (Repository::open(store).await?, || identities.clone());
+                let point =
+                    RepositoryPoint::choose(repository, cluster.clone(), point, keys, &options);
+                Ok(Self::Point(Box::new(point.await?)))
             }
             (None, Some(path)) => Ok(Self::Object { store, path: path.clone() }),
             (None, None) => Err(VolumeError::Incomplete("a source")),
@@ -158,7 +159,7 @@ impl SnapshotSource {
 
     fn chosen_point(&self) -> Option<&ChosenPoint> {
         match self {
-            Self::Point(_, chosen) => Some(chosen),
+            Self::Point(point) => Some(&point.chosen),
             Self::Object { .. } => None,
         }
     }
@@ -241,13 +242,8 @@ impl VolumeBuilder<'_> {
 
     async fn fetch_snapshot(&self, spool: &Path) -> Result<Snapshot<Fetched>, VolumeError> {
         match &self.source {
-            SnapshotSource::Point(access, chosen) => {
-                let access = HistoryAccess { spool_dir: spool.to_owned(), ..*access.clone() };
-                let point = access
-                    .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
-                    .await?;
-                point.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-                Ok(point.snapshot)
+            SnapshotSource::Point(point) => {
+                Ok(point.with_spool_dir(spool).fetch_snapshot(Watcher::none()).await?)
             }
             SnapshotSource::Object { store, path } => {
                 let from = FetchFrom::Object { store: store.clone(), path: path.clone() };

@@ -7,12 +7,14 @@ use crate::{
     quiet::is_quiet,
     report::Failure,
     restore_args::PlannedCluster,
+    source_args::describe_keys,
 };
-use history::{ChosenPoint, ReplayPlan};
+use history::{ChosenPoint, KeyLoss, ReplayPlan};
 use jiff::Timestamp;
 use repository::{ClusterName, Manifest, listing::FallenRevision, manifest::Source};
 use restore::Room;
 use serde::Serialize;
+use source::RepositoryPoint;
 use std::path::PathBuf;
 use units::Revision;
 use units::age;
@@ -22,6 +24,7 @@ pub(super) struct Plan<'a> {
     pub(super) args: &'a RestoreArgs,
     pub(super) url: &'a str,
     pub(super) manifest: &'a Manifest,
+    pub(super) point: &'a RepositoryPoint,
     pub(super) chosen: &'a ChosenPoint,
     pub(super) planned: &'a PlannedCluster,
     pub(super) rooms: Vec<Room>,
@@ -37,6 +40,11 @@ struct PlanJson<'a> {
     age_seconds: i64,
     revision: Revision,
     restored_revision: Revision,
+    /// The number of keys, unless the history cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_loss: Option<&'a KeyLoss>,
     /// The history that is replayed on the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<&'a ReplayPlan>,
@@ -70,11 +78,6 @@ struct RoomJson {
     available_bytes: u64,
 }
 
-/// The path of a backup's snapshot below its repository.
-pub(super) fn object(manifest: &Manifest) -> String {
-    format!("{}/snapshots/{}/{}", manifest.cluster, manifest.id, manifest.object.name)
-}
-
 impl Plan<'_> {
     /// On stderr; on stdout if it is all that was asked for.
     pub(super) fn tell(
@@ -104,7 +107,7 @@ impl Plan<'_> {
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
     fn restored_revision(&self) -> Revision {
-        self.chosen.revision().saturating_add(self.chosen.widen_bump(self.args.bump()))
+        self.chosen.revision().saturating_add(self.point.bump(self.args.new_cluster.given_bump()))
     }
 
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {
@@ -115,10 +118,12 @@ impl Plan<'_> {
             repository: url,
             cluster: &manifest.cluster,
             name: manifest.id.to_string(),
-            object: format!("{url}/{}", object(manifest)),
+            object: format!("{url}/{}", manifest.db_path()),
             age_seconds: Timestamp::now().as_second() - manifest.started.as_second(),
             revision: self.chosen.revision(),
             restored_revision: self.restored_revision(),
+            keys: self.point.keys,
+            key_loss: self.point.key_loss.as_ref(),
             history: self.chosen.replay.as_ref(),
             exact: self.chosen.is_exact,
             skipped: self
@@ -158,12 +163,12 @@ impl Plan<'_> {
             Some(replay) => format!(
                 "restoring {} at {}{exact}\n",
                 manifest.cluster,
-                replay.describe(&args.at, now)
+                replay.describe(&self.point.requested, now)
             ),
             None => format!("restoring {} of {}{exact}\n", manifest.id, manifest.cluster),
         };
         let mut line = |name: &str, value: &str| text += &format!("  {name:<9} {value}\n");
-        line("from", &format!("{url}/{}", object(manifest)));
+        line("from", &format!("{url}/{}", manifest.db_path()));
         let (begun, mut lost) = self.age();
         line("begun", &begun);
         if let Some(replay) = replay {
@@ -175,11 +180,14 @@ impl Plan<'_> {
             );
         }
         let revision = self.chosen.revision();
-        let raised = match args.bump() {
+        let raised = match args.margin() {
             0 => "not raised".to_owned(),
             _ => format!("raised to {}", self.restored_revision()),
         };
         line("revision", &format!("{revision}, {raised}"));
+        if let Some(keys) = describe_keys(self.point) {
+            line("keys", &keys);
+        }
         line("lost", &format!("all writes{lost}, and every revision above {revision}"));
         let version = args.new_cluster.target_version(planned);
         let version = version.map(|version| format!(", for etcd {version}")).unwrap_or_default();

@@ -5,31 +5,11 @@ use crate::{
     backups::setting,
     recover::next_commands::NextCommands,
     report::{Exit, Failure},
+    source_args::PointArg,
 };
 use history::RestorePoint;
 use recover::{PointMatch, RecoveryPlan, RecoveryRequest, RequestedPoint, spec::ClusterSpec};
-use std::{path::PathBuf, str::FromStr};
-
-/// A value of `--at` with its text, which stays the same while a relative time moves.
-#[derive(Clone, Debug)]
-pub(super) struct PointArg {
-    text: String,
-    pub(super) point: RestorePoint,
-}
-
-impl FromStr for PointArg {
-    type Err = <RestorePoint as FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Self { text: text.to_owned(), point: text.parse()? })
-    }
-}
-
-impl From<RestorePoint> for PointArg {
-    fn from(point: RestorePoint) -> Self {
-        Self { text: point.to_string(), point }
-    }
-}
+use std::path::PathBuf;
 
 impl PointArg {
     /// Returns the point as a plan stores it, or `None` for `latest`.

@@ -1,0 +1,155 @@
+//! Counts the keys of a point without fetching its backup, and detects that most keys were lost.
+
+use crate::{
+    ChosenPoint, HistoryAccess, HistoryError, RestorePoint,
+    key_trend::{KeyCount, KeyTrend},
+};
+use etcd_schema::KeyValue;
+use jiff::SignedDuration;
+use repository::{
+    Manifest,
+    history::{RevisionRange, TimelineId},
+    listing::Listing,
+};
+use serde::Serialize;
+use std::fmt;
+use units::Revision;
+
+/// A point is compared with the backups of this period before its own.
+const LOOKBACK: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// A point has fewer than half of the keys that the cluster had before it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct KeyLoss {
+    /// The number of keys at the point.
+    pub keys: u64,
+    /// The last point before the loss.
+    pub last_good_point: RestorePoint,
+    /// The number of keys at that point.
+    pub last_good_keys: u64,
+}
+
+impl KeyLoss {
+    /// Returns the loss within the changes of a source that has a single series of revisions.
+    pub fn within(trend: &KeyTrend) -> Option<Self> {
+        let good = trend.find_last_good()?;
+        Some(Self {
+            keys: trend.current().keys,
+            last_good_point: RestorePoint::Past(data_dir::HistoryPoint::Revision(good.revision)),
+            last_good_keys: good.keys,
+        })
+    }
+}
+
+impl fmt::Display for KeyLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { keys, last_good_point, last_good_keys } = self;
+        write!(
+            f,
+            "most keys were deleted or lost before this point: {keys} left, down from \
+             {last_good_keys}; the last point before the loss is {last_good_point}"
+        )
+    }
+}
+
+impl HistoryAccess {
+    /// Returns the number of keys at the point, and the loss if most of the earlier keys are gone.
+    /// This reads the changes that the point replays, so encrypted history needs an identity.
+    pub async fn count_keys(
+        &self,
+        chosen: &ChosenPoint,
+    ) -> Result<(u64, Option<KeyLoss>), HistoryError> {
+        let base = &chosen.backup.manifest;
+        let listing = self.repository.backups_by_index(&self.cluster).await?;
+        let earlier = list_earlier_backups(&listing, base);
+        let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max().unwrap_or(0);
+        let trend = match &chosen.replay {
+            Some(replay) => self.follow_keys(base, replay.timeline, replay.revision, peak).await?,
+            None => KeyTrend::new(count_of(base), peak),
+        };
+        let keys = trend.current().keys;
+        if !trend.has_lost_most() {
+            return Ok((keys, None));
+        }
+        let (base, good) = match trend.find_last_good() {
+            Some(good) => (base, good),
+            None => {
+                let before_loss = earlier.iter().find(|backup| backup.etcd.live_keys * 2 >= peak);
+                let before_loss = *before_loss.expect("the peak is that of an earlier backup");
+                // If the history after that backup cannot be read, the backup itself still helps.
+                let good = self.find_good_after(before_loss, &listing, peak).await;
+                (before_loss, good.unwrap_or_else(|_| count_of(before_loss)))
+            }
+        };
+        let last_good_point = RestorePoint::Fixed(base.id, good.revision);
+        Ok((keys, Some(KeyLoss { keys, last_good_point, last_good_keys: good.keys })))
+    }
+
+    /// Finds the last good revision in the history between a backup and the next one.
+    async fn find_good_after(
+        &self,
+        base: &Manifest,
+        listing: &Listing,
+        peak: u64,
+    ) -> Result<KeyCount, HistoryError> {
+        let catalog = self.repository.history(&self.cluster).await?;
+        let stretches = catalog.stretches(listing);
+        let stretch =
+            stretches.iter().find(|stretch| stretch.bases.iter().any(|own| own.id() == base.id));
+        let Some(stretch) = stretch else { return Ok(count_of(base)) };
+        let mut revisions = stretch.bases.iter().map(|next| next.manifest.etcd.revision);
+        let last = revisions.find(|next| *next > base.etcd.revision);
+        let last = last.unwrap_or(stretch.revisions.last);
+        let trend = self.follow_keys(base, stretch.timeline.start.id, last, peak).await?;
+        Ok(trend.find_last_good().unwrap_or_else(|| trend.current()))
+    }
+
+    async fn follow_keys(
+        &self,
+        base: &Manifest,
+        timeline: TimelineId,
+        last: Revision,
+        earlier_peak: u64,
+    ) -> Result<KeyTrend, HistoryError> {
+        let mut trend = KeyTrend::new(count_of(base), earlier_peak);
+        let revisions = RevisionRange { after: base.etcd.revision, last };
+        if revisions.is_empty() {
+            return Ok(trend);
+        }
+        self.read_changes(timeline, revisions, move |reader| {
+            reader.visit(|revision, changes, _| {
+                for change in &changes.changes {
+                    let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
+                    trend.observe(revision, &kv, change.is_delete);
+                }
+                Ok(())
+            })?;
+            Ok(trend)
+        })
+        .await
+    }
+}
+
+fn count_of(backup: &Manifest) -> KeyCount {
+    KeyCount { revision: backup.etcd.revision, keys: backup.etcd.live_keys }
+}
+
+/// Lists the intact backups to compare with, the latest first: those within [`LOOKBACK`], or else
+/// the previous one. Backups from before a declared reinitialisation are of another cluster.
+fn list_earlier_backups<'l>(listing: &'l Listing, base: &Manifest) -> Vec<&'l Manifest> {
+    let started = |id| listing.get(id).map_or(id.started(), |backup| backup.manifest.started);
+    let declared = listing.began_anew.iter().copied().map(started);
+    let reinitialised = declared.filter(|time| *time <= base.started).max();
+    let mut earlier: Vec<_> = listing
+        .backups
+        .iter()
+        .filter(|backup| backup.unfit_reason().is_none())
+        .map(|backup| &backup.manifest)
+        .filter(|backup| backup.started < base.started && Some(backup.started) >= reinitialised)
+        .collect();
+    earlier.sort_by_key(|backup| std::cmp::Reverse(backup.started));
+    let recent =
+        earlier.partition_point(|backup| base.started.duration_since(backup.started) <= LOOKBACK);
+    earlier.truncate(recent.max(1));
+    earlier
+}

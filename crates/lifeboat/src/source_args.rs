@@ -1,0 +1,152 @@
+//! The flags that name a source and a point in it, shared by `restore` and `export`.
+
+mod opened;
+mod report;
+
+pub(crate) use opened::OpenedSource;
+pub(crate) use report::{describe_keys, report_choice};
+
+use crate::{
+    backups::{IdentityArgs, RepositoryArgs, place},
+    member_data::{BaseArgs, RepositoryBackups},
+    report::{Exit, Failure},
+};
+use backup::fetch::From as FetchFrom;
+use data_dir::{StoppedMember, UseLog};
+use history::RestorePoint;
+use repository::ClusterName;
+use snapshot::DigestRule;
+use std::{path::PathBuf, str::FromStr};
+
+const HEADING: &str = "Data directory";
+
+/// The command itself declares the file, directory or URL of another tool, under the id `source`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SourceArgs {
+    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
+    ///
+    /// Where no history has that revision or time, the nearest backup before it is taken. A backup that is named is restored
+    /// without the history after it. Points that name a key need history, deltas of etcd-backup-restore, or --from-data-dir.
+    #[arg(long, value_name = "POINT", default_value = "latest")]
+    pub(crate) at: PointArg,
+
+    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterName>,
+
+    /// Accept a SOURCE without a digest, such as a copied `db`; pages and records are checked all the same
+    #[arg(long, requires = "source")]
+    skip_hash_check: bool,
+
+    #[command(flatten)]
+    identities: IdentityArgs,
+
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+
+    /// Take the data directory of a stopped member, which is only read; a repository is then searched for a backup that its log continues
+    #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR", conflicts_with = "source", help_heading = HEADING)]
+    data_dir: Option<PathBuf>,
+
+    /// WAL directory of that member [default: DIR/member/wal]
+    #[arg(long, value_name = "DIR", requires = "member_dir", help_heading = HEADING)]
+    from_wal_dir: Option<PathBuf>,
+
+    /// Take its database as it is, without the write-ahead log
+    #[arg(long, requires = "member_dir", help_heading = HEADING)]
+    db_only: bool,
+
+    /// Where nothing gives the data exactly, take what the damaged pages still hold, and list each key that is doubtful or lost
+    #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
+    salvage: bool,
+
+    #[command(flatten)]
+    bases: BaseArgs,
+}
+
+/// A value of `--at` with its text, which stays the same while a relative time moves.
+#[derive(Clone, Debug)]
+pub(crate) struct PointArg {
+    pub(crate) text: String,
+    pub(crate) point: RestorePoint,
+}
+
+impl FromStr for PointArg {
+    type Err = units::InvalidPoint;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self { text: text.to_owned(), point: text.parse()? })
+    }
+}
+
+impl From<RestorePoint> for PointArg {
+    fn from(point: RestorePoint) -> Self {
+        Self { text: point.to_string(), point }
+    }
+}
+
+impl SourceArgs {
+    pub(crate) fn names_data_dir(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
+    /// Selects the source: `external` if it is given, else the data directory, else the repository.
+    pub(crate) fn open(
+        &self,
+        external: Option<&str>,
+        spool: PathBuf,
+    ) -> Result<OpenedSource, Failure> {
+        let (at, cluster) = (self.at.point.clone(), self.cluster.as_ref());
+        match (external, &self.data_dir) {
+            (Some(external), _) => {
+                let rule =
+                    if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+                OpenedSource::external(
+                    locate_external(external)?,
+                    rule,
+                    &self.identities,
+                    at,
+                    spool,
+                )
+            }
+            (None, Some(data_dir)) => {
+                let backups = RepositoryBackups::if_named(
+                    &self.repository,
+                    cluster,
+                    &self.identities,
+                    &spool,
+                );
+                let member = StoppedMember {
+                    log: if self.db_only { UseLog::No } else { UseLog::Whole },
+                    backups,
+                    salvage: self.salvage,
+                    ..StoppedMember::new(data_dir, self.from_wal_dir.clone())
+                };
+                let member = self.bases.add_to(member, &self.identities, &spool)?;
+                Ok(OpenedSource::data_dir(member, at, spool))
+            }
+            (None, None) => {
+                let place = self.repository.place()?;
+                OpenedSource::repository(place, cluster.cloned(), &self.identities, at, spool)
+            }
+        }
+    }
+}
+
+/// Parses a path, or the URL of an object or a prefix.
+fn locate_external(text: &str) -> Result<FetchFrom, Failure> {
+    if !text.contains("://") || text.starts_with("file://") {
+        return Ok(FetchFrom::File(text.strip_prefix("file://").unwrap_or(text).into()));
+    }
+    let (base, query) = text.split_at(text.find('?').unwrap_or(text.len()));
+    let parts = base.split_once("://").and_then(|(scheme, rest)| {
+        let (bucket, path) = rest.split_once('/').filter(|(_, path)| !path.is_empty())?;
+        Some((scheme, bucket, path))
+    });
+    let Some((scheme, bucket, path)) = parts else {
+        let help = "give s3://BUCKET/PATH/OF/THE/SNAPSHOT";
+        return Err(Failure::new(Exit::Usage, format!("{base} names no object"), help));
+    };
+    let store = place(&format!("{scheme}://{bucket}{query}"))?.store;
+    Ok(FetchFrom::Object { store, path: path.to_owned() })
+}

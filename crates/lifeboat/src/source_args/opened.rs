@@ -1,0 +1,88 @@
+//! Connects a source to the command line's identities, progress bar and messages.
+
+use super::report::print_notices;
+use crate::{
+    backups::{ChosenRepository, IdentityArgs, Show, one_cluster},
+    report::Failure,
+};
+use backup::fetch::From as FetchFrom;
+use codec::Identities;
+use data_dir::StoppedMember;
+use history::RestorePoint;
+use repository::{ClusterName, Repository};
+use snapshot::DigestRule;
+use source::{ReadOptions, ResolvedPoint, Source};
+use std::path::PathBuf;
+
+/// A source and a point. Identities that are certainly needed have been read, so that their
+/// passphrase is asked for before signals are watched.
+pub(crate) struct OpenedSource {
+    location: Location,
+    identities: Identities,
+    at: RestorePoint,
+    spool_dir: PathBuf,
+}
+
+enum Location {
+    Repository(Box<ChosenRepository>, Option<ClusterName>, IdentityArgs),
+    External(FetchFrom, DigestRule),
+    DataDir(Box<StoppedMember>),
+}
+
+impl OpenedSource {
+    pub(crate) fn repository(
+        place: ChosenRepository,
+        cluster: Option<ClusterName>,
+        identity_args: &IdentityArgs,
+        at: RestorePoint,
+        spool_dir: PathBuf,
+    ) -> Result<Self, Failure> {
+        let identities = place.identities_to_find(identity_args, &at)?;
+        let location = Location::Repository(Box::new(place), cluster, identity_args.clone());
+        Ok(Self { location, identities, at, spool_dir })
+    }
+
+    pub(crate) fn external(
+        from: FetchFrom,
+        rule: DigestRule,
+        identity_args: &IdentityArgs,
+        at: RestorePoint,
+        spool_dir: PathBuf,
+    ) -> Result<Self, Failure> {
+        let (location, identities) = (Location::External(from, rule), identity_args.read()?);
+        Ok(Self { location, identities, at, spool_dir })
+    }
+
+    pub(crate) fn data_dir(member: StoppedMember, at: RestorePoint, spool_dir: PathBuf) -> Self {
+        let location = Location::DataDir(Box::new(member));
+        Self { location, identities: Identities::none(), at, spool_dir }
+    }
+
+    /// Resolves the point and prints its notices. A failure to read a repository's identities is
+    /// returned next to the point, so that a plan can list it among its problems.
+    pub(crate) async fn resolve(self) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
+        let Self { location, identities, at, spool_dir } = self;
+        let (source, configured) = match location {
+            Location::Repository(place, cluster, identity_args) => {
+                let repository = Repository::open(place.store.clone()).await?;
+                let cluster = one_cluster(&repository, cluster.as_ref()).await?;
+                (Source::Repository(repository, cluster), Some((place, identity_args)))
+            }
+            Location::External(location, rule) => {
+                (Source::External { location, rule, watcher: Show::reading(0).watcher() }, None)
+            }
+            Location::DataDir(member) => (Source::DataDir(member), None),
+        };
+        let mut identity_failure = None;
+        let load_identities = || match configured.filter(|_| identities.is_empty()) {
+            Some((place, args)) => place.configured_identities(&args).unwrap_or_else(|failure| {
+                identity_failure = Some(failure);
+                Identities::none()
+            }),
+            None => identities,
+        };
+        let options = ReadOptions { spool_dir, notices: print_notices() };
+        let point = source.resolve(&at, load_identities, &options).await?;
+        Ok((point, identity_failure))
+    }
+}

@@ -1,0 +1,60 @@
+//! Prints which point was chosen, and the notices about it.
+
+use crate::{
+    backups::warn_fallen,
+    member_data::{print_first_findings, report_state},
+};
+use jiff::Timestamp;
+use source::{Notice, Notices, RepositoryPoint};
+use std::sync::Mutex;
+
+/// Returns a receiver that prints notices to stderr.
+pub(crate) fn print_notices() -> Notices {
+    let print_finding = Mutex::new(print_first_findings());
+    Notices::new(move |notice| match notice {
+        Notice::ReplayVerified(revision) => info_line!(
+            "replayed history: at revision {revision} it has the HashKV that etcd had answered"
+        ),
+        Notice::ChainReplayed { base, revisions, received } => {
+            let deltas = if revisions.is_empty() {
+                String::new()
+            } else {
+                format!(", and {revisions} of its deltas")
+            };
+            info_line!("taking revision {}, {received:.0}: {base}{deltas}", revisions.last);
+        }
+        Notice::MemberState(report) => report_state(&report),
+        Notice::Damage(finding) => print_finding.lock().expect("printing does not panic")(finding),
+        Notice::Doubt(_) | Notice::SkippedBackup(..) | Notice::KeyLoss(_) => {
+            stderr_line!("warning: {}", notice.to_warning().unwrap_or_default());
+        }
+    })
+}
+
+/// Prints the chosen point, for commands that print no plan.
+pub(crate) fn report_choice(point: &RepositoryPoint) {
+    let chosen = &point.chosen;
+    warn_fallen(chosen.fallen.as_ref());
+    let nearest = if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
+    if let Some(replay) = &chosen.replay {
+        info_line!(
+            "taking {}{nearest}: {}",
+            replay.describe(&point.requested, Timestamp::now()),
+            replay.describe_way(&chosen.backup.manifest)
+        );
+    } else if !chosen.is_exact {
+        info_line!("taking {}{nearest}", chosen.backup.id());
+    }
+}
+
+/// Returns the key count for a plan, with the last good point if most keys were lost.
+pub(crate) fn describe_keys(point: &RepositoryPoint) -> Option<String> {
+    let keys = point.keys?;
+    Some(match &point.key_loss {
+        Some(loss) => format!(
+            "{keys}, DOWN FROM {}; to restore those, pass --at {}",
+            loss.last_good_keys, loss.last_good_point
+        ),
+        None => keys.to_string(),
+    })
+}

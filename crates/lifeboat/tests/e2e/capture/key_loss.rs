@@ -1,0 +1,70 @@
+//! A point that has lost most of its keys is never taken silently.
+
+use super::{RunningCapture, run};
+use serde_json::Value;
+use testbed::{Cluster, Etcd, Security};
+
+const WARNING: &str = "warning: most keys were deleted or lost";
+
+fn start_with_100_keys() -> Cluster {
+    let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    cluster.transact(&Vec::from_iter((0..100).map(|number| format!("put app/{number} value"))));
+    cluster
+}
+
+fn back_up(cluster: &Cluster) {
+    run(cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok();
+}
+
+fn plan(cluster: &Cluster, point: &str) -> Value {
+    run(cluster, &format!("restore --all-members out --dry-run -w json --at {point}")).ok().json()
+}
+
+/// Checks that the latest point is reported as a loss, and returns the plan of the last good one.
+#[track_caller]
+fn plan_last_good_point(cluster: &Cluster, keys_left: u64) -> Value {
+    run(cluster, "export -q --force latest.db").ok().stderr_has(&[WARNING]);
+    let latest = plan(cluster, "latest");
+    assert_eq!(latest["keys"], keys_left);
+    let good = plan(cluster, latest["key_loss"]["last_good_point"].as_str().unwrap());
+    assert_eq!(good["keys"], latest["key_loss"]["last_good_keys"]);
+    assert!(good["key_loss"].is_null(), "{good}");
+    good
+}
+
+#[test]
+fn a_mass_deletion_is_reported_with_the_revision_before_it_even_after_later_backups() {
+    let cluster = start_with_100_keys();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    capture.wait_until_stored(&cluster, cluster.revision());
+    cluster.put("app/new", "only in history");
+    let before = cluster.revision();
+    cluster.etcdctl(["del", "--prefix", "app/"]);
+    cluster.put("later", "write");
+    capture.wait_until_stored(&cluster, cluster.revision());
+    capture.stop();
+
+    for _ in 0..3 {
+        let good = plan_last_good_point(&cluster, 1);
+        assert_eq!((&good["revision"], &good["keys"]), (&before.into(), &101.into()));
+        back_up(&cluster);
+    }
+}
+
+#[test]
+fn without_history_the_last_backup_with_the_keys_is_named() {
+    let mut cluster = start_with_100_keys();
+    back_up(&cluster);
+    let before = cluster.revision();
+    assert!(plan(&cluster, "latest")["key_loss"].is_null());
+    cluster.etcdctl(["del", "--prefix", "app/"]);
+    back_up(&cluster);
+    back_up(&cluster);
+    assert_eq!(plan_last_good_point(&cluster, 0)["revision"], before);
+
+    cluster.stop_all();
+    let member = cluster.members()[0].data_dir().display();
+    run(&cluster, &format!("export -q member.db --from-data-dir {member}"))
+        .ok()
+        .stderr_has(&[WARNING, &format!("is revision:{before}")]);
+}

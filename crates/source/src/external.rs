@@ -1,0 +1,41 @@
+//! Loads what another tool has written: a snapshot, or a point of an etcd-backup-restore chain.
+
+use crate::{LoadedPoint, Notice, ReadOptions, resolved::Origin};
+use backup::{
+    Watcher,
+    fetch::{From as SnapshotLocation, fetch},
+};
+use codec::Identities;
+use data_dir::HistoryPoint;
+use history::{ChainAccess, HistoryError};
+use snapshot::DigestRule;
+
+pub(crate) async fn load(
+    location: SnapshotLocation,
+    rule: DigestRule,
+    watcher: Watcher,
+    at: Option<HistoryPoint>,
+    identities: &Identities,
+    options: &ReadOptions,
+) -> Result<LoadedPoint, HistoryError> {
+    let chain = ChainAccess { from: location, rule, spool_dir: options.spool_dir.clone(), watcher };
+    let Some(point) = chain.fetch_point(at.as_ref()).await? else {
+        let snapshot = fetch(&chain.from, identities, &chain.spool_dir, &chain.watcher).await?;
+        let is_named = match &chain.from {
+            SnapshotLocation::File(path) => !path.is_dir(),
+            SnapshotLocation::Object { path, .. } => snapshot.path().ends_with(path),
+            SnapshotLocation::Backup { .. } => true,
+        };
+        let origin = if is_named { Origin::File } else { Origin::LatestFile };
+        return Ok(LoadedPoint { snapshot, rule, origin });
+    };
+    drop(chain);
+    let (revisions, notices) = (point.revisions, &options.notices);
+    notices.emit(Notice::ChainReplayed { base: point.base, revisions, received: point.received });
+    let warnings = point.warnings.into_iter().map(Notice::Doubt);
+    for notice in warnings.chain(point.key_loss.map(Notice::KeyLoss)) {
+        notices.emit(notice);
+    }
+    let origin = Origin::Chain { revision: revisions.last, highest: point.recorded };
+    Ok(LoadedPoint { snapshot: point.snapshot, rule, origin })
+}

@@ -1,0 +1,98 @@
+//! Opens a source of etcd data at a point. `restore`, `export`, `log`, `recover` and the operator
+//! resolve points here, so that they agree on the data, the warnings and the revision bump.
+//!
+//! ```text
+//!   Source ──resolve(point)──▶ ResolvedPoint ──▶ a snapshot, a revision bump, a pinned point
+//! ```
+//!
+//! **Invariant:** a resolved point is the one that was requested, or a [`Notice`] or its
+//! `is_exact` field reports how it may differ. **Invariant:** nothing is printed here.
+
+mod data_dir;
+mod error;
+mod external;
+mod notice;
+mod pin;
+mod repository;
+mod resolved;
+
+pub use self::repository::RepositoryPoint;
+pub use error::SourceError;
+pub use notice::{Notice, Notices};
+pub use pin::{Drift, PinnedPoint};
+pub use resolved::{LoadedPoint, ResolvedPoint};
+
+use ::data_dir::{HistoryPoint, StoppedMember};
+use ::repository::{ClusterName, Repository};
+use backup::{Watcher, fetch::From as SnapshotLocation};
+use codec::Identities;
+use history::RestorePoint;
+use snapshot::DigestRule;
+use std::path::PathBuf;
+
+/// Where etcd data is read from.
+#[derive(Debug)]
+pub enum Source {
+    /// The backups and the history of one cluster.
+    Repository(Repository, ClusterName),
+    /// What another tool has written: a snapshot, a directory or prefix of snapshots, or a chain
+    /// of etcd-backup-restore.
+    External {
+        /// The file, directory, object or prefix.
+        location: SnapshotLocation,
+        /// Whether the snapshot must end with its checksum.
+        rule: DigestRule,
+        /// Receives download progress. It is dropped before the first notice is reported.
+        watcher: Watcher,
+    },
+    /// The data directory of a stopped member.
+    DataDir(Box<StoppedMember>),
+}
+
+/// The settings that every source is read with.
+#[derive(Clone, Debug)]
+pub struct ReadOptions {
+    /// The directory for temporary files.
+    pub spool_dir: PathBuf,
+    /// Receives warnings and notes.
+    pub notices: Notices,
+}
+
+impl Source {
+    /// Resolves a point. A repository's backup is not fetched yet; the other sources have no index,
+    /// so they are read now. `load_identities` is called only if data may need decrypting.
+    pub async fn resolve(
+        self,
+        at: &RestorePoint,
+        load_identities: impl FnOnce() -> Identities,
+        options: &ReadOptions,
+    ) -> Result<ResolvedPoint, SourceError> {
+        let loaded = match self {
+            Self::Repository(repository, cluster) => {
+                let resolving =
+                    RepositoryPoint::resolve(repository, cluster, at, load_identities, options);
+                return Ok(ResolvedPoint::Repository(Box::new(resolving.await?)));
+            }
+            Self::External { location, rule, watcher } => {
+                let at = to_unnamed_point(at)?;
+                external::load(location, rule, watcher, at, &load_identities(), options).await?
+            }
+            Self::DataDir(member) => {
+                data_dir::load(StoppedMember { at: to_unnamed_point(at)?, ..*member }, options)
+                    .await?
+            }
+        };
+        Ok(ResolvedPoint::Loaded(Box::new(loaded)))
+    }
+}
+
+/// Converts a point for a source that has no backup names or marks. `None` is its latest state.
+pub fn to_unnamed_point(at: &RestorePoint) -> Result<Option<HistoryPoint>, SourceError> {
+    match at {
+        RestorePoint::Latest => Ok(None),
+        RestorePoint::Past(point) => Ok(Some(point.clone())),
+        RestorePoint::Backup(_) | RestorePoint::Fixed(..) | RestorePoint::Mark(_) => {
+            Err(SourceError::NeedsRepository(at.clone()))
+        }
+    }
+}
