@@ -96,6 +96,8 @@ pub struct Options {
     pub scheduled_for: Option<Timestamp>,
     /// Whether, should it fail, nobody shall try that slot again.
     pub last_try: bool,
+    /// Whether it is a base for history, which displaces no other backup in a retention policy.
+    pub history_base: bool,
     /// Where temporary files are made; they have no name.
     pub spool_dir: PathBuf,
     /// What to do where members differ.
@@ -129,6 +131,7 @@ impl Default for Options {
         Self {
             scheduled_for: None,
             last_try: false,
+            history_base: false,
             spool_dir: std::env::temp_dir(),
             hash_kv: HashKvPolicy::default(),
             include: Vec::new(),

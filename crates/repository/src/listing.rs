@@ -149,6 +149,7 @@ impl ListedBackup {
             bytes: self.stored_bytes(),
             soundness: self.soundness(),
             pins: self.pins.clone(),
+            is_history_base: self.manifest.is_history_base(),
         }
     }
 }

@@ -181,6 +181,9 @@ pub struct Manifest {
     /// The instant of the schedule that it answers, if one does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_for: Option<Timestamp>,
+    /// Whether it was created as a base for history. Use [`Manifest::is_history_base`] to read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub history_base: bool,
     /// The tool and its version.
     pub tool: String,
     /// What the snapshot and the members say of the cluster.
@@ -374,6 +377,14 @@ pub struct Verification {
 }
 
 impl Manifest {
+    /// Returns true if a capture or `history base` created this backup.
+    pub fn is_history_base(&self) -> bool {
+        // Earlier releases set no flag, but named their replayed bases in this way.
+        self.history_base
+            || matches!(&self.source, Source::File { path }
+                if path.starts_with("revision ") && path.contains(" of the history of "))
+    }
+
     /// Where this manifest lies.
     pub fn path(&self) -> String {
         object_path(&self.cluster, self.id, &manifest_name(self.generation))

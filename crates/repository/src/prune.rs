@@ -67,6 +67,7 @@ pub struct PrunePlan {
     /// The revisions of history that can no longer be restored afterwards, with the number of their timeline.
     pub old_revisions: Vec<(u32, RevisionRange)>,
     history_notes: Vec<String>,
+    interim_notes: Vec<String>,
     policy: Policy,
     options: PruneOptions,
     now: Timestamp,
@@ -184,8 +185,12 @@ impl PrunePlan {
         if let Some(source) = history.unreadable.pop() {
             return Err(source.into());
         }
-        let OldHistory { objects: old_history, revisions: old_revisions, notes: history_notes } =
-            plan_retention(&history, &listing, policy, now, &mut decisions);
+        let OldHistory {
+            objects: old_history,
+            revisions: old_revisions,
+            notes: history_notes,
+            interim_notes,
+        } = plan_retention(&history, &listing, policy, now, &mut decisions);
         // Both are sorted the same way.
         let planned = listing.backups.iter().zip(decisions).map(|(backup, decision)| {
             assert_eq!(backup.id(), decision.id, "a decision for each backup, in order");
@@ -214,6 +219,7 @@ impl PrunePlan {
             old_history,
             old_revisions,
             history_notes,
+            interim_notes,
             policy,
             options,
             now,
@@ -273,9 +279,15 @@ impl PrunePlan {
         }
         // A gap without its note would look like damage. A store that is full takes the note only afterwards.
         let is_noted = again.note_gaps(repository).await.is_ok();
+        // Segments go in parallel, so a concurrent verification sees gaps. Pruning does not depend on
+        // these notes, and one that is left behind goes with a later run.
+        let _ = write_notes(repository, &again.interim_notes).await;
         let mut report = again.delete(repository, &planned, progress).await;
         if !is_noted {
             report.failed.extend(again.note_gaps(repository).await.err());
+        }
+        for path in again.interim_notes.iter().filter(|_| report.is_complete()) {
+            let _ = repository.store().delete(path).await;
         }
         if report.failed.is_empty() {
             let Listing { cluster, mut backups, .. } = again.listing;
@@ -289,12 +301,7 @@ impl PrunePlan {
         for id in &self.listing.rollbacks {
             repository.write_began_anew(&self.listing.cluster, *id, None, self.now).await?;
         }
-        for path in &self.history_notes {
-            create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
-                .await
-                .or_else(accept_existing)?;
-        }
-        Ok(())
+        write_notes(repository, &self.history_notes).await
     }
 
     /// A backup that others were to be deleted for, and which is not there any more.
@@ -305,6 +312,7 @@ impl PrunePlan {
                     matches!(
                         reason,
                         RetentionReason::NewestVerified
+                            | RetentionReason::LatestRegular
                             | RetentionReason::LastMade
                             | RetentionReason::Floor { .. }
                     )
@@ -392,6 +400,15 @@ impl Repository {
             (None, _) => PruneReport::default(),
         })
     }
+}
+
+async fn write_notes(repository: &Repository, paths: &[String]) -> Result<(), RepositoryError> {
+    for path in paths {
+        create_json(repository.store(), path, &serde_json::json!({"format": FORMAT}))
+            .await
+            .or_else(accept_existing)?;
+    }
+    Ok(())
 }
 
 /// Keeps the best backup from before a fall, for who finds out that etcd has lost data. Within one cluster id the rules have kept it

@@ -20,7 +20,9 @@
 //!   keeps it.
 //! * A backup dated in the future (a clock was wrong, ours or the writer's) is kept and uses up no rule, so that
 //!   it cannot push out those that are newer in truth. When all are, because our own clock went back, all stay.
-//! * `max-total-size` then removes the oldest until the rest fits, but never what the lines above keep.
+//! * Bases that were created for history displace no regular backup: the rules are applied a second
+//!   time without them, and what either pass keeps is kept.
+//! * `max-total-size` then removes the oldest until the rest fits, bases first, but never what the lines above keep.
 //! * A policy without a rule keeps everything (that fits).
 
 mod amount;
@@ -119,6 +121,8 @@ pub struct RetentionCandidate {
     pub soundness: Soundness,
     /// Names of the pins on it.
     pub pins: Vec<String>,
+    /// Whether it was created as a base for history, rather than by a schedule or a person.
+    pub is_history_base: bool,
 }
 
 /// Whether a backup can be relied on, as far as is known.
@@ -155,6 +159,10 @@ pub enum RetentionReason {
     },
     /// Kept: the newest that counts.
     NewestVerified,
+    /// Kept: the latest verified backup that is not a base for history.
+    LatestRegular,
+    /// Kept only because newer bases for history do not count against the rules.
+    BasesNotCounted,
     /// Kept: the one that was made last of those that count, although an earlier one has a higher revision.
     LastMade,
     /// Kept by a rule, although backups with lower revisions were made since.
@@ -221,6 +229,7 @@ impl RetentionReason {
             self,
             Self::Pinned { .. }
                 | Self::NewestVerified
+                | Self::LatestRegular
                 | Self::LastMade
                 | Self::Floor { .. }
                 | Self::Future { .. }
@@ -235,6 +244,8 @@ impl fmt::Display for RetentionReason {
             Self::NoRules => write!(f, "the policy has no rule"),
             Self::Pinned { name } => write!(f, "pinned by {name}"),
             Self::NewestVerified => write!(f, "the newest verified"),
+            Self::LatestRegular => write!(f, "the latest regular backup"),
+            Self::BasesNotCounted => write!(f, "history bases not counted"),
             Self::LastMade => {
                 write!(f, "the last that was made, though an earlier one is newer by revision")
             }
@@ -269,18 +280,65 @@ pub fn decide_all(
     let mut sorted: Vec<&RetentionCandidate> = candidates.iter().collect();
     sorted.sort_by_key(|candidate| Reverse(candidate.newness));
 
-    let mut decisions = RuleWalk::apply(NewestBy::Data, policy, &sorted, now);
+    let mut decisions = apply_rules(&sorted, now, policy);
+    if sorted.iter().any(|candidate| candidate.is_history_base) {
+        keep_displaced(&sorted, &mut decisions, now, policy);
+    }
+    if let Some(max) = policy.max_total_size {
+        make_room(&sorted, &mut decisions, max);
+    }
+    decisions
+}
+
+/// Keeps the regular backups that the rules would keep if there were no bases for history.
+fn keep_displaced(
+    sorted: &[&RetentionCandidate],
+    decisions: &mut [RetentionDecision],
+    now: Timestamp,
+    policy: &Policy,
+) {
+    let (regular, decisions): (Vec<&RetentionCandidate>, Vec<_>) = sorted
+        .iter()
+        .zip(decisions)
+        .filter(|(candidate, _)| !candidate.is_history_base && counts(candidate, now))
+        .unzip();
+    for (decision, alone) in decisions.into_iter().zip(apply_rules(&regular, now, policy)) {
+        if !alone.keep {
+            continue;
+        }
+        let is_displaced = !std::mem::replace(&mut decision.keep, true);
+        if is_displaced {
+            decision.reasons.clear();
+        }
+        for reason in alone.reasons {
+            if (is_displaced || reason.outweighs_size()) && !decision.reasons.contains(&reason) {
+                decision.reasons.push(match reason {
+                    RetentionReason::NewestVerified => RetentionReason::LatestRegular,
+                    reason => reason,
+                });
+            }
+        }
+        if is_displaced {
+            decision.reasons.push(RetentionReason::BasesNotCounted);
+        }
+    }
+}
+
+/// Applies all rules except `max-total-size` to backups that are sorted latest first.
+fn apply_rules(
+    sorted: &[&RetentionCandidate],
+    now: Timestamp,
+    policy: &Policy,
+) -> Vec<RetentionDecision> {
+    let mut decisions = RuleWalk::apply(NewestBy::Data, policy, sorted, now);
     if sorted.iter().any(|candidate| candidate.newness.is_surpassed()) {
-        let mut by_time = sorted.clone();
+        let mut by_time = sorted.to_vec();
         by_time.sort_by_key(|candidate| Reverse((candidate.newness.started, candidate.newness.id)));
         let of_time = RuleWalk::apply(NewestBy::Time, policy, &by_time, now);
         for (candidate, decision) in sorted.iter().zip(&mut decisions) {
             let of_time = of_time.iter().find(|other| other.id == decision.id);
             keep_either(candidate, decision, of_time.expect("one for each backup"));
         }
-    }
-    if let Some(max) = policy.max_total_size {
-        make_room(&sorted, &mut decisions, max);
     }
     decisions
 }
@@ -429,17 +487,21 @@ fn is_outdone(candidate: &RetentionCandidate) -> bool {
     !candidate.newness.is_undoubted && candidate.newness.is_surpassed()
 }
 
-/// Turns decisions over, the oldest first, until what is kept fits; what does not count goes before what does.
+/// Turns decisions over, the oldest first, until what is kept fits; what does not count goes first, then bases.
 fn make_room(sorted: &[&RetentionCandidate], decisions: &mut [RetentionDecision], max: Size) {
     let kept = sorted.iter().zip(&*decisions).filter(|(_, decision)| decision.keep);
     let mut total = kept.map(|(candidate, _)| candidate.bytes).fold(0, u64::saturating_add);
-    for sound in [false, true] {
+    let turn_of = |candidate: &RetentionCandidate| match candidate.soundness {
+        Soundness::Unverified | Soundness::Damaged => 0,
+        Soundness::Verified if candidate.is_history_base => 1,
+        Soundness::Verified => 2,
+    };
+    for turn in 0..=2 {
         for (candidate, decision) in sorted.iter().zip(&mut *decisions).rev() {
             if total <= max.bytes() {
                 return;
             }
-            let wanted = (candidate.soundness == Soundness::Verified) == sound;
-            if wanted
+            if turn_of(candidate) == turn
                 && decision.keep
                 && !decision.reasons.iter().any(RetentionReason::outweighs_size)
             {

@@ -229,6 +229,7 @@ impl Delivery<'_, '_> {
             started: self.started,
             finished: self.job.options.clock.now(),
             scheduled_for: self.job.options.scheduled_for,
+            history_base: self.job.options.history_base,
             tool: self.job.options.tool.clone(),
             etcd,
             db: db.content,

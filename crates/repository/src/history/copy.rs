@@ -94,6 +94,7 @@ impl HistoryCopy<'_> {
                 Verdict::Damaged => false,
             })
             .await?;
+            self.note_never_copied(original, &there).await?;
             self.copy_marks(&originals, &there, copied).await?;
             match self.delete_merged_parts(original, &there).await {
                 // An archive may refuse to delete. The parts do no harm there.
@@ -182,6 +183,22 @@ impl HistoryCopy<'_> {
             if holds_there(verdict, range) {
                 self.to.note_verdict(self.cluster, there, verdict, range).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Notes the revisions that the source pruned before they were copied: the copy has not lost them.
+    async fn note_never_copied(
+        &self,
+        original: &TimelineHistory,
+        there: &TimelineHistory,
+    ) -> Result<(), RepositoryError> {
+        let Some(oldest) = original.segments.first() else { return Ok(()) };
+        let pruned =
+            there.list_gaps().into_iter().filter(|gap| gap.last <= oldest.name.revisions.after);
+        let proved = there.ranges_with(Verdict::Proved);
+        for gap in pruned.flat_map(|gap| gap.subtract(&proved)) {
+            self.to.note_verdict(self.cluster, there, Verdict::Pruned, gap).await?;
         }
         Ok(())
     }

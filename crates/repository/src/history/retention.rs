@@ -14,10 +14,14 @@ use crate::{
     listing::{ListedBackup, Listing},
     retention::{Policy, RetentionDecision, RetentionReason},
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
 use stores::StoredObject;
 use units::Revision;
+
+/// After this long with only bases, regular backups are taken to have stopped. The last of them
+/// stay, but no longer hold all later history, which would grow without limit.
+const REGULAR_BACKUP_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(35 * 24);
 
 /// What goes of history.
 pub(crate) struct OldHistory {
@@ -26,6 +30,8 @@ pub(crate) struct OldHistory {
     pub(crate) revisions: Vec<(u32, RevisionRange)>,
     /// The paths of the notes that keep the gaps from being taken for holes.
     pub(crate) notes: Vec<String>,
+    /// The same for the oldest segments, whose notes are only needed while they are being deleted.
+    pub(crate) interim_notes: Vec<String>,
 }
 
 /// Turns the decisions for the backups that history needs into keeping them, and returns what can go.
@@ -49,7 +55,7 @@ pub(crate) fn plan_retention(
         .iter()
         .map(|(name, _)| StoredObject { path: mark_path(cluster, name), bytes: 0, etag: None })
         .collect();
-    let (mut notes, mut revisions) = (Vec::new(), Vec::new());
+    let (mut notes, mut interim_notes, mut revisions) = (Vec::new(), Vec::new(), Vec::new());
 
     let kept_ends = list_kept_ends(catalog, listing);
     for timeline in &catalog.timelines {
@@ -127,6 +133,13 @@ pub(crate) fn plan_retention(
             gaps.filter(|gap| gone.iter().any(|gone| gone.touches(*gap)))
                 .map(|gap| Verdict::Pruned.path(cluster, id, gap)),
         );
+        if let Some((first, last)) = gone.first().zip(gone.last()) {
+            let front =
+                RevisionRange { last: kept.first().map_or(last.last, |kept| kept.after), ..*first };
+            if !front.is_empty() {
+                interim_notes.push(Verdict::Pruned.path(cluster, id, front));
+            }
+        }
         let verdicts = timeline
             .verdicts
             .iter()
@@ -137,7 +150,7 @@ pub(crate) fn plan_retention(
             etag: None,
         }));
     }
-    OldHistory { objects: unneeded, revisions, notes }
+    OldHistory { objects: unneeded, revisions, notes, interim_notes }
 }
 
 /// The timelines whose last point is kept whatever the policy says.
@@ -200,8 +213,18 @@ fn find_oldest_kept(
     decisions: &[RetentionDecision],
 ) -> Option<Revision> {
     let is_rule = |reason: &RetentionReason| !matches!(reason, RetentionReason::Pinned { .. });
+    let latest_of = |is_base| {
+        let manifests = listing.backups.iter().map(|backup| &backup.manifest);
+        manifests.filter(|it| it.is_history_base() == is_base).map(|it| it.started).max()
+    };
+    let have_backups_stopped = latest_of(true)
+        .zip(latest_of(false))
+        .is_some_and(|(base, regular)| base.duration_since(regular) > REGULAR_BACKUP_PAUSE_MAX);
     let kept: Vec<_> = decisions
         .iter()
+        .filter(|decision| {
+            !(have_backups_stopped && decision.reasons.contains(&RetentionReason::BasesNotCounted))
+        })
         .filter(|decision| decision.keep && decision.reasons.iter().any(is_rule))
         .map(|decision| decision.id)
         .collect();

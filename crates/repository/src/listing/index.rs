@@ -115,3 +115,19 @@ fn decode_index(encoded: &[u8]) -> Option<Vec<KnownManifest>> {
     let lines = &lines.get_ref()[..usize::try_from(lines.position()).ok()?];
     serde_json::Deserializer::from_slice(lines).into_iter().collect::<Result<_, _>>().ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_written_by_an_earlier_release_is_read() {
+        let encoded =
+            std::fs::read(testbed::fixtures::fixture("manifest-index.jsonl.zst")).unwrap();
+        let indexed = decode_index(&encoded).unwrap();
+        assert_eq!(indexed.len(), 100);
+        assert!(
+            indexed.iter().all(|known| known.etag.is_some() && !known.manifest.is_history_base())
+        );
+    }
+}

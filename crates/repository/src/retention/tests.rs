@@ -16,7 +16,7 @@ fn sound(started: Timestamp, soundness: Soundness) -> RetentionCandidate {
     let id = BackupId::new(u64::try_from(started.as_second()).unwrap(), started);
     let revision = Revision(started.as_second());
     let newness = Newness { dated: started, revision, is_undoubted: true, started, id };
-    RetentionCandidate { newness, bytes: 10, soundness, pins: Vec::new() }
+    RetentionCandidate { newness, bytes: 10, soundness, pins: Vec::new(), is_history_base: false }
 }
 
 fn policy(yaml_like: serde_json::Value) -> Policy {
@@ -63,6 +63,32 @@ fn every_decision_says_why() {
             "2026-10-01T00:00:00Z kept: pinned by before-upgrade",
         ]
     );
+}
+
+#[test]
+fn bases_for_history_displace_no_regular_backup_under_any_rule() {
+    let nights = ["01", "02", "03"].map(|day| candidate(&format!("2026-11-{day}T02:00:00Z")));
+    let bases = ["02T09", "03T09", "04T09", "05T09"].map(|time| RetentionCandidate {
+        is_history_base: true,
+        ..candidate(&format!("2026-11-{time}:00:00Z"))
+    });
+    let (all, now) = ([&nights[..], &bases].concat(), at("2026-11-06T00:00:00Z"));
+    let expected =
+        BTreeSet::from([&nights[1], &nights[2], &bases[2], &bases[3]].map(|c| c.newness.id));
+    for rule in [
+        serde_json::json!({ "keep-last": 2 }),
+        serde_json::json!({ "keep-daily": 2 }),
+        serde_json::json!({ "keep-within": "1d" }),
+        serde_json::json!({ "keep-last": 1, "min-backups": 2 }),
+    ] {
+        assert_eq!(kept(&all, now, &policy(rule.clone())), expected, "{rule}");
+    }
+    let small = Policy { max_total_size: Some("30B".parse().unwrap()), ..Policy::default() };
+    assert_eq!(
+        kept(&all, now, &small),
+        [&nights[1], &nights[2], &bases[3]].map(|c| c.newness.id).into()
+    );
+    assert_eq!(kept(&bases, now, &policy(serde_json::json!({ "keep-last": 2 }))).len(), 2);
 }
 
 #[test]
