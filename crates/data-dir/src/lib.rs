@@ -40,5 +40,7 @@ pub use point::{HistoryPoint, NotAPoint, PointError};
 pub use report::{
     BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };
-pub use revisions::{LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions};
+pub use revisions::{
+    LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions, visit_revisions_after,
+};
 pub use save::{SavedOffline, save_offline, save_offline_to_file, save_offline_to_writer};

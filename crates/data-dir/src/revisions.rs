@@ -4,12 +4,14 @@ use crate::{
     clock::{Clock, TimeBounds},
     error::OfflineError,
     files::MemberFiles,
+    log::MemberLog,
     member::{StoppedMember, UseLog},
     search::{Search, Sources},
 };
-use etcd_apply::{Applied, ApplyError};
-use etcd_schema::{Lease, MemberId, ReadError, bucket};
-use std::collections::HashMap;
+use bolt::{Db, Mapped};
+use etcd_apply::{Applied, ApplyError, WriteError, align_with_log, apply};
+use etcd_schema::{ClusterId, Lease, MemberId, ReadError, bucket};
+use std::{collections::HashMap, path::Path};
 use units::Revision;
 
 /// All changes of one revision.
@@ -43,6 +45,14 @@ pub enum RevisionsAbsent {
     /// The older ones are compacted, and purged from the log.
     #[error("it reaches back only to revision {0}")]
     Purged(Revision),
+    /// No position in the log is certain to follow the given state.
+    #[error("that revision was not found in the WAL, which covers only the latest writes")]
+    NotInLog,
+    /// The same, and there is no later database to confirm a position with.
+    #[error(
+        "that revision cannot be located in the WAL without a later backup; run `lifeboat backup` and retry"
+    )]
+    NoAnchor,
 }
 
 /// Shows every revision after `joint`, and `joint` itself if it is still whole. The member may be running, and its cluster must
@@ -74,6 +84,59 @@ pub fn visit_revisions(
         group_changes(&history, joint.max(oldest.saturating_add(1)), &clock, visit).map(Ok)
     };
     read().map_err(|error| OfflineError::of_apply(member, error))
+}
+
+/// Shows every revision after `state`, which need not know its raft index. This works when the log no
+/// longer reaches back to any backup. `later` is a newer snapshot of the cluster, to confirm the result.
+pub fn visit_revisions_after(
+    member: &StoppedMember,
+    state: &Db<'_>,
+    later: Option<&Db<'_>>,
+    cluster_id: &str,
+    temp_dir: &Path,
+    visit: &mut dyn FnMut(LoggedRevision),
+) -> Result<Result<(), RevisionsAbsent>, OfflineError> {
+    let files = MemberFiles::open(member)?;
+    let log = MemberLog::read(&files, &[])?;
+    if ClusterId(log.metadata().cluster_id).to_string() != cluster_id {
+        return Ok(Err(RevisionsAbsent::OtherCluster));
+    }
+    let failed = |error| OfflineError::of_apply(member, error);
+    let own = Db::open(files.database_bytes()).ok();
+    let mut has_anchor = false;
+    for stretch in &log.stretches {
+        let anchor = later.into_iter().chain(&own).find(|db| stretch.continue_database(db).is_ok());
+        has_anchor |= anchor.is_some();
+        let Some(aligned) = align_with_log(state, stretch, anchor).map_err(failed)? else {
+            continue;
+        };
+        let base = write_temporary(&aligned, member, temp_dir)?;
+        // A cluster that lives may still drop what it has not committed.
+        let end = if files.is_running { stretch.commit } else { stretch.last_index() };
+        let entries = stretch.entries.up_to(end).after(aligned.consistent_index);
+        let mut read = || {
+            let history = apply(&Db::open(&base)?, entries.clone(), &mut |_, _| {})?;
+            let clock = Clock::read(&history, files.segment_times())?;
+            group_changes(&history, Revision(aligned.revision).saturating_add(1), &clock, visit)
+        };
+        return read().map(Ok).map_err(failed);
+    }
+    Ok(Err(if has_anchor { RevisionsAbsent::NotInLog } else { RevisionsAbsent::NoAnchor }))
+}
+
+fn write_temporary(
+    state: &Applied<'_>,
+    member: &StoppedMember,
+    dir: &Path,
+) -> Result<Mapped, OfflineError> {
+    let failed = |source| OfflineError::Write { path: dir.to_owned(), source };
+    let mut file = tempfile::tempfile_in(dir).map_err(failed)?;
+    state.write(&mut file, &|| false).map_err(|error| match error {
+        WriteError::Read(error) => OfflineError::of_apply(member, error),
+        WriteError::Build(source) => OfflineError::Build { path: dir.to_owned(), source },
+        WriteError::Interrupted => OfflineError::Interrupted,
+    })?;
+    Mapped::open(&file).map_err(failed)
 }
 
 fn group_changes(

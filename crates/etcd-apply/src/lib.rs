@@ -33,6 +33,7 @@
 //! where they are, and one pass over the bucket `key` gathers just the keys and leases that matter.
 
 mod alarms;
+mod align;
 mod applied;
 mod apply;
 mod auth;
@@ -55,6 +56,7 @@ mod tests;
 mod txn;
 mod witnesses;
 
+pub use align::align_with_log;
 pub use applied::{Applied, GUESSED_TTL_SECONDS};
 pub use apply::{apply, consistent_index};
 pub use change::Change;
