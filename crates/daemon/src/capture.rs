@@ -11,7 +11,10 @@ pub use state::{CaptureSummary, RecordedHistory};
 use advice::{Advice, Explain};
 use etcd_live::one_line;
 use futures::{FutureExt, future::select};
-use history::capture::{CaptureEvent, CaptureJob, capture};
+use history::{
+    HistoryError,
+    capture::{CaptureEvent, CaptureJob, capture},
+};
 use repository::{ClusterName, Repository, history::HistoryStatus};
 use state::CaptureState;
 use std::{cell::RefCell, convert::Infallible, panic::AssertUnwindSafe, pin::pin, time::Duration};
@@ -109,6 +112,10 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
         let stop = self.unless_stopped(self.wait_for_other_inputs(inputs)).map(drop);
         let outcome = capture(&job?, &|event| self.handle_event(event), stop).await;
         self.update_state(CaptureState::forget_troubles);
+        if let Err(error @ HistoryError::Unstored { .. }) = &outcome {
+            self.owner.report_event(&one_line(error), true);
+            return Ok(());
+        }
         outcome.map_err(|error| self.owner.explain_failure(&one_line(&error), &error.advice()))
     }
 

@@ -1,5 +1,6 @@
 //! A connection to one member, and what can be asked of it.
 
+mod compaction;
 mod history;
 mod http;
 mod membership;

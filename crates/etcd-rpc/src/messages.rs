@@ -28,6 +28,7 @@ calls! {
     AuthRoleGetRequest => AuthItems, "/etcdserverpb.Auth/RoleGet";
     LeaseTimeToLiveRequest => LeaseTimeToLiveResponse, "/etcdserverpb.Lease/LeaseTimeToLive";
     RangeRequest => RangeResponse, "/etcdserverpb.KV/Range";
+    RangeAtRequest => RangeResponse, "/etcdserverpb.KV/Range";
     PutRequest => PutResponse, "/etcdserverpb.KV/Put";
     DeleteRangeRequest => DeleteRangeResponse, "/etcdserverpb.KV/DeleteRange";
     TxnRequest => TxnResponse, "/etcdserverpb.KV/Txn";
@@ -76,6 +77,17 @@ pub struct RangeRequest {
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub range_end: Vec<u8>,
+}
+
+/// A `RangeRequest` for one key at an earlier revision.
+#[derive(Clone, PartialEq, Message)]
+pub struct RangeAtRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    #[prost(int64, tag = "4")]
+    pub revision: i64,
+    #[prost(bool, tag = "7")]
+    pub serializable: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -1,6 +1,8 @@
 //! A new base that is made of the last one and the history since, without a word to etcd. Only a proved state becomes one.
 
-use crate::{HistoryAccess, HistoryError, ProofOptions, ProofOutcome, run_blocking};
+use crate::{
+    HistoryAccess, HistoryError, ProofOptions, ProofOutcome, run_blocking, state::ReplayPurpose,
+};
 use backup::{Job, Source, Watcher};
 use repository::Manifest;
 use snapshot::DigestRule;
@@ -21,7 +23,7 @@ impl HistoryAccess {
         };
         let Some(source) = source else { return Ok(None) };
         store_base(
-            &Job { cluster: self.cluster.clone(), source, targets: vec![target], options },
+            Job { cluster: self.cluster.clone(), source, targets: vec![target], options },
             interrupted,
         )
         .await
@@ -30,15 +32,21 @@ impl HistoryAccess {
 
     pub(crate) async fn replay_next_base(&self) -> Result<Option<Source>, HistoryError> {
         let report = self.verify(ProofOptions { again: false, record: true }).await?;
-        if let Some((missing, why)) = report.find_damage() {
-            return Err(HistoryError::Unreadable { missing, why: why.to_owned() });
-        }
         let (catalog, listing) = self.list().await?;
         let stretch = catalog
             .stretches(&listing)
             .pop()
             .ok_or_else(|| HistoryError::NoHistory { cluster: self.cluster.clone() })?;
         let base = &stretch.base_for(stretch.revisions.last).manifest;
+        for (timeline, missing, outcome) in &report.results {
+            // Damage before the base is not on the way.
+            if let ProofOutcome::Damaged(why) = outcome
+                && *timeline == stretch.timeline.start.id
+                && missing.last > base.etcd.revision
+            {
+                return Err(HistoryError::Unreadable { missing: *missing, why: why.clone() });
+            }
+        }
         let proved = report.results.iter().filter(|(timeline, _, outcome)| {
             *timeline == stretch.timeline.start.id && *outcome == ProofOutcome::Proved
         });
@@ -51,27 +59,32 @@ impl HistoryAccess {
         };
         let plan =
             self.plan_replay((&stretch, revision)).await?.replay.expect("it was just planned");
-        let point = self.fetch_point(base, Some(&plan), &Watcher::none()).await?;
+        let point =
+            self.fetch_for(ReplayPurpose::Base, base, Some(&plan), &Watcher::none()).await?;
         if point.has_old_auth {
             let what =
                 "the users and roles as they are now; only a backup from etcd has them".to_owned();
             return Err(HistoryError::NoSuchPoint { cluster: self.cluster.clone(), what });
         }
+        let etcd = point
+            .cluster
+            .map_or_else(|| base.etcd.clone(), |state| state.update_manifest(&base.etcd));
         let snapshot =
             run_blocking(move || point.snapshot.verify(DigestRule::Required, &mut drop)).await?;
         Ok(Some(Source::Replayed {
             snapshot: Arc::new(snapshot),
-            base: Box::new(base.etcd.clone()),
+            base: Box::new(etcd),
             dated: plan.received.max(base.started),
         }))
     }
 }
 
-/// Runs a backup into one repository.
+/// Runs a backup into one repository, and marks it as a base for history.
 pub(crate) async fn store_base(
-    job: &Job,
+    mut job: Job,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Manifest, HistoryError> {
-    let mut report = backup::run(job, &Watcher::none(), interrupted).await.map_err(Box::new)?;
+    job.options.history_base = true;
+    let mut report = backup::run(&job, &Watcher::none(), interrupted).await.map_err(Box::new)?;
     Ok(report.results.remove(0).result.map_err(Box::new)?)
 }

@@ -9,6 +9,7 @@
 //! Nothing excludes a second capture of the same cluster: segments may overlap.
 
 mod clock;
+mod cluster;
 mod event;
 mod options;
 mod recorder;
@@ -23,13 +24,14 @@ pub use event::{CaptureActivity, CaptureEvent};
 pub use options::{CaptureJob, CaptureOptions, InvalidOption};
 
 use crate::{HistoryAccess, HistoryError};
-use advice::Explain;
+use advice::{Explain, FailureKind};
+use cluster::ClusterSamples;
 use etcd_live::one_line;
 use recording::{Recording, RecordingEnd};
-use repository::Repository;
+use repository::{Repository, history::RevisionRange};
 use spool::SegmentSpool;
 use std::{
-    cell::{OnceCell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::BTreeMap,
     convert::Infallible,
     pin::pin,
@@ -48,14 +50,22 @@ const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// # Errors
 ///
 /// It cannot begin: etcd, the store or the spool cannot be used. Once it has begun, failures are events and are tried again.
+/// [`HistoryError::Unstored`]: it was stopped, and the repository lacks revisions from before that.
 pub async fn capture(
     job: &CaptureJob,
     tell: &dyn Fn(CaptureEvent),
     stop: impl Future<Output = ()>,
 ) -> Result<(), HistoryError> {
+    let stopped_behind = Cell::new(None);
     let capture = Capture {
         job,
-        tell,
+        tell: &|event| {
+            if let CaptureEvent::StoppedBehind(recorded) = event {
+                stopped_behind.set(Some(recorded));
+            }
+            tell(event);
+        },
+        cluster: RefCell::default(),
         spool: SegmentSpool::open(job)?,
         repository_id: job
             .backup_options
@@ -72,10 +82,16 @@ pub async fn capture(
         never = capture.keep_uploading() => match never {},
     };
     // Even if etcd is gone for good, what an earlier capture has left in the spool must reach the repository.
-    if !matches!(timeout(STOP_PATIENCE, capture.upload_spool()).await, Ok(Ok(()))) {
-        tell(CaptureEvent::LeftInSpool { dir: capture.spool.dir().to_owned() });
+    outcome.and(capture.drain_spool().await)?;
+    let last = capture.cluster.borrow().revision();
+    match stopped_behind.get().filter(|recorded| *recorded < last) {
+        Some(after) => Err(HistoryError::Unstored {
+            revisions: RevisionRange { after, last },
+            kind: FailureKind::Failed,
+            why: "the capture had not caught up with etcd".to_owned(),
+        }),
+        None => Ok(()),
     }
-    outcome
 }
 
 struct Capture<'j> {
@@ -84,6 +100,8 @@ struct Capture<'j> {
     spool: SegmentSpool,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,
+    /// What was sampled during the current recording.
+    cluster: RefCell<ClusterSamples>,
     /// Wakes the upload.
     spooled: Notify,
     /// What fails at present, and when that was last told.
@@ -101,6 +119,7 @@ impl Capture<'_> {
         };
         loop {
             let (timeline, began) = (start.index.timeline, Instant::now());
+            self.cluster.take();
             let ended = match Recording::run(self, start, &mut stop).await {
                 RecordingEnd::Stopped => return Ok(()),
                 RecordingEnd::Diverged(reason) => Some((timeline, reason)),
@@ -144,6 +163,10 @@ impl Capture<'_> {
         for names in names.chunk_by(|first, second| first.timeline == second.timeline) {
             if repository.has_timeline(&self.job.cluster, names[0].timeline).await? {
                 own.extend(names);
+            } else {
+                for name in names {
+                    self.spool.remove_from_memory(name);
+                }
             }
         }
         // They go one after the other, so that the repository never shows a gap that is no hole.
@@ -156,6 +179,26 @@ impl Capture<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool.
+    async fn drain_spool(&self) -> Result<(), HistoryError> {
+        let (kind, mut why) = match timeout(STOP_PATIENCE, self.upload_spool()).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => (error.kind(), one_line(&error)),
+            Err(_) => (FailureKind::StoreUnreachable, "the upload timed out".to_owned()),
+        };
+        if self.spool.uses_memory() {
+            why.push_str("; the spool could not be written either");
+        } else {
+            (self.tell)(CaptureEvent::LeftInSpool { dir: self.spool.dir().to_owned() });
+        }
+        let mut names = self.spool.list()?;
+        names.retain(|name| !name.revisions.is_empty());
+        let Some(latest) = names.last() else { return Ok(()) };
+        let oldest = names.iter().find(|name| name.timeline == latest.timeline).unwrap_or(latest);
+        let revisions = RevisionRange { after: oldest.revisions.after, ..latest.revisions };
+        Err(HistoryError::Unstored { revisions, kind, why })
     }
 
     async fn open_history(&self) -> Result<HistoryAccess, HistoryError> {

@@ -12,7 +12,7 @@ use crate::{
     HistoryError, KeyCount, KeyLoss, KeyTrend,
     replay::sum_last_revision,
     run_blocking,
-    state::{ReplayPurpose, ReplayedDatabase},
+    state::{ReplayPurpose, ReplayedDatabase, RowChanges},
 };
 use backup::{
     Event, Watcher,
@@ -284,7 +284,13 @@ impl ChainReplay {
             warnings.push(format!("deltas have no TTLs, so {} of the leases get {GUESSED_TTL_SECONDS} s; their keys go unless a client keeps them alive", database.guessed_leases));
         }
         let name = format!("revision {last} of the chain of {}", full.name);
-        let ((), snapshot) = database.into_snapshot(compact_to, Path::new(&name), |_| Ok(()))?;
+        let ((), snapshot) = database.into_snapshot(
+            compact_to,
+            &RowChanges::new(),
+            Path::new(&name),
+            |_| Ok(()),
+            |_, _| Ok(()),
+        )?;
         Ok(ChainPoint {
             snapshot,
             base: full.name,

@@ -1,5 +1,6 @@
 //! What is inside a block, as protobuf. The numbers of the fields are part of the repository's format.
 
+use crate::ClusterState;
 use bytes::Bytes;
 use codec::{CodecError, Encoding};
 use etcd_schema::{Crc32c, KeyValue};
@@ -22,6 +23,9 @@ pub struct BlockContent {
     /// Answers that arrived while the block was open. They may be of revisions in earlier blocks.
     #[prost(message, repeated, tag = "2")]
     pub checkpoints: Vec<Checkpoint>,
+    /// Samples that were taken while the block was open. Earlier releases neither write nor read them.
+    #[prost(message, repeated, tag = "3")]
+    pub cluster_states: Vec<ClusterState>,
 }
 
 /// All changes of one revision. The place of each is its sub revision.
@@ -143,7 +147,7 @@ impl BlockDraft {
             BlockIndex { after, times: self.index.times[revisions..].to_vec(), ..self.index };
         let content = BlockContent {
             revisions: self.content.revisions[revisions..].to_vec(),
-            checkpoints: Vec::new(),
+            ..BlockContent::default()
         };
         Self { index, content, bytes: 0 }
     }

@@ -26,6 +26,8 @@ pub enum HistoryError {
     WrongBase(BackupId),
     #[error("the log in {} does not continue the history after revision {after}: {why}", path.display())]
     UnfitLog { path: PathBuf, after: Revision, why: String },
+    #[error("the capture stopped without storing {revisions}: {why}")]
+    Unstored { revisions: RevisionRange, kind: FailureKind, why: String },
     #[error("cannot write to {}", dir.display())]
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
@@ -98,6 +100,12 @@ impl HistoryError {
             Self::UnfitLog { .. } => (
                 FailureKind::Failed,
                 advise!("try the data directory of another member of this cluster"),
+            ),
+            Self::Unstored { kind, .. } => (
+                *kind,
+                advise!(
+                    "start the capture again with the same spool directory, before etcd compacts these revisions"
+                ),
             ),
             Self::Spool { .. } | Self::Build(_) => (
                 FailureKind::Spool,

@@ -3,16 +3,20 @@
 use crate::{BlockDraft, Change, HistoryAccess, HistoryError, RevisionChanges, run_blocking};
 use backup::Watcher;
 use codec::Encoding;
-use data_dir::{LoggedRevision, StoppedMember, visit_revisions};
+use data_dir::{
+    LoggedRevision, OfflineError, RevisionsAbsent, StoppedMember, visit_revisions,
+    visit_revisions_after,
+};
 use etcd_schema::MemberId;
 use jiff::Timestamp;
 use repository::{
+    Manifest,
     history::{Block, BlockIndex, RevisionRange, TimelineHistory},
     listing::Listing,
     manifest::Source,
 };
-use snapshot::DigestRule;
-use std::sync::Arc;
+use snapshot::{DigestRule, Snapshot, Verified};
+use std::{fmt::Display, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 
 impl HistoryAccess {
@@ -39,7 +43,7 @@ impl HistoryAccess {
         timeline: &TimelineHistory,
         listing: &Listing,
         gap: RevisionRange,
-        mut member: StoppedMember,
+        member: StoppedMember,
         encoding: &Encoding,
     ) -> Result<RevisionRange, HistoryError> {
         let indexes =
@@ -53,38 +57,103 @@ impl HistoryAccess {
             why: "the segment that ends there is damaged".to_owned(),
         })?;
 
-        // A log that has lost its beginning needs a state from before the gap, and only one from etcd knows its place in the log.
-        let bases = timeline.bases(listing).into_iter().map(|base| &base.manifest);
-        let members = bases
-            .clone()
-            .flat_map(|base| &base.etcd.members)
-            .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())
-            .collect();
-        let base = bases.rev().find(|base| {
-            base.etcd.revision <= gap.after && matches!(base.source, Source::Live { .. })
-        });
-        if let Some(base) =
-            base.filter(|base| base.encryption.is_none() || !self.identities.is_empty())
-        {
-            let fetched = self.fetch_backup(base, &Watcher::none()).await?;
-            member.bases.push(Arc::new(
-                run_blocking(move || fetched.verify(DigestRule::Required, &mut drop)).await?,
-            ));
-        }
         let behind =
             timeline.segments.iter().filter(|segment| segment.name.revisions.after >= gap.last);
         let ended = behind.map(|segment| segment.name.from).min().unwrap_or_else(Timestamp::now);
-
-        let (blocks, mut sealed) = mpsc::channel(1);
-        let filler = GapFiller {
-            gap,
+        let gap = Gap {
+            revisions: gap,
             ended,
-            members,
-            draft: BlockDraft::after(&previous),
             previous,
             encoding: encoding.clone(),
-            blocks,
+            data_dir: member.data_dir.clone(),
         };
+        let bases: Vec<_> =
+            timeline.bases(listing).into_iter().map(|base| &base.manifest).collect();
+
+        match self.fill_from_backup(&gap, &bases, member.clone()).await {
+            // The log does not reach back to a backup that can be read. That is no damage.
+            Err(HistoryError::Member(error)) if matches!(*error, OfflineError::NoState { .. }) => {}
+            Ok(Err(RevisionsAbsent::Purged(_))) => {}
+            filled => return filled?.map_err(|why| gap.explain(why)),
+        }
+        self.fill_from_history(&gap, timeline, &bases, member)
+            .await?
+            .map_err(|why| gap.explain(why))
+    }
+
+    /// Applies the log to the member's own database, to an empty one, or to a backup from etcd.
+    async fn fill_from_backup(
+        &self,
+        gap: &Gap,
+        bases: &[&Manifest],
+        mut member: StoppedMember,
+    ) -> FillOutcome {
+        let after = gap.revisions.after;
+        let members: Vec<_> = bases
+            .iter()
+            .flat_map(|base| &base.etcd.members)
+            .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())
+            .collect();
+        let base = bases.iter().rfind(|base| base.etcd.revision <= after && has_raft_index(base));
+        if let Some(base) =
+            base.filter(|base| base.encryption.is_none() || !self.identities.is_empty())
+        {
+            member.bases.push(Arc::new(self.fetch_verified(base).await?));
+        }
+        self.store_revisions(gap, move |visit| visit_revisions(&member, after, &members, visit))
+            .await
+    }
+
+    /// Replays history up to the gap, and applies the rest of the log to that.
+    async fn fill_from_history(
+        &self,
+        gap: &Gap,
+        timeline: &TimelineHistory,
+        bases: &[&Manifest],
+        member: StoppedMember,
+    ) -> FillOutcome {
+        let RevisionRange { after, last } = gap.revisions;
+        let runs = timeline.runs();
+        let run = runs.iter().find(|run| run.reaches(after));
+        let leads_to_gap = |base: &&&Manifest| {
+            base.etcd.revision <= after && run.is_some_and(|run| run.reaches(base.etcd.revision))
+        };
+        let Some(base) = bases.iter().rfind(leads_to_gap) else {
+            return Err(gap.explain("no backup leads to that revision; fill the earlier gap first"));
+        };
+        let state = self.replay_for_fill(base, timeline.start.id, after).await?;
+        let mut later =
+            bases.iter().filter(|base| base.etcd.revision > after && has_raft_index(base));
+        let later = match later
+            .clone()
+            .find(|base| base.etcd.revision >= last)
+            .or_else(|| later.next_back())
+        {
+            Some(base) => Some(self.fetch_verified(base).await?),
+            None => None,
+        };
+        let (cluster_id, dir) = (timeline.start.cluster_id.clone(), self.spool_dir.clone());
+        self.store_revisions(gap, move |visit| {
+            let later = later.as_ref().map(Snapshot::<Verified>::db);
+            visit_revisions_after(&member, &state.db(), later.as_ref(), &cluster_id, &dir, visit)
+        })
+        .await
+    }
+
+    async fn fetch_verified(&self, base: &Manifest) -> Result<Snapshot<Verified>, HistoryError> {
+        let fetched = self.fetch_backup(base, &Watcher::none()).await?;
+        Ok(run_blocking(move || fetched.verify(DigestRule::Required, &mut drop)).await?)
+    }
+
+    /// Stores the revisions of the gap that `read` shows, which may block.
+    async fn store_revisions(
+        &self,
+        gap: &Gap,
+        read: impl FnOnce(&mut dyn FnMut(LoggedRevision)) -> LogOutcome + Send + 'static,
+    ) -> FillOutcome {
+        let (blocks, mut sealed) = mpsc::channel(1);
+        let filler =
+            GapFiller { gap: gap.clone(), draft: BlockDraft::after(&gap.previous), blocks };
         let storing = async move {
             while let Some(block) = sealed.recv().await {
                 self.repository.write_segment(&self.cluster, &[block]).await?;
@@ -92,42 +161,70 @@ impl HistoryAccess {
             Ok(())
         };
         let (filled, stored) =
-            futures::join!(run_blocking(move || filler.copy_from(&member)), storing);
+            futures::join!(run_blocking(move || filler.copy_from(read)), storing);
         stored.and(filled)
     }
 }
 
-struct GapFiller {
-    gap: RevisionRange,
+/// Only a backup from etcd knows its place in the log.
+fn has_raft_index(base: &Manifest) -> bool {
+    matches!(base.source, Source::Live { .. })
+}
+
+type LogOutcome = Result<Result<(), RevisionsAbsent>, OfflineError>;
+
+/// The revisions that were added, or why the member does not have them.
+type FillOutcome = Result<Result<RevisionRange, RevisionsAbsent>, HistoryError>;
+
+#[derive(Clone)]
+struct Gap {
+    revisions: RevisionRange,
     /// Nothing in the gap was written later.
     ended: Timestamp,
-    /// The members that the timeline's cluster has had.
-    members: Vec<MemberId>,
     /// The block that ends where the gap begins.
     previous: BlockIndex,
-    draft: BlockDraft,
     encoding: Encoding,
+    data_dir: PathBuf,
+}
+
+impl Gap {
+    fn explain(&self, why: impl Display) -> HistoryError {
+        HistoryError::UnfitLog {
+            path: self.data_dir.clone(),
+            after: self.revisions.after,
+            why: why.to_string(),
+        }
+    }
+}
+
+struct GapFiller {
+    gap: Gap,
+    draft: BlockDraft,
     blocks: mpsc::Sender<Block>,
 }
 
 impl GapFiller {
-    fn copy_from(mut self, member: &StoppedMember) -> Result<RevisionRange, HistoryError> {
-        let (after, mut outcome) = (self.gap.after, Ok(()));
-        let unfit = |why| HistoryError::UnfitLog { path: member.data_dir.clone(), after, why };
-        let visited = visit_revisions(member, after, &self.members.clone(), &mut |logged| {
-            if outcome.is_ok() && logged.revision <= self.gap.last {
+    fn copy_from(
+        mut self,
+        read: impl FnOnce(&mut dyn FnMut(LoggedRevision)) -> LogOutcome,
+    ) -> FillOutcome {
+        let (RevisionRange { after, last }, mut outcome) = (self.gap.revisions, Ok(()));
+        let visited = read(&mut |logged| {
+            if outcome.is_ok() && logged.revision <= last {
                 outcome = self
                     .add(logged)
-                    .map_err(unfit)
+                    .map_err(|why| self.gap.explain(why))
                     .and_then(|()| if self.draft.is_full() { self.send() } else { Ok(()) });
             }
         });
-        visited.map_err(Box::new)?.map_err(|why| unfit(why.to_string()))?;
+        if let Err(absent) = visited.map_err(Box::new)? {
+            return Ok(Err(absent));
+        }
         outcome?;
         if !self.draft.index.times.is_empty() {
             self.send()?;
         }
-        Ok(RevisionRange { after, last: self.draft.index.after })
+        Ok(Ok(RevisionRange { after, last: self.draft.index.after }))
     }
 
     fn add(&mut self, logged: LoggedRevision) -> Result<(), String> {
@@ -140,10 +237,10 @@ impl GapFiller {
         if logged.revision == self.draft.index.revisions().last.saturating_add(1) {
             self.draft.push(
                 changes,
-                logged.written.latest.map_or(self.ended, |latest| latest.min(self.ended)),
+                logged.written.latest.map_or(self.gap.ended, |latest| latest.min(self.gap.ended)),
             );
-        } else if logged.revision != self.gap.after
-            || ![0, changes.fingerprint()].contains(&self.previous.fingerprint)
+        } else if logged.revision != self.gap.revisions.after
+            || ![0, changes.fingerprint()].contains(&self.gap.previous.fingerprint)
         {
             return Err(format!("its revision {} is of another past", logged.revision));
         }
@@ -152,7 +249,7 @@ impl GapFiller {
 
     fn send(&mut self) -> Result<(), HistoryError> {
         // If nobody takes it, the store has failed, and that is the error that is told.
-        let _ = self.blocks.blocking_send(self.draft.take().seal(&self.encoding)?);
+        let _ = self.blocks.blocking_send(self.draft.take().seal(&self.gap.encoding)?);
         Ok(())
     }
 }

@@ -14,7 +14,10 @@ use etcd_schema::{
 };
 use repository::{
     BackupId, Manifest,
-    history::{HistoryStatus, RevisionRange, TimelineHistory, TimelineId, TimelineStatus, Verdict},
+    history::{
+        HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineId, TimelineStatus,
+        Verdict,
+    },
     listing::Listing,
 };
 use std::fmt;
@@ -89,7 +92,7 @@ impl HistoryAccess {
             .warnings
             .extend(lost_marks.iter().map(|name| format!("the mark {name} cannot be restored")));
         for timeline in &catalog.timelines {
-            self.report_losses(timeline, &listing, options, &mut report).await;
+            self.report_losses(timeline, &catalog, &listing, options, &mut report).await?;
             // What was found damaged may have been put back from a copy.
             let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
             let (stretches, damaged) =
@@ -119,8 +122,17 @@ impl HistoryAccess {
                                 revisions,
                                 &mut report.warnings,
                             )
-                            .await?;
-                        self.add_findings(timeline, findings, options, &mut report).await;
+                            .await;
+                        let is_sound = findings.as_ref().is_ok_and(|findings| {
+                            !findings
+                                .iter()
+                                .any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
+                        });
+                        if is_sound
+                            || self.is_still_stored(timeline.start.id, base, revisions).await?
+                        {
+                            self.add_findings(timeline, findings?, options, &mut report).await;
+                        }
                     }
                 }
             }
@@ -128,31 +140,60 @@ impl HistoryAccess {
         Ok(report)
     }
 
-    /// A hole is damage if it was once proved: then somebody has deleted segments.
+    /// Returns false if the base or some of the segments were pruned during the verification.
+    async fn is_still_stored(
+        &self,
+        timeline: TimelineId,
+        base: &Manifest,
+        revisions: RevisionRange,
+    ) -> Result<bool, HistoryError> {
+        let (catalog, listing) = self.list().await?;
+        let segments =
+            catalog.timeline(timeline).into_iter().flat_map(|timeline| &timeline.segments);
+        let stored: Vec<_> = segments.map(|segment| segment.name.revisions).collect();
+        Ok(listing.get(base.id).is_some_and(|found| found.manifest.generation == base.generation)
+            && revisions.subtract(&stored).is_empty())
+    }
+
+    /// Reports holes as warnings, and segments that are missing as damage.
     async fn report_losses(
         &self,
         timeline: &TimelineHistory,
+        catalog: &HistoryCatalog,
         listing: &Listing,
         options: ProofOptions,
         report: &mut ProofReport,
-    ) {
+    ) -> Result<(), HistoryError> {
         let holes = TimelineStatus::new(timeline, listing).holes;
         report.warnings.extend(
             holes.iter().filter(|hole| !(hole.is_damage && options.again)).map(ToString::to_string),
         );
-        let told = if options.again { Vec::new() } else { timeline.ranges_with(Verdict::Damaged) };
-        let vanished = timeline.find_vanished().into_iter().flat_map(|range| range.subtract(&told));
-        let findings = vanished
-            .map(|range| {
-                (
-                    range,
-                    ProofOutcome::Damaged(format!(
-                        "the segments of {range} were there, and are gone"
-                    )),
-                )
-            })
-            .collect();
-        self.add_findings(timeline, findings, options, report).await;
+        let mut missing = self.find_missing(timeline, catalog, listing).await?;
+        if !missing.is_empty() {
+            // A listing is not atomic: beside a capture or a prune it can show a gap that never was.
+            let (catalog, listing) = self.list().await?;
+            let again = match catalog.timeline(timeline.start.id) {
+                Some(timeline) => self.find_missing(timeline, &catalog, &listing).await?,
+                None => Vec::new(),
+            };
+            missing.retain(|range| again.contains(range));
+        }
+        let (proved, damaged) =
+            (timeline.ranges_with(Verdict::Proved), timeline.ranges_with(Verdict::Damaged));
+        let told = if options.again { &[][..] } else { &damaged };
+        for range in missing.into_iter().flat_map(|range| range.subtract(told)) {
+            // Without a note, history that is filled or copied back can be restored at once.
+            let record = options.record && range.subtract(&proved).is_empty();
+            let outcome = ProofOutcome::Damaged(format!("the segments with {range} are missing"));
+            self.add_findings(
+                timeline,
+                vec![(range, outcome)],
+                ProofOptions { record, ..options },
+                report,
+            )
+            .await;
+        }
+        Ok(())
     }
 
     async fn prove_interval(

@@ -2,7 +2,10 @@
 //!
 //! Segments are fetched here, decoded on a second thread and used on a third, with short queues between them.
 
-use crate::{BlockContent, Checkpoint, HistoryAccess, HistoryError, RevisionChanges, run_blocking};
+use crate::{
+    BlockContent, Checkpoint, ClusterState, HistoryAccess, HistoryError, RevisionChanges,
+    run_blocking,
+};
 use codec::Identities;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -13,7 +16,10 @@ use repository::{
         SegmentName, TimelineId,
     },
 };
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeSet, VecDeque},
+};
 use stores::{REQUESTS_PARALLEL, StoreError};
 use tokio::sync::mpsc;
 use units::Revision;
@@ -44,12 +50,38 @@ pub(crate) struct ReadSummary {
     /// How far the cluster had compacted. Answers that were stored after the last revision do not count, so that hosts which
     /// replay one point at different times build the same.
     pub(crate) compacted: Revision,
+    /// The latest sample from before the last revision. Like `compacted`, it never changes for a point.
+    pub(crate) cluster: Option<ClusterState>,
+    /// The latest sample that was taken while the cluster was at the last revision.
+    pub(crate) final_cluster: Option<ClusterState>,
+    /// The largest database size in any sample that was read.
+    pub(crate) largest_db_bytes: u64,
     /// When users or roles last changed, before the last revision.
     pub(crate) auth_changed: Timestamp,
     /// The checksum of the revision before the first, and the segment that has it.
     pub(crate) joint: Option<(u32, SegmentName)>,
     /// Damaged segments that were not needed, because others have their revisions.
     pub(crate) damage: Vec<String>,
+}
+
+impl ReadSummary {
+    fn add_cluster_state(&mut self, state: ClusterState, last: Revision) {
+        self.largest_db_bytes = self.largest_db_bytes.max(state.db_bytes);
+        let latest = match state.revision.cmp(&last.0) {
+            Ordering::Less => {
+                self.compacted = self.compacted.max(Revision(state.compact_revision));
+                &mut self.cluster
+            }
+            Ordering::Equal => &mut self.final_cluster,
+            Ordering::Greater => return,
+        };
+        if latest
+            .as_ref()
+            .is_none_or(|it| (it.revision, it.observed) <= (state.revision, state.observed))
+        {
+            *latest = Some(state);
+        }
+    }
 }
 
 impl HistoryAccess {
@@ -220,6 +252,9 @@ impl ChangeReader {
                     unopened = None;
                     (missing.after, summary.auth_changed) = (revision, index.auth.changed);
                 }
+            }
+            for state in content.cluster_states {
+                summary.add_cluster_state(state, last);
             }
             let is_on_the_way = |checkpoint: &Checkpoint| {
                 after.0 < checkpoint.revision && checkpoint.revision <= last.0

@@ -1,8 +1,9 @@
 //! The snapshot of a point: a backup, and the history after it replayed on top.
 
 use crate::{
-    HistoryAccess, HistoryError, ReplayPlan,
+    ClusterState, HistoryAccess, HistoryError, ReplayPlan,
     proof::check_newest_answers,
+    quota::check_size,
     reader::ReadSummary,
     run_blocking,
     state::{ReplayPurpose, ReplayedDatabase},
@@ -30,6 +31,8 @@ pub struct FetchedPoint {
     /// What a person should know of it.
     pub warnings: Vec<String>,
     pub(crate) has_old_auth: bool,
+    /// The sample whose members, alarms and version the snapshot has, instead of those of its base.
+    pub(crate) cluster: Option<ClusterState>,
 }
 
 impl HistoryAccess {
@@ -54,7 +57,7 @@ impl HistoryAccess {
         self.fetch_for(ReplayPurpose::Database, base, plan, watcher).await
     }
 
-    async fn fetch_for(
+    pub(crate) async fn fetch_for(
         &self,
         purpose: ReplayPurpose,
         base: &Manifest,
@@ -69,6 +72,7 @@ impl HistoryAccess {
                 checked_at: None,
                 warnings: Vec::new(),
                 has_old_auth: false,
+                cluster: None,
             });
         };
         // Who may only read the repository must be able to restore too, so a hold that fails stops nothing.
@@ -79,9 +83,29 @@ impl HistoryAccess {
             let _ = self.repository.remove_mark(&self.cluster, &hold).await;
         }
         let ((database, summary), base) = (replayed?, base.clone());
-        let name =
-            PathBuf::from(format!("revision {} of the history of {}", plan.revision, self.cluster));
-        run_blocking(move || finish_point(database, summary, &base, &name)).await
+        let name = self.name_point(plan.revision);
+        run_blocking(move || finish_point(database, summary, purpose, &base, &name)).await
+    }
+
+    /// Builds the database at `last`, with the members and alarms of that time.
+    pub(crate) async fn replay_for_fill(
+        &self,
+        base: &Manifest,
+        timeline: TimelineId,
+        last: Revision,
+    ) -> Result<Snapshot<Verified>, HistoryError> {
+        let (database, summary) =
+            self.replay(base, timeline, last, ReplayPurpose::Proof, &Watcher::none()).await?;
+        let (base, name) = (base.clone(), self.name_point(last));
+        run_blocking(move || {
+            let point = finish_point(database, summary, ReplayPurpose::Proof, &base, &name)?;
+            Ok(point.snapshot.verify(point.rule, &mut drop)?)
+        })
+        .await
+    }
+
+    fn name_point(&self, revision: Revision) -> PathBuf {
+        PathBuf::from(format!("revision {revision} of the history of {}", self.cluster))
     }
 
     pub(crate) async fn fetch_backup(
@@ -141,15 +165,36 @@ impl HistoryAccess {
 fn finish_point(
     database: ReplayedDatabase,
     summary: ReadSummary,
+    purpose: ReplayPurpose,
     base: &Manifest,
     name: &std::path::Path,
 ) -> Result<FetchedPoint, HistoryError> {
     let guessed_leases = database.guessed_leases;
-    let (checked, snapshot) = database.into_snapshot(summary.compacted, name, |database| {
-        check_newest_answers(database, &summary.checkpoints, base.id)
-    })?;
+    let [earlier, latest] = [&summary.cluster, &summary.final_cluster]
+        .map(|state| state.as_ref().filter(|state| state.is_newer_than(base)));
+    let latest = latest.or(earlier);
+    // Samples at the last revision may still be arriving, and a point must be the same on every host.
+    let cluster = if purpose == ReplayPurpose::Base { latest } else { earlier };
+    let rows = cluster.map(|state| state.find_row_changes(&database.db())).transpose();
+    let mut size_warning = None;
+    let (checked, snapshot) = database.into_snapshot(
+        summary.compacted,
+        &rows.map_err(HistoryError::of_records)?.unwrap_or_default(),
+        name,
+        |database| check_newest_answers(database, &summary.checkpoints, base.id),
+        |database, bytes| {
+            check_size(bytes, database, &summary, base).map(|found| size_warning = found)
+        },
+    )?;
 
     let (mut warnings, has_old_auth) = (summary.damage, summary.auth_changed > base.started);
+    warnings.extend(size_warning);
+    if let Some(change) = latest.and_then(|state| state.describe_change(&base.etcd)) {
+        warnings.push(format!(
+            "the default members and etcd version are those of backup {}, but at this point the cluster had {change}",
+            base.id
+        ));
+    }
     if has_old_auth {
         warnings.push(format!(
             "users and roles are those of backup {}, though they had changed by {:.0}",
@@ -165,6 +210,7 @@ fn finish_point(
         checked_at: checked.map(|range| range.last),
         warnings,
         has_old_auth,
+        cluster: cluster.cloned(),
     })
 }
 

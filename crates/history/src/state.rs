@@ -5,7 +5,7 @@
 //!   key        the records of the base, then one for each change
 //!   lease      the leases that have keys at the end, and those of the base that were never seen with one
 //!   meta       as in the base, but that no raft log continues it
-//!   others     as in the base
+//!   others     as in the base, except for the members, alarms and version that a capture has sampled
 //! ```
 
 use crate::{HistoryError, RevisionChanges};
@@ -36,7 +36,12 @@ pub(crate) enum ReplayPurpose {
     Database,
     /// It becomes a snapshot with a digest.
     Snapshot,
+    /// It becomes a backup, which also gets what was sampled after its last revision.
+    Base,
 }
+
+/// New values by bucket and key; `None` deletes the row.
+pub(crate) type RowChanges = BTreeMap<(&'static [u8], Vec<u8>), Option<Vec<u8>>>;
 
 /// A database in a temporary file without a name.
 pub(crate) struct ReplayedDatabase {
@@ -69,12 +74,13 @@ impl ReplayedDatabase {
         purpose: ReplayPurpose,
         append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
     ) -> Result<Self, HistoryError> {
-        Self::write(base, None, dir, purpose, append)
+        Self::write(base, None, &RowChanges::new(), dir, purpose, append)
     }
 
     fn write(
         base: &Db<'_>,
         compact_to: Option<Revision>,
+        rows: &RowChanges,
         dir: &Path,
         purpose: ReplayPurpose,
         append: impl FnOnce(&mut RecordWriter) -> Result<(), HistoryError>,
@@ -107,8 +113,8 @@ impl ReplayedDatabase {
                     append.take().map_or(Ok(()), |append| append(&mut writer))?;
                 }
                 bucket::LEASE => guessed_leases = writer.write_leases(&source)?,
-                bucket::META => writer.write_meta(&source, compact_to)?,
-                _ => writer.copy_rows(&source, &[])?,
+                bucket::META => writer.write_meta(&source, compact_to, rows)?,
+                _ => writer.copy_rows(&source, rows)?,
             }
             writer.builder.end_bucket()?;
         }
@@ -123,7 +129,7 @@ impl ReplayedDatabase {
         })
     }
 
-    fn db(&self) -> Db<'_> {
+    pub(crate) fn db(&self) -> Db<'_> {
         Db::open(&self.mapped).expect("it was just built")
     }
 
@@ -137,22 +143,35 @@ impl ReplayedDatabase {
         read_compact_revision(&self.db())
     }
 
+    /// The size of the records that a compaction to its last revision would keep.
+    pub(crate) fn count_live_bytes(&self) -> Result<u64, HistoryError> {
+        let keys = self.key_bucket();
+        let dropped =
+            dropped_by_compaction(|| records(&keys), i64::MAX, TombstoneAtRevision::Dropped)
+                .map_err(HistoryError::of_records)?;
+        let kept = keys.iter().flatten().enumerate().filter(|(place, _)| !dropped.contains(*place));
+        Ok(kept.map(|(_, (key, value))| (key.len() + value.len()) as u64).sum())
+    }
+
     /// Makes it a snapshot, which messages call `name`. What a compaction to `compact_to` deletes is left out: hours
     /// of changes that etcd had long dropped would count against the quota of the restored cluster. `check` looks at the whole
-    /// database meanwhile, on another core.
+    /// database meanwhile, on another core; `review` gets it afterwards, with the size of the result.
     pub(crate) fn into_snapshot<T: Send>(
         self,
         compact_to: Revision,
+        rows: &RowChanges,
         name: &Path,
         check: impl FnOnce(&Self) -> Result<T, HistoryError> + Send,
+        review: impl FnOnce(&Self, u64) -> Result<(), HistoryError>,
     ) -> Result<(T, Snapshot<Fetched>), HistoryError> {
         let (checked, compacted, digests) = std::thread::scope(|scope| {
             let checking = scope.spawn(|| check(&self));
-            let compact =
-                || Self::write(&self.db(), Some(compact_to), &self.dir, self.purpose, |_| Ok(()));
-            let compacted = (compact_to.0 > self.compact_revision()?).then(compact).transpose()?;
+            let compact_to = (compact_to.0 > self.compact_revision()?).then_some(compact_to);
+            let rewrite =
+                || Self::write(&self.db(), compact_to, rows, &self.dir, self.purpose, |_| Ok(()));
+            let compacted = (compact_to.is_some() || !rows.is_empty()).then(rewrite).transpose()?;
             let unhashed = Snapshot::of_temporary(name, &compacted.as_ref().unwrap_or(&self).file)?;
-            let digests = (self.purpose == ReplayPurpose::Snapshot)
+            let digests = matches!(self.purpose, ReplayPurpose::Snapshot | ReplayPurpose::Base)
                 .then(|| unhashed.digests_with_trailer())
                 .transpose()?;
             Ok::<_, HistoryError>((
@@ -161,6 +180,7 @@ impl ReplayedDatabase {
                 digests,
             ))
         })?;
+        review(&self, compacted.as_ref().unwrap_or(&self).mapped.len() as u64)?;
         let Self { file, mapped, dir, syncing, .. } = compacted.unwrap_or(self);
         let end = mapped.len() as u64;
         drop(mapped);
@@ -266,28 +286,33 @@ impl RecordWriter {
         &mut self,
         source: &Bucket<'_>,
         compact_to: Option<Revision>,
+        changes: &RowChanges,
     ) -> Result<(), HistoryError> {
-        let compacted = compact_to.map(|Revision(main)| RecordRevision { main, sub: 0 }.encode());
+        let mut changes = changes.clone();
+        let mut set = |key: &[u8], value: &[u8]| {
+            changes.insert((bucket::META, key.to_vec()), Some(value.to_vec()))
+        };
         // With the index of the base, a member's log would be applied to it a second time.
-        let mut changed: Vec<bolt::Pair<'_>> = vec![(Meta::CONSISTENT_INDEX, &[0; 8])];
-        if let Some(revision) = &compacted {
-            changed.extend(
-                [Meta::SCHEDULED_COMPACT, Meta::FINISHED_COMPACT].map(|key| (key, &revision[..])),
-            );
+        set(Meta::CONSISTENT_INDEX, &[0; 8]);
+        if let Some(Revision(main)) = compact_to {
+            for key in [Meta::SCHEDULED_COMPACT, Meta::FINISHED_COMPACT] {
+                set(key, &RecordRevision { main, sub: 0 }.encode());
+            }
         }
-        self.copy_rows(source, &changed)
+        self.copy_rows(source, &changes)
     }
 
-    fn copy_rows(
-        &mut self,
-        source: &Bucket<'_>,
-        changed: &[bolt::Pair<'_>],
-    ) -> Result<(), HistoryError> {
+    fn copy_rows(&mut self, source: &Bucket<'_>, changes: &RowChanges) -> Result<(), HistoryError> {
         let mut rows = source
             .iter()
             .collect::<Result<BTreeMap<_, _>, _>>()
             .map_err(HistoryError::of_records)?;
-        rows.extend(changed.iter().copied());
+        for ((_, key), value) in changes.iter().filter(|((name, _), _)| *name == source.name()) {
+            match value {
+                Some(value) => rows.insert(key, value),
+                None => rows.remove(&key[..]),
+            };
+        }
         Ok(rows.into_iter().try_for_each(|(key, value)| self.builder.put(key, value))?)
     }
 }

@@ -1,6 +1,9 @@
 //! History that is made of the recorded watches of real servers: replayed, proved, damaged and pruned.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "offline/upkeep.rs"]
+mod upkeep;
+
 use backup::Watcher;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use codec::{Encoding, Identities};
@@ -111,7 +114,7 @@ impl Archive {
             cluster,
             source,
             targets: vec![target.clone()],
-            options: Default::default(),
+            options: backup::Options { history_base: true, ..Default::default() },
         };
         assert_eq!(
             backup::run(&job, &Watcher::none(), std::future::pending()).await.unwrap().failure(),

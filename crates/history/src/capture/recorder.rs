@@ -1,7 +1,7 @@
 //! Makes one run of revisions of what the watchers deliver, and cuts it into segments.
 
 use super::{
-    CaptureEvent,
+    CaptureActivity, CaptureEvent,
     clock::{CaptureClock, ClockChange, ClockReading},
     recording::{Observation, Recording, RecordingEnd},
 };
@@ -65,13 +65,13 @@ impl<'r> Recorder<'r> {
         }
     }
 
-    /// Records until the recording ends, or the spool cannot be written.
+    /// Records until the recording ends, or a block cannot be encoded.
     pub(super) async fn run(
         mut self,
         mut observed: mpsc::Receiver<Observation>,
     ) -> Result<(), HistoryError> {
         let capture = self.recording.capture;
-        capture.spool.clear_journal()?;
+        capture.spool.clear_journal();
         // The first segment shows at once that history has begun, however long the others are.
         if self.joint.1 == 0 {
             self.has_news = true;
@@ -103,7 +103,8 @@ impl<'r> Recorder<'r> {
 
     fn check_room(&mut self) -> bool {
         let capture = self.recording.capture;
-        let (spool_bytes, max) = (capture.spool.bytes(), capture.job.options.spool_bytes_max);
+        let (spool_bytes, max) =
+            (capture.spool.bytes(), capture.spool.capacity(capture.job.options.spool_bytes_max));
         if spool_bytes >= max && !self.is_spool_full {
             (capture.tell)(CaptureEvent::SpoolFull { spool_bytes });
         }
@@ -144,6 +145,12 @@ impl<'r> Recorder<'r> {
             }
             Observation::Lost(revision) if revision > self.last_revision() => {
                 self.skip_hole(revision).await?;
+            }
+            Observation::Cluster(mut state) => {
+                // No sample may appear later for a point that is already stored.
+                state.revision = state.revision.max(self.last_revision().0);
+                self.draft.content.cluster_states.push(state);
+                self.has_news = true;
             }
             Observation::Hash(checkpoint) => {
                 self.draft.content.checkpoints.push(checkpoint);
@@ -277,7 +284,10 @@ impl<'r> Recorder<'r> {
         }
         let newest = self.draft.skip(std::mem::replace(&mut self.journalled, revisions));
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
-        run_blocking(move || spool.append_to_journal(&newest.seal(&encoding)?)).await
+        Ok(run_blocking(move || {
+            newest.seal(&encoding).map(|block| spool.append_to_journal(&block))
+        })
+        .await?)
     }
 
     async fn cut_segment(&mut self) -> Result<(), HistoryError> {
@@ -292,7 +302,10 @@ impl<'r> Recorder<'r> {
     async fn spool(&mut self, draft: BlockDraft) -> Result<(), HistoryError> {
         let capture = self.recording.capture;
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
-        run_blocking(move || spool.add(draft.seal(&encoding)?)).await?;
+        run_blocking(move || draft.seal(&encoding).map(|block| spool.add(block))).await?;
+        if let Some(written) = capture.spool.take_last_write() {
+            capture.report(CaptureActivity::Spool, written);
+        }
         self.journalled = 0;
         (capture.tell)(CaptureEvent::Spooled { spool_bytes: capture.spool.bytes() });
         capture.spooled.notify_one();

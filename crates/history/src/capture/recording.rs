@@ -1,7 +1,7 @@
 //! The capture of one timeline: what its parts share, and what they tell the recorder.
 
 use super::{Capture, CaptureActivity, recorder::Recorder, resume::RecordingStart};
-use crate::{Checkpoint, RevisionChanges};
+use crate::{Checkpoint, ClusterState, RevisionChanges};
 use etcd_live::Connection;
 use etcd_schema::{ClusterId, MemberId};
 use jiff::Timestamp;
@@ -26,6 +26,7 @@ pub(super) enum Observation {
     /// No member that answers can deliver the revisions up to this one.
     Lost(Revision),
     Hash(Checkpoint),
+    Cluster(ClusterState),
     AuthFingerprint(u32),
 }
 
@@ -83,6 +84,7 @@ impl<'c> Recording<'c> {
         let observing = async {
             futures::join!(
                 futures::future::join_all(watchers),
+                recording.keep_sampling_cluster(),
                 recording.keep_asking_hashes(),
                 recording.keep_asking_auth()
             )
@@ -92,6 +94,7 @@ impl<'c> Recording<'c> {
             stop.await;
             is_stopped.set(true);
             recording.take_last_samples().await;
+            recording.sample_cluster().await;
             recording.end(RecordingEnd::Stopped);
         };
         let writing = async {

@@ -2,6 +2,8 @@
 //!
 //! The segment that is still open is appended to a journal in small blocks, which is itself a segment if its capture is killed.
 //! Captures of one cluster and repository share the folder: each locks its own journal, and any may upload a finished segment.
+//!
+//! While the disk cannot be written, segments wait in memory instead, so that they still reach the store.
 
 use super::CaptureJob;
 use crate::HistoryError;
@@ -9,12 +11,13 @@ use durable::LockOutcome;
 use repository::history::{Block, SegmentName, read_blocks};
 use snapshot::Sha256Digest;
 use std::{
+    collections::BTreeMap,
     fs::{self, DirBuilder, File},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -22,16 +25,48 @@ use tempfile::NamedTempFile;
 
 const JOURNAL_ENDING: &str = ".journal";
 
+/// How much may wait in memory. Beyond that, changes are left in etcd.
+const MEMORY_BYTES_MAX: u64 = 16 << 20;
+
 /// The spool of one capture. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct SegmentSpool {
     dir: PathBuf,
-    journal: Arc<Journal>,
-    bytes: Arc<AtomicU64>,
+    journal: Arc<Mutex<Option<Journal>>>,
+    overflow: Arc<Mutex<Overflow>>,
+    disk_bytes: Arc<AtomicU64>,
+}
+
+/// What the disk has not taken.
+///
+/// Nothing that follows it is written to the disk: the next capture resumes after the last revision
+/// there, and would skip what a killed one had only in memory.
+#[derive(Default)]
+struct Overflow {
+    segments: BTreeMap<SegmentName, Block>,
+    /// Whether the journal lacks part of the open segment.
+    is_journal_broken: bool,
+    /// The last attempt to write a segment, until it is reported.
+    last_write: Option<io::Result<()>>,
+}
+
+impl Overflow {
+    fn bytes(&self) -> u64 {
+        self.segments.values().map(|block| block.bytes().len() as u64).sum()
+    }
 }
 
 /// A locked file that stays when it is dropped, unless it is empty.
 struct Journal(NamedTempFile);
+
+impl Journal {
+    fn create(dir: &Path) -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        let file = builder.prefix("").suffix(JOURNAL_ENDING).append(true).tempfile_in(dir)?;
+        durable::try_lock(file.as_file())?;
+        Ok(Self(file))
+    }
+}
 
 impl Drop for Journal {
     fn drop(&mut self) {
@@ -57,19 +92,25 @@ impl SegmentSpool {
                     unless_gone(adopt_journal(&dir, &path))?;
                 }
             }
-            let journal = tempfile::Builder::new()
-                .prefix("")
-                .suffix(JOURNAL_ENDING)
-                .append(true)
-                .tempfile_in(&dir)?;
-            durable::try_lock(journal.as_file())?;
-            Ok(Self {
-                dir: dir.clone(),
-                journal: Arc::new(Journal(journal)),
-                bytes: Arc::default(),
-            })
+            Journal::create(&dir)
         };
-        open().map_err(HistoryError::of_spool(&dir))
+        let journal = match open() {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                ) =>
+            {
+                None
+            }
+            opened => Some(opened.map_err(HistoryError::of_spool(&dir))?),
+        };
+        Ok(Self {
+            dir,
+            journal: Arc::new(Mutex::new(journal)),
+            overflow: Arc::default(),
+            disk_bytes: Arc::default(),
+        })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -78,56 +119,114 @@ impl SegmentSpool {
 
     /// The size of the finished segments.
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.disk_bytes.load(Ordering::Relaxed) + self.overflow().bytes()
     }
 
-    pub(super) fn append_to_journal(&self, block: &Block) -> Result<(), HistoryError> {
-        self.journal.0.as_file().write_all(block.bytes()).map_err(HistoryError::of_spool(&self.dir))
+    /// Returns how many bytes the spool can hold now, given the configured limit.
+    pub(super) fn capacity(&self, limit: u64) -> u64 {
+        if self.uses_memory() {
+            limit.min(self.disk_bytes.load(Ordering::Relaxed) + MEMORY_BYTES_MAX)
+        } else {
+            limit
+        }
+    }
+
+    /// Returns true if some segments exist only in memory.
+    pub(super) fn uses_memory(&self) -> bool {
+        !self.overflow().segments.is_empty()
+    }
+
+    /// Returns the outcome of the last attempt to write a segment to the disk, once.
+    pub(super) fn take_last_write(&self) -> Option<Result<(), HistoryError>> {
+        let outcome = self.overflow().last_write.take()?;
+        Some(outcome.map_err(HistoryError::of_spool(&self.dir)))
+    }
+
+    /// A failure only suspends the journal: the recorder still has the changes.
+    pub(super) fn append_to_journal(&self, block: &Block) {
+        let is_usable = !self.uses_memory() && !self.overflow().is_journal_broken;
+        let append = |journal: &Journal| journal.0.as_file().write_all(block.bytes()).is_ok();
+        let is_written = is_usable && self.journal().as_ref().is_some_and(append);
+        self.overflow().is_journal_broken = !is_written;
     }
 
     /// Adds a finished segment, which has all that the journal has.
-    pub(super) fn add(&self, block: Block) -> Result<(), HistoryError> {
-        let bytes = block.bytes().len() as u64;
-        make_private_folder(&self.dir)
-            .and_then(|()| write_segment(&self.dir, &[block]))
-            .map_err(HistoryError::of_spool(&self.dir))?;
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.clear_journal()
+    pub(super) fn add(&self, block: Block) {
+        let name = SegmentName::of_blocks(std::slice::from_ref(&block)).expect("there is a block");
+        let written = (!self.uses_memory()).then(|| {
+            make_private_folder(&self.dir)?;
+            durable::write(&segment_path(&self.dir, &name), block.bytes())
+        });
+        if matches!(written, Some(Ok(()))) {
+            self.disk_bytes.fetch_add(block.bytes().len() as u64, Ordering::Relaxed);
+        } else {
+            self.overflow().segments.insert(name, block);
+        }
+        if written.is_some() {
+            self.overflow().last_write = written;
+        }
+        self.clear_journal();
     }
 
-    pub(super) fn clear_journal(&self) -> Result<(), HistoryError> {
-        self.journal.0.as_file().set_len(0).map_err(HistoryError::of_spool(&self.dir))
+    pub(super) fn clear_journal(&self) {
+        let mut journal = self.journal();
+        if journal.is_none() {
+            *journal =
+                make_private_folder(&self.dir).and_then(|()| Journal::create(&self.dir)).ok();
+        }
+        let is_cleared = journal.as_ref().is_some_and(|it| it.0.as_file().set_len(0).is_ok());
+        self.overflow().is_journal_broken = !is_cleared;
     }
 
     /// The finished segments, the oldest first.
     pub(super) fn list(&self) -> Result<Vec<SegmentName>, HistoryError> {
-        let entries = fs::read_dir(&self.dir).map_err(HistoryError::of_spool(&self.dir))?;
+        let entries = unless_gone(fs::read_dir(&self.dir).map(Some))
+            .map_err(HistoryError::of_spool(&self.dir))?;
         let describe = |entry: fs::DirEntry| {
             Some((
                 SegmentName::parse(&entry.file_name().to_str()?.replace('_', "/"))?,
                 entry.metadata().ok()?.len(),
             ))
         };
-        let (mut names, sizes): (Vec<_>, Vec<_>) = entries.flatten().filter_map(describe).unzip();
-        self.bytes.store(sizes.iter().sum(), Ordering::Relaxed);
+        let (mut names, sizes): (Vec<_>, Vec<_>) =
+            entries.into_iter().flatten().flatten().filter_map(describe).unzip();
+        self.disk_bytes.store(sizes.iter().sum(), Ordering::Relaxed);
+        names.extend(self.overflow().segments.keys());
         names.sort();
         Ok(names)
     }
 
     /// The sound blocks of a segment; none if another capture has uploaded it meanwhile.
     pub(super) fn read(&self, name: &SegmentName) -> Result<Vec<Block>, HistoryError> {
+        if let Some(block) = self.overflow().segments.get(name) {
+            return Ok(vec![block.clone()]);
+        }
         let bytes = unless_gone(fs::read(segment_path(&self.dir, name)))
             .map_err(HistoryError::of_spool(&self.dir))?;
         Ok(read_blocks(&bytes.into()).0)
     }
 
     pub(super) fn remove(&self, name: &SegmentName) -> Result<(), HistoryError> {
+        self.remove_from_memory(name);
         let path = segment_path(&self.dir, name);
         let removed =
             path.metadata().and_then(|found| fs::remove_file(&path).map(|()| found.len()));
         let bytes = unless_gone(removed).map_err(HistoryError::of_spool(&self.dir))?;
-        self.bytes.fetch_sub(bytes.min(self.bytes()), Ordering::Relaxed);
+        self.disk_bytes
+            .fetch_sub(bytes.min(self.disk_bytes.load(Ordering::Relaxed)), Ordering::Relaxed);
         Ok(())
+    }
+
+    pub(super) fn remove_from_memory(&self, name: &SegmentName) {
+        self.overflow().segments.remove(name);
+    }
+
+    fn overflow(&self) -> MutexGuard<'_, Overflow> {
+        self.overflow.lock().expect("nothing panics under this lock")
+    }
+
+    fn journal(&self) -> MutexGuard<'_, Option<Journal>> {
+        self.journal.lock().expect("nothing panics under this lock")
     }
 }
 
@@ -145,13 +244,12 @@ fn adopt_journal(dir: &Path, path: &Path) -> io::Result<()> {
     if durable::try_lock(&journal)? == LockOutcome::Busy {
         return Ok(());
     }
-    write_segment(dir, &read_blocks(&fs::read(path)?.into()).0)?;
-    fs::remove_file(path)
-}
-
-fn write_segment(dir: &Path, blocks: &[Block]) -> io::Result<()> {
-    SegmentName::of_blocks(blocks)
-        .map_or(Ok(()), |name| durable::write(&segment_path(dir, &name), &Block::concat(blocks)))
+    let Some(name) = SegmentName::of_blocks(&read_blocks(&fs::read(path)?.into()).0) else {
+        return fs::remove_file(path);
+    };
+    // Renaming needs no disk space. A torn last block is skipped when the segment is read.
+    journal.sync_all()?;
+    fs::rename(path, segment_path(dir, &name))
 }
 
 fn segment_path(dir: &Path, name: &SegmentName) -> PathBuf {

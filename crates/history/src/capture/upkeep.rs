@@ -31,6 +31,7 @@ enum BaseNeed {
     First,
     Broken,
     Auth,
+    Cluster,
     Keys,
     Resumed,
     Age,
@@ -42,6 +43,7 @@ impl BaseNeed {
             Self::First => "the timeline had none",
             Self::Broken => "history has a hole or is damaged since the last one",
             Self::Auth => "only a snapshot has the new users and roles",
+            Self::Cluster => "the members or the etcd version have changed",
             Self::Keys => "the last one is encrypted to other recipients",
             Self::Resumed => "the cluster is back on this timeline after a backup of another one",
             Self::Age => "the last one was old",
@@ -123,6 +125,8 @@ impl Recording<'_> {
             Some(BaseNeed::Broken)
         } else if base.started < self.auth_changed.get() {
             Some(BaseNeed::Auth)
+        } else if self.capture.cluster.borrow().is_outdated(base) {
+            Some(BaseNeed::Cluster)
         } else if base.started < self.began
             && BTreeSet::from_iter(base.expected_db().recipients)
                 != BTreeSet::from_iter(self.capture.job.target.encoding.recipients.keys())
@@ -169,7 +173,7 @@ impl Recording<'_> {
             targets: vec![job.target.clone()],
             options,
         };
-        let stored = store_base(&backup, self.wait_for_end()).await;
+        let stored = store_base(backup, self.wait_for_end()).await;
         // Another writer's backup may be the base that is needed, which the next survey shows.
         if stored.as_ref().is_err_and(|error| {
             matches!(error.kind(), FailureKind::Lease | FailureKind::Interrupted)

@@ -6,6 +6,7 @@ mod points;
 mod timelines;
 mod uncertainty;
 mod upgrades;
+mod upkeep;
 
 use crate::{lifeboat, text};
 use rustix::process::{Pid, Signal, kill_process};

@@ -38,7 +38,8 @@ pub(crate) async fn verify_history(
         })?;
     }
     report.find_damage().map_or(Ok(()), |(revisions, _)| {
-        let help = "a running capture makes a new base within a minute; without one, run `lifeboat backup`";
+        let help = "a running capture makes a new base within a minute; without one, run `lifeboat backup`. \
+            `lifeboat history fill DIR` recovers missing revisions from a member's WAL";
         Err(Failure::damaged(format!("the history of {cluster} is damaged in {revisions}"), help))
     })
 }

@@ -16,7 +16,7 @@ use testbed::{Cluster, CutStream, Etcd, Security, SplitMix, Workload, until};
 const QUICK: &str = "--segment-age 1s --hash-every 1s";
 
 /// Returns the snapshot of a point, and when its revision was recorded.
-fn replay(cluster: &Cluster, point: &str) -> (Snapshot<Verified>, Timestamp) {
+pub(super) fn replay(cluster: &Cluster, point: &str) -> (Snapshot<Verified>, Timestamp) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let repository =
             Repository::open(stores::Store::local(cluster.folder().join("repo"))).await.unwrap();
@@ -57,7 +57,7 @@ fn write_during(writers: &mut [Workload], fault: impl FnOnce()) {
 }
 
 /// Makes the repository look as if its disk were not mounted.
-fn take_store_away(cluster: &Cluster, meanwhile: impl FnOnce()) {
+pub(super) fn take_store_away(cluster: &Cluster, meanwhile: impl FnOnce()) {
     let (marker, aside) =
         (cluster.folder().join("repo/lifeboat.json"), cluster.folder().join("marker"));
     std::fs::rename(&marker, &aside).unwrap();

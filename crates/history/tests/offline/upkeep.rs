@@ -1,0 +1,216 @@
+//! Missing segments, pruning beside a verification, bases in a retention policy, and cluster samples.
+
+use super::*;
+use history::{ClusterState, ProofOutcome};
+use std::{pin::pin, task::Poll};
+
+const CHECK_ALL: ProofOptions = ProofOptions { again: true, record: true };
+
+impl Archive {
+    async fn find_damage(&self) -> Option<String> {
+        let report = self.access.verify(ProofOptions { again: false, record: true }).await.unwrap();
+        report.find_damage().map(|(revisions, _)| revisions.to_string())
+    }
+
+    /// Stores a sample in a block of its own, after `state.revision`.
+    async fn store_sample(&self, state: ClusterState) {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        let empty = self.store(state.revision, state.revision).await;
+        let mut draft =
+            BlockDraft::after(&repository.read_segment(cluster, empty).await.unwrap().0[0].index);
+        draft.content.cluster_states.push(state);
+        repository
+            .write_segment(cluster, &[draft.seal(&self.target.encoding).unwrap()])
+            .await
+            .unwrap();
+    }
+
+    async fn run_prune(&self, keep_last: u32) {
+        let HistoryAccess { repository, cluster, .. } = &self.access;
+        let policy = Policy { keep_last, ..Policy::default() };
+        let plan =
+            PrunePlan::new(repository, cluster, &policy, Timestamp::now(), PruneOptions::default());
+        assert!(plan.await.unwrap().execute(repository, drop).await.unwrap().is_complete());
+    }
+}
+
+#[tokio::test]
+async fn a_segment_that_was_never_verified_is_missed_wherever_it_was() {
+    for (lost, expected) in ["361 to 400", "401 to 450", "451 to 500"].into_iter().enumerate() {
+        let archive = Archive::new("3.6.14").await;
+        let segments = [
+            archive.store(360, 400).await,
+            archive.store(400, 450).await,
+            archive.store(450, 500).await,
+        ];
+        archive
+            .access
+            .mark_point(&"end".parse().unwrap(), &"latest".parse().unwrap())
+            .await
+            .unwrap();
+        let file = archive.file_of(segments[lost]);
+        let content = std::fs::read(&file).unwrap();
+        std::fs::remove_file(&file).unwrap();
+        for _ in 0..2 {
+            assert_eq!(archive.find_damage().await, Some(format!("revisions {expected}")));
+        }
+        std::fs::write(file, content).unwrap();
+        assert_eq!(archive.reach("latest").await, 500);
+        assert_eq!(archive.find_damage().await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_hole_that_the_capture_recorded_is_only_a_warning() {
+    let archive = Archive::new("3.6.14").await;
+    for (after, last) in [(360, 400), (450, 450), (450, 500)] {
+        archive.store(after, last).await;
+    }
+    let report = archive.access.verify(CHECK_ALL).await.unwrap();
+    assert_eq!(report.find_damage(), None);
+    assert!(report.warnings[0].contains("has a hole"), "{report:?}");
+}
+
+#[tokio::test]
+async fn a_prune_at_any_moment_of_a_verification_is_not_damage() {
+    let mut total_polls = 0;
+    // The first round counts the steps of a verification; the others prune after a share of them.
+    for sixths in [None, Some(1), Some(2), Some(3), Some(4), Some(5)] {
+        let archive = Archive::new("3.6.14").await;
+        for last in [380, 400, 420] {
+            archive.store(last - 20, last).await;
+            archive.make_base().await;
+        }
+        let mut verifying = pin!(archive.access.verify(CHECK_ALL));
+        let (mut polls, pause_at) = (0, sixths.map(|sixths| total_polls * sixths / 6));
+        let early = std::future::poll_fn(|context| {
+            polls += 1;
+            if Some(polls) == pause_at {
+                Poll::Ready(None)
+            } else {
+                verifying.as_mut().poll(context).map(Some)
+            }
+        })
+        .await;
+        total_polls = total_polls.max(polls);
+        archive.run_prune(1).await;
+        let report = match early {
+            Some(report) => report,
+            None => verifying.await,
+        };
+        assert_eq!(report.unwrap().find_damage(), None);
+        assert_eq!(archive.find_damage().await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_regular_backup_outlasts_the_bases_and_holds_history_for_five_weeks() {
+    for (age_in_days, holds_history) in [(1, true), (40, false)] {
+        let archive = Archive::new("3.6.14").await;
+        for last in [380, 400, 420, 440] {
+            archive.store(last - 20, last).await;
+        }
+        assert_eq!(archive.make_base().await, Some(440));
+        let listing = archive.access.repository.backups(&archive.access.cluster).await.unwrap();
+        for (backup, is_base) in listing.backups.iter().zip([true, false]) {
+            let mut manifest = backup.manifest.clone();
+            manifest.history_base = is_base;
+            manifest.started = time_of(if is_base { 360 + age_in_days * 24 } else { 360 });
+            std::fs::write(
+                archive.folder.path().join(manifest.path()),
+                serde_json::to_vec(&manifest).unwrap(),
+            )
+            .unwrap();
+        }
+        archive.run_prune(1).await;
+        let HistoryAccess { repository, cluster, .. } = &archive.access;
+        assert_eq!(repository.backups(cluster).await.unwrap().backups.len(), 2);
+        let timeline = repository.history(cluster).await.unwrap().timelines.remove(0);
+        assert_eq!(timeline.runs()[0].after.0 == 360, holds_history);
+        assert_eq!(archive.find_damage().await, None);
+    }
+}
+
+fn sample_at(revision: i64) -> ClusterState {
+    let member = br#"{"id":7,"peerURLs":["http://new:2380"],"name":"new"}"#;
+    ClusterState {
+        revision,
+        members: vec![member.into()],
+        version: "3.6.14".into(),
+        ..ClusterState::default()
+    }
+}
+
+#[tokio::test]
+async fn a_point_has_the_compaction_of_the_samples_before_it_and_warns_of_a_smaller_quota() {
+    let archive = Archive::new("3.6.14").await;
+    archive.store(360, 450).await;
+    archive
+        .store_sample(ClusterState { compact_revision: 440, quota_bytes: 4096, ..sample_at(450) })
+        .await;
+    archive.store(450, 500).await;
+    for (revision, compacted, is_sampled) in [(449, 202, false), (450, 202, true), (451, 440, true)]
+    {
+        let ChosenPoint { backup, replay, .. } =
+            archive.choose(&format!("revision:{revision}")).await.unwrap();
+        let point = archive
+            .access
+            .fetch_point(&backup.manifest, replay.as_ref(), &Watcher::none())
+            .await
+            .unwrap();
+        for words in ["exceeds the cluster's quota", "had the members new=http://new:2380"] {
+            assert_eq!(
+                point.warnings.join("\n").contains(words),
+                is_sampled,
+                "{:?}",
+                point.warnings
+            );
+        }
+        let snapshot = point.snapshot.verify(DigestRule::Required, &mut drop).unwrap();
+        assert_eq!(snapshot.survey().meta.compact_revision(), Some(compacted));
+        assert_eq!(snapshot.survey().members[0].name == "new", revision > 450);
+    }
+}
+
+#[tokio::test]
+async fn a_repository_of_block_format_2_opens_verifies_and_restores() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = fixture("history-format-2.tar.gz");
+    testbed::Tool::new("tar")
+        .run(["-xf".as_ref(), archive.as_path(), "-C".as_ref(), folder.path()])
+        .ok();
+    let repository = Repository::open(Store::local(folder.path().join("repo"))).await.unwrap();
+    let access = HistoryAccess {
+        repository,
+        cluster: "prod".parse().unwrap(),
+        identities: Identities::none(),
+        spool_dir: folder.path().into(),
+    };
+    let report = access.verify(CHECK_ALL).await.unwrap();
+    assert_eq!(report.results.len(), 2);
+    assert!(
+        report.results.iter().all(|(.., outcome)| *outcome == ProofOutcome::Proved),
+        "{report:?}"
+    );
+    assert_eq!(access.read_status().await.unwrap().holes().count(), 1);
+
+    // For each point, the revision and the HashKV that the live etcd had reported.
+    let answers = std::fs::read(folder.path().join("answers.json")).unwrap();
+    let answers: BTreeMap<String, (i64, u32)> = serde_json::from_slice(&answers).unwrap();
+    assert_eq!(answers.len(), 3);
+    for (point, answer) in answers {
+        let chosen =
+            access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await.unwrap();
+        let fetched = access
+            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .await;
+        let snapshot = fetched.unwrap().snapshot.verify(DigestRule::Required, &mut drop).unwrap();
+        assert_eq!(
+            (snapshot.survey().revision().0, snapshot.hash_kv(None).unwrap().hash),
+            answer,
+            "{point}"
+        );
+    }
+    let backups = access.repository.backups(&access.cluster).await.unwrap().backups;
+    assert_eq!(backups.iter().filter(|backup| backup.manifest.is_history_base()).count(), 1);
+}
