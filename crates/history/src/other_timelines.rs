@@ -114,16 +114,23 @@ impl HistoryAccess {
         let base = &chosen.backup.manifest;
         let until = chosen.replay.as_ref().map_or(base.started, |replay| replay.until);
         let (mut doubts, ends) = (Vec::new(), from.list_ends_besides(own));
+        let is_own = |stretch: &&Stretch<'_>| {
+            own.is_some_and(|own| own.start.id == stretch.timeline.start.id)
+        };
+        let first = from.stretches.iter().find(is_own).map_or(base, |it| &it.bases[0].manifest);
         for (at, other) in ends.iter().enumerate() {
             if from.listing.began_anew_after(other.timeline.last_live()) {
                 continue;
             }
             let (id, end) = (other.timeline.start.id, describe_end(other));
+            let keys = other.last_base().manifest.etcd.live_keys;
             let has_more = other.revisions.last > chosen.revision()
                 // An emptied cluster may have passed the revision of the one before it.
                 || at + 1 == ends.len()
                     && own.is_none_or(|own| own.start.id > id)
-                    && base.etcd.live_keys < other.last_base().manifest.etcd.live_keys / 2;
+                    && (base.etcd.live_keys < keys / 2
+                        || first.etcd.revision < other.revisions.last
+                            && first.etcd.live_keys <= keys / 2);
             if let Some(own) = own
                 && self.were_both_live(own, other.timeline).await?
             {

@@ -257,6 +257,20 @@ async fn an_emptied_cluster_is_never_the_latest_point_without_a_warning() {
 }
 
 #[tokio::test]
+async fn an_emptied_cluster_is_warned_of_after_it_has_passed_the_old_revision() {
+    // The old cluster's only base may be empty too, with all of its data in history.
+    for (cluster_id, keys) in [("a", 3), ("b", 3), ("a", 0)] {
+        let scene = Scene::new().await;
+        let first = scene.begin("a", 0, 4, keys).await;
+        scene.record(first, 0..30, 4).await;
+        let empty = scene.begin(cluster_id, 60, 1, 0).await;
+        scene.record(empty, 60..160, 1).await;
+        scene.back_up(cluster_id, 160, 11, 10);
+        scene.expect("latest", (2, 11), "timeline 1 goes up to revision 7").await;
+    }
+}
+
+#[tokio::test]
 async fn a_backup_of_another_past_is_no_base() {
     // It is taken in a gap, in a pause of the capture, or while the original is being recorded.
     for (resumed, after) in [(300, 200), (300, 110), (100, 110)] {
