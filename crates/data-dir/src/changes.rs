@@ -5,6 +5,7 @@ use crate::{
     error::OfflineError,
     files::{MemberFiles, map_if_there, modified_at},
     member::StoppedMember,
+    report::Disagreement,
     search::{Search, Sources},
 };
 use bolt::Db;
@@ -241,6 +242,8 @@ pub fn list_changes(
                     .filter(|_| !sources.files.is_running)
                     .map(|loss| loss.to_string()),
             );
+            let disagreement = state.report.disagreement.filter(Disagreement::may_lack_writes);
+            page.warnings.extend(disagreement.map(|disagreement| disagreement.to_string()));
             Ok(page)
         }
         Err(OfflineError::NoState { .. }) if sources.files.is_running => read_database(),

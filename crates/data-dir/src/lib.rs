@@ -26,6 +26,7 @@ mod report;
 mod revisions;
 mod save;
 mod search;
+mod v2_keys;
 
 pub use changes::{
     ChangePage, ChangeQuery, ListedChange, list_changes, list_changes_of_snapshot, read_new_changes,
@@ -38,7 +39,7 @@ pub use key_search::{DeletionMark, KeySearch};
 pub use member::{BackupSupply, StoppedMember, UseLog};
 pub use point::{HistoryPoint, NotAPoint, PointError};
 pub use report::{
-    BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
+    BaseOrigin, DatabaseCheck, Disagreement, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };
 pub use revisions::{
     LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions, visit_revisions_after,

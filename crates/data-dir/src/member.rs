@@ -24,6 +24,8 @@ pub struct StoppedMember {
     pub other_members: Vec<PathBuf>,
     /// Whether the pages of the database are salvaged where nothing gives the whole state exactly.
     pub salvage: bool,
+    /// Whether a replay of the WAL is used even if the database has writes that the replay lacks.
+    pub prefer_wal: bool,
 }
 
 /// How much of a stopped member's log is taken.

@@ -9,20 +9,24 @@
 
 mod error;
 mod exchange;
+mod fingerprint;
 mod raft_files;
 
 pub use error::RepairError;
+pub use exchange::OutdatedRepair;
 
 use crate::{
     error::OfflineError,
     files::MemberFiles,
+    glance::glance,
     log::MemberLog,
     member::StoppedMember,
-    report::{BaseOrigin, StateReport},
+    report::{BaseOrigin, Disagreement, StateReport},
     save::write_database,
     search::{FoundState, Search, Sources},
+    v2_keys::list_v2_keys,
 };
-use etcd_apply::{Applied, apply, consistent_index};
+use etcd_apply::{Applied, apply, consistent_index, forced_removal};
 use etcd_schema::{Member, MemberId};
 use exchange::{Exchange, Folders, MemberFile};
 use raft_files::{NewLog, find_starting_point};
@@ -32,6 +36,7 @@ use std::{
     io,
     path::{Path, PathBuf},
 };
+use units::Revision;
 
 /// How a repair is done.
 pub struct RepairOptions<'o> {
@@ -62,13 +67,42 @@ pub struct RepairPlan {
     pub database_bytes: Option<u64>,
     /// The size of the new log; `None` if the log stays.
     pub log_bytes: Option<u64>,
+    /// Whether the member gets a raft snapshot without v2 keys, known or not.
+    pub resets_v2_store: bool,
     /// The folder that has the old files afterwards.
     pub kept_in: PathBuf,
     /// What is needed and what is free on each file system.
     pub rooms: Vec<Room>,
 }
 
-/// Repairs a stopped member. One that was cut off while it exchanged files is completed first.
+/// The result of undoing a repair.
+#[derive(Clone, Debug)]
+pub struct UndoReport {
+    /// The directory that has the replaced files afterwards.
+    pub kept_in: PathBuf,
+    /// What etcd has written since the repair, which the restored files may lack.
+    pub later_writes: Option<LaterWrites>,
+}
+
+/// Writes between a repair and its undo.
+#[derive(Clone, Debug)]
+pub struct LaterWrites {
+    /// The revision after the repair, if it was recorded.
+    pub repaired_at: Option<Revision>,
+    /// The revision before the undo, if the files are readable.
+    pub reached: Option<Revision>,
+    /// The data directory and WAL directory from which these writes can be read after the undo.
+    pub source: StoppedMember,
+}
+
+/// Returns the interrupted repair or undo that the next run abandons, because the member's files
+/// have changed since.
+pub fn find_outdated_repair(member: &StoppedMember) -> Result<Option<OutdatedRepair>, RepairError> {
+    exchange::find_outdated(&member.data_dir)
+}
+
+/// Repairs a stopped member. An interrupted exchange of files is completed first, unless it is
+/// [outdated](find_outdated_repair).
 pub fn repair(
     member: &StoppedMember,
     options: RepairOptions<'_>,
@@ -99,7 +133,7 @@ pub fn repair(
     if dry_run {
         return Ok(plan);
     }
-    let mut exchange = Exchange::begin(&folders, replaced)?;
+    let mut exchange = Exchange::begin(&folders, replaced, Some(plan.state.revision))?;
     let (path, mut file) = exchange.create(&MemberFile::database())?;
     let unwritten = |source| OfflineError::Write { path: path.clone(), source };
     let syncing = durable::BackgroundSync::start([&file]).map_err(unwritten)?;
@@ -116,18 +150,36 @@ pub fn repair(
     Ok(plan)
 }
 
-/// Puts back the files that the last repair has replaced. Says where the files are kept that they replace in turn.
+/// Puts back the files that the last repair has replaced, and keeps the files that they replace.
 pub fn undo_repair(
     member: &StoppedMember,
     aside_dir: Option<&Path>,
     dry_run: bool,
-) -> Result<PathBuf, RepairError> {
+) -> Result<UndoReport, RepairError> {
     let folders = Folders::lock(member, aside_dir, dry_run)?;
+    // Repeating an interrupted undo must not also undo the repair before.
+    if let Some(kept_in) = folders.completed_undo.clone() {
+        return Ok(UndoReport { kept_in, later_writes: None });
+    }
     let (kept_in, last) = (folders.next_old_folder()?, folders.find_last_repair()?);
+    let repaired = last.member(&member.data_dir);
+    let mut later_writes = None;
+    if last.find_changed_file(&member.data_dir)?.is_some() {
+        let reached = glance(&repaired, u64::MAX).ok().and_then(|seen| seen.revision);
+        let source = StoppedMember::new(
+            kept_in.parent().unwrap_or(&kept_in),
+            (!last.replaces_log()).then(|| repaired.log_dir()),
+        );
+        later_writes = (reached.is_none() || reached != last.revision).then_some(LaterWrites {
+            repaired_at: last.revision,
+            reached,
+            source,
+        });
+    }
     if !dry_run {
         Exchange::undo(&folders, &last)?;
     }
-    Ok(kept_in)
+    Ok(UndoReport { kept_in, later_writes })
 }
 
 type NewFiles<'a> = (Applied<'a>, Option<NewLog<'a>>);
@@ -140,8 +192,14 @@ fn decide<'a>(
     newest_index: u64,
 ) -> Result<(RepairPlan, Option<NewFiles<'a>>), RepairError> {
     let unreadable = |error| OfflineError::of_apply(member, error);
-    let FoundState { mut applied, report: state, stretch, .. } = found;
-    let members = applied.members().map_err(|error| unreadable(error.into()))?;
+    let FoundState { mut applied, report: mut state, stretch, .. } = found;
+    let mut members = applied.members().map_err(|error| unreadable(error.into()))?;
+    if members.len() > 1 {
+        // etcd does not store a removal that `--force-new-cluster` wrote in place of an applied entry.
+        for removed in log.stretches[0].entries.iter().filter_map(|entry| forced_removal(&entry)) {
+            members.retain(|listed| listed.id != removed);
+        }
+    }
     let id = MemberId(log.metadata().node_id);
     let own = members
         .iter()
@@ -168,6 +226,11 @@ fn decide<'a>(
     let new_log = match (members.len(), log_fault) {
         (1, None) if !is_other_state => None,
         (1, _) => {
+            // Entries that disagree with the database could not rebuild it.
+            let stretch = stretch.filter(|_| {
+                use Disagreement::{UnconfirmedReplay, WalPreferred};
+                matches!(state.disagreement, None | Some(WalPreferred | UnconfirmedReplay { .. }))
+            });
             Some(NewLog::plan(member, log, stretch.as_ref(), &mut applied, &own, newest_index)?)
         }
         (cluster_size, Some(why)) => {
@@ -184,7 +247,12 @@ fn decide<'a>(
     };
     let is_sound =
         state.base == BaseOrigin::Database && snapshot_fault.is_none() && new_log.is_none();
+    let resets_v2_store = new_log.as_ref().is_some_and(|log| log.resets_v2_store);
+    if resets_v2_store {
+        state.dropped_v2_keys = list_v2_keys(member, Some(log));
+    }
     let plan = RepairPlan {
+        resets_v2_store,
         member: own,
         cluster_size: members.len(),
         state,

@@ -23,6 +23,10 @@ pub struct StateReport {
     pub log_damage: Option<String>,
     /// What the member had, and the state lacks.
     pub loss: Option<LogLoss>,
+    /// How the database and the WAL disagree, and which of them was used.
+    pub disagreement: Option<Disagreement>,
+    /// Keys of the v2 API that the member has and the result does not.
+    pub dropped_v2_keys: Vec<String>,
     /// The earlier point that was asked for.
     pub point: Option<ReachedPoint>,
     /// Why that point may not be the one that was meant.
@@ -61,6 +65,22 @@ pub enum DatabaseCheck {
     NewestRecords,
     /// Every record was compared, or the base is proved in another way.
     Complete,
+}
+
+/// A difference between a database and its WAL that is not damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are named for what they hold")]
+pub enum Disagreement {
+    /// `--force-new-cluster` dropped WAL entries that the database had applied. The database is used.
+    ForcedNewCluster { index: u64 },
+    /// The cause is unknown. The database is used, because a replay would lose writes.
+    DatabaseKept { only_in_database: u64, only_in_wal: u64 },
+    /// The database failed a check against the WAL, but every other state has fewer writes.
+    SuspectDatabaseKept,
+    /// A replay is used on request, although the database contradicts it.
+    WalPreferred,
+    /// A replay crosses `--force-new-cluster`, and no record of the database confirms the result.
+    UnconfirmedReplay { index: u64 },
 }
 
 /// What a member's log has added to its base.
@@ -118,12 +138,28 @@ impl StateReport {
         let earlier = self.point.map(|point| {
             format!("an earlier state: the member had come to revision {}", point.newest)
         });
-        salvaged.or(self.loss.map(|loss| loss.to_string())).or(earlier)
+        let disagreement = self.disagreement.filter(Disagreement::may_lack_writes);
+        let v2 = (!self.dropped_v2_keys.is_empty())
+            .then(|| format!("v2 API keys are not included: {}", self.dropped_v2_keys.len()));
+        salvaged
+            .or(self.loss.map(|loss| loss.to_string()))
+            .or(disagreement.map(|disagreement| disagreement.to_string()))
+            .or(earlier)
+            .or(v2)
     }
 
     /// Whether nothing is known to be missing, or in doubt.
     pub fn is_exact(&self) -> bool {
-        self.loss.is_none() && self.salvage.is_none()
+        self.loss.is_none()
+            && self.salvage.is_none()
+            && !self.disagreement.as_ref().is_some_and(Disagreement::may_lack_writes)
+    }
+}
+
+impl Disagreement {
+    /// Returns true if the state may lack writes that clients saw succeed.
+    pub fn may_lack_writes(&self) -> bool {
+        !matches!(self, Self::ForcedNewCluster { .. } | Self::DatabaseKept { only_in_wal: 0, .. })
     }
 }
 
@@ -159,6 +195,31 @@ impl fmt::Display for BaseOrigin {
             Self::Backup(name) => write!(f, "the backup {name}"),
             Self::OtherMember(path) => write!(f, "another member's database, {}", path.display()),
             Self::Salvage => f.write_str("what the pages of the damaged database still hold"),
+        }
+    }
+}
+
+impl fmt::Display for Disagreement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ForcedNewCluster { index } => write!(
+                f,
+                "etcd --force-new-cluster rewrote the WAL at entry {index}; the database is kept, because it has what etcd applied"
+            ),
+            Self::DatabaseKept { only_in_database, only_in_wal } => write!(
+                f,
+                "the database and the WAL disagree, and the database is kept (writes only in the database: {only_in_database}; only in a replay of the WAL: {only_in_wal})"
+            ),
+            Self::SuspectDatabaseKept => f.write_str(
+                "the database failed a check against the WAL and may lack writes, but is kept because every other state has fewer writes",
+            ),
+            Self::WalPreferred => f.write_str(
+                "the WAL was preferred to the database: writes that only the database has are dropped",
+            ),
+            Self::UnconfirmedReplay { index } => write!(
+                f,
+                "the replay crosses etcd --force-new-cluster at WAL entry {index} and cannot be verified: if etcd dropped applied entries there, they and later conditional writes are missing"
+            ),
         }
     }
 }

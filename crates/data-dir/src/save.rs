@@ -6,6 +6,7 @@ use crate::{
     member::StoppedMember,
     report::StateReport,
     search::{Search, Sources},
+    v2_keys::list_v2_keys,
 };
 use etcd_apply::{Applied, DatabaseFile, WriteError};
 use snapshot::{DigestRule, Existing, Finding, PartFile, Snapshot, Verified};
@@ -75,7 +76,9 @@ pub fn save_offline_to_file(
     interrupted: &dyn Fn() -> bool,
 ) -> Result<SavedOffline, OfflineError> {
     let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
-    let state = Search::new(member, &sources)?.find_state(on_finding)?;
+    let search = Search::new(member, &sources)?;
+    let mut state = search.find_state(on_finding)?;
+    state.report.dropped_v2_keys = list_v2_keys(member, search.log.as_ref());
     write_database(member, &state.applied, &mut &*file, path, interrupted)?;
     let built = Snapshot::of_file(path, file).map_err(OfflineError::Unsound)?;
     let digests = built.digests_with_trailer().map_err(OfflineError::Unsound)?;

@@ -2,8 +2,9 @@
 //!
 //! Bases are tried in the order of what they cost: the database, its previous commit, one that the leader has sent, nothing at
 //! all, backups, other members' databases. The first that leads to the end of the log is taken. Where the log has a hole and none
-//! does, it is the one that leads furthest.
+//! does, it is the one that leads furthest. `dispute` keeps a replay from replacing a database that has more writes.
 
+mod dispute;
 mod salvage;
 mod trial;
 
@@ -13,15 +14,16 @@ use crate::{
     log::MemberLog,
     member::{BackupSupply, StoppedMember, UseLog},
     point::HistoryPoint,
-    report::{BaseOrigin, DatabaseCheck, StateReport},
+    report::{BaseOrigin, DatabaseCheck, Disagreement, StateReport},
 };
 use bolt::Db;
+use dispute::IntactDatabase;
 use etcd_apply::{
     Applied, ApplyError, RaftLog, Salvaged, Witnesses, consistent_index, empty_database,
 };
 use etcd_raftfiles::wal::EndKind;
 use snapshot::{Depth, Finding, Snapshot, Verified, survey};
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 pub(crate) use trial::Unfit;
 use units::Revision;
 
@@ -52,6 +54,8 @@ pub(crate) struct Search<'a> {
     /// `None` if it is left out.
     pub(crate) log: Option<MemberLog<'a>>,
     witnesses: Witnesses<'a>,
+    /// The member's database, once it was tried and its pages were found intact.
+    intact: Cell<Option<IntactDatabase<'a>>>,
     salvaged: OnceCell<Salvaged<'a>>,
 }
 
@@ -80,8 +84,12 @@ impl Sources {
 
 impl FoundState<'_> {
     /// A state that leads further is better, and then one that knows more of the past.
-    fn rank(&self) -> (u64, i64) {
-        (self.reach, -self.applied.oldest_revision().unwrap_or(i64::MAX))
+    fn rank(&self) -> (u64, bool, i64) {
+        (self.reach, !self.is_unconfirmed(), -self.applied.oldest_revision().unwrap_or(i64::MAX))
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        matches!(self.report.disagreement, Some(Disagreement::UnconfirmedReplay { .. }))
     }
 }
 
@@ -103,6 +111,7 @@ impl<'a> Search<'a> {
             sources,
             log,
             witnesses: Witnesses::gather(sources.files.database_bytes()),
+            intact: Cell::new(None),
             salvaged: OnceCell::new(),
         })
     }
@@ -124,11 +133,17 @@ impl<'a> Search<'a> {
         let files = &self.sources.files;
         let mut progress =
             Progress { best: None, is_done: false, unfit: Vec::new(), has_enough_history };
-        self.try_base(&mut progress, BaseOrigin::Database, || match files.database {
+        let database = match files.database {
             None => Err(Unfit::Missing),
             Some(_) if files.is_running => Err(Unfit::InUse),
-            Some(_) => walk(Db::open(files.database_bytes())?, on_finding),
-        });
+            Some(_) => Db::open(files.database_bytes())
+                .map_err(Unfit::from)
+                .and_then(|db| walk(db, on_finding)),
+        };
+        let intact = database.as_ref().ok().copied();
+        self.try_base(&mut progress, BaseOrigin::Database, || database);
+        let is_suspect = progress.unfit.iter().any(|(_, why)| !matches!(why, Unfit::Point(_)));
+        self.intact.set(intact.map(|db| IntactDatabase { db, is_suspect }));
         // What keeps the log from being applied to a sound database is the same for any other base.
         if let Some((_, Unfit::Apply(source))) =
             progress.unfit.pop_if(|(_, why)| why.holds_for_any_base() && !self.member.salvage)
@@ -137,6 +152,7 @@ impl<'a> Search<'a> {
         }
         if let Some(log) = &self.log {
             self.try_other_bases(&mut progress, log);
+            self.fall_back_to_database(&mut progress)?;
         }
         let Progress { best, unfit, .. } = progress;
         // A sound database that merely does not reach back far enough is no news.
@@ -207,7 +223,7 @@ impl<'a> Search<'a> {
         if progress.is_done {
             return;
         }
-        match open().and_then(|base| self.continue_base(&origin, base)) {
+        match open().and_then(|base| self.continue_base(&origin, base, None)) {
             Ok(state) => {
                 progress.is_done = self.is_good_enough(&state, progress);
                 if progress.is_done
@@ -231,6 +247,7 @@ impl<'a> Search<'a> {
         reaches_end
             && !is_cut_out
             && !may_have_safer
+            && !state.is_unconfirmed()
             && (progress.has_enough_history)(&state.applied)
     }
 
@@ -257,9 +274,10 @@ impl<'a> Search<'a> {
         for name in names {
             let origin = BaseOrigin::Backup(name.clone());
             let tried = supply.fetch(&name).map_err(Unfit::Unavailable).and_then(|backup| {
-                let state = self.continue_base(&origin, backup.db())?;
-                let is_short =
-                    self.log.as_ref().is_some_and(|log| state.reach < log.newest_index());
+                let state = self.continue_base(&origin, backup.db(), None)?;
+                // An older backup cannot do better in either case.
+                let is_short = state.is_unconfirmed()
+                    || self.log.as_ref().is_some_and(|log| state.reach < log.newest_index());
                 Ok((state.reach, is_short || self.is_good_enough(&state, progress), backup))
             });
             let is_last = match tried {
@@ -270,7 +288,10 @@ impl<'a> Search<'a> {
                     is_last
                 }
                 Err(why) => {
-                    let is_too_old = matches!(why, Unfit::Apply(ApplyError::MissingEntries { .. }));
+                    let is_too_old = matches!(
+                        why,
+                        Unfit::Apply(ApplyError::MissingEntries { .. }) | Unfit::Forced { .. }
+                    );
                     unfit += usize::from(!matches!(
                         why,
                         Unfit::Point(_) | Unfit::Apply(ApplyError::LogBehindDatabase { .. })

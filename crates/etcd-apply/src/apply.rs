@@ -45,7 +45,10 @@ pub fn apply<'a>(
 }
 
 /// The revision of the store in a database: that of its last record, or of its last compaction if that is greater.
-pub(crate) fn read_revision(db: &Db<'_>) -> Result<i64, ReadError> {
+///
+/// # Errors
+/// When the database is damaged.
+pub fn read_revision(db: &Db<'_>) -> Result<i64, ReadError> {
     let newest = Change::newest_in(db)?.map_or(1, |newest| newest.revision());
     Ok(newest.max(Meta::of(db)?.compact_revision().unwrap_or(1)))
 }

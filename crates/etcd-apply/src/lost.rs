@@ -19,6 +19,7 @@ use crate::apply::{StateMachine, read_revision};
 use crate::change::Change;
 use crate::compare::Mismatch;
 use crate::error::ApplyError;
+use crate::forced::last_forced_entry;
 use crate::request::{Op, Request};
 
 /// The values of so many revisions are looked for in the log. A disk loses the writes of its last seconds.
@@ -39,10 +40,31 @@ pub fn check_newest_records<'a>(
     let meta = Meta::of(db)?;
     let consistent_index = meta.consistent_index.unwrap_or(0);
     let (past, later) = (log.up_to(consistent_index), log.after(consistent_index));
-    let found = match find_lost_write(db, &meta, &past, &later) {
-        Ok(None) => find_altered_value(db, &meta, &past),
-        found => found,
+    let check = |past: &Entries<'a>, is_forked| {
+        certain(match find_lost_write(db, &meta, past, &later, is_forked) {
+            Ok(None) => find_altered_value(db, &meta, past),
+            found => found,
+        })
     };
+    let Some(mismatch) = check(&past, false)? else { return Ok(None) };
+    // Only the entries after `--force-new-cluster` say what is in the database.
+    last_forced_entry(&past).map_or(Ok(Some(mismatch)), |forced| check(&past.after(forced), true))
+}
+
+/// Looks for lost writes at the end of a database that is known to have writes that its WAL lacks.
+///
+/// # Errors
+/// When the database is damaged.
+pub fn check_end_after_fork<'a>(
+    db: &Db<'a>,
+    log: &Entries<'a>,
+) -> Result<Option<Mismatch>, ReadError> {
+    let meta = Meta::of(db)?;
+    let index = meta.consistent_index.unwrap_or(0);
+    certain(find_lost_write(db, &meta, &log.up_to(index), &log.after(index), true))
+}
+
+fn certain(found: Result<Option<Mismatch>, ApplyError>) -> Result<Option<Mismatch>, ReadError> {
     match found {
         Err(ApplyError::Read(error)) => Err(error),
         // What cannot be applied with certainty proves nothing.
@@ -93,8 +115,13 @@ fn find_lost_write<'a>(
     meta: &Meta,
     past: &Entries<'a>,
     later: &Entries<'a>,
+    is_forked: bool,
 ) -> Result<Option<Mismatch>, ApplyError> {
-    let Some(last_write) = find_last_known_write(db, meta, past, later)? else { return Ok(None) };
+    let last_write = find_last_known_write(db, meta, past, later)?;
+    // After a fork, a record that no entry has made is not necessarily older than the log.
+    let Some(last_write) = last_write.filter(|index| *index > 0 || !is_forked) else {
+        return Ok(None);
+    };
     let rest = past.after(last_write);
     // Alarms and permissions make etcd refuse writes, and the database only tells of those at its end.
     let changes_rules = |request: &Request<'_>| {

@@ -52,6 +52,11 @@ impl<'a> Witnesses<'a> {
         }
     }
 
+    /// Returns true if the replay has made some of these records, and does not contradict them.
+    pub fn confirm(&self) -> bool {
+        self.agreeing > 0 && !self.contradict()
+    }
+
     /// Whether the replay had another history. A few may differ all the same, as a torn page can hold a mixture.
     pub fn contradict(&self) -> bool {
         self.differing > self.agreeing / 10

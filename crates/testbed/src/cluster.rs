@@ -298,6 +298,14 @@ impl Cluster {
         self.wait_until_healthy(index);
     }
 
+    /// Starts one member with `--force-new-cluster`; returns when it serves alone.
+    #[track_caller]
+    pub fn force_new_cluster(&mut self, index: usize) {
+        self.settings.flags.push("--force-new-cluster".to_owned());
+        self.start(index);
+        self.settings.flags.pop();
+    }
+
     /// Sends SIGTERM and waits: the member writes everything to its disk first.
     pub fn stop(&mut self, index: usize) {
         let process = self.members[index].process.take();

@@ -52,6 +52,15 @@ impl Workload {
         self.send("kv/put", &json!({"key": encode(key), "value": encode(value)}));
     }
 
+    /// Puts as Kubernetes does: only if the key still has the revision that was read.
+    pub fn update(&mut self, key: &str, value: &[u8]) {
+        let key = encode(key);
+        let read = number(&self.ask("kv/range", &json!({"key": key}))["kvs"][0]["mod_revision"]);
+        let compare = json!({"key": key, "target": "MOD", "mod_revision": read});
+        let put = json!({"request_put": {"key": key, "value": encode(value)}});
+        self.send("kv/txn", &json!({"compare": [compare], "success": [put]}));
+    }
+
     /// Deletes the keys from `key` up to `end`; just the one if that is empty.
     pub fn delete(&mut self, key: &str, end: &str) {
         self.send("kv/deleterange", &json!({"key": encode(key), "range_end": encode(end)}));

@@ -9,10 +9,13 @@
 //!
 //! A folder without `exchange.json` has changed nothing, and one without `new` is complete. To undo a repair is one more
 //! exchange, whose new files are the old ones of that repair.
+//!
+//! etcd may start on half an exchange. If any file of the member has changed since step 3, the exchange is never completed:
+//! `new` is renamed to `abandoned`.
 
-use super::RepairError;
+use super::{RepairError, fingerprint::Fingerprint};
 use crate::{
-    files::{MemberFiles, list_names, unless_absent},
+    files::{MemberFiles, list_names, modified_at, unless_absent},
     member::StoppedMember,
 };
 use etcd_raftfiles::{snap::SnapName, wal::SegmentName};
@@ -24,9 +27,11 @@ use std::{
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown, symlink},
     path::{Path, PathBuf},
 };
+use units::Revision;
 
 const FOLDER_PREFIX: &str = "lifeboat-repair-";
 const RECORD: &str = "exchange.json";
+const ABANDONED: &str = "abandoned";
 const RECORD_FORMAT: u32 = 1;
 
 /// A file of a member, by its folder and its name.
@@ -49,12 +54,27 @@ pub(super) struct ExchangeRecord {
     wal_dir: Option<PathBuf>,
     old: Vec<MemberFile>,
     new: Vec<MemberFile>,
+    /// The revision that a repair gave the member. Earlier releases did not record it.
+    pub(super) revision: Option<Revision>,
+    /// Every file that the member had before, and the new ones. Earlier releases did not record them.
+    fingerprints: Option<Vec<Fingerprint>>,
+}
+
+/// An interrupted repair or undo that must not be completed.
+#[derive(Clone, Debug)]
+pub struct OutdatedRepair {
+    /// Its directory.
+    pub folder: PathBuf,
+    /// A file of the member that has changed since the interruption.
+    pub changed: PathBuf,
 }
 
 /// The folders of a stopped member, which no other repair is at work on.
 pub(super) struct Folders<'f> {
     member: &'f StoppedMember,
     aside_dir: Option<&'f Path>,
+    /// Where the replaced files are, if taking the lock has completed an interrupted undo.
+    pub(super) completed_undo: Option<PathBuf>,
     _lock: File,
 }
 
@@ -127,8 +147,53 @@ impl ExchangeRecord {
         }
     }
 
-    fn member(&self, data_dir: &Path) -> StoppedMember {
+    pub(super) fn member(&self, data_dir: &Path) -> StoppedMember {
         StoppedMember::new(data_dir, self.wal_dir.clone())
+    }
+
+    pub(super) fn replaces_log(&self) -> bool {
+        self.new.iter().any(|file| matches!(file, MemberFile::Wal(_)))
+    }
+
+    /// Returns a file of the member that is neither as it was before this exchange nor as the
+    /// exchange leaves it.
+    pub(super) fn find_changed_file(
+        &self,
+        data_dir: &Path,
+    ) -> Result<Option<PathBuf>, RepairError> {
+        let (member, folder) = (self.member(data_dir), folder_of(data_dir, self.number));
+        let recorded_at = modified_at(&folder.join(RECORD));
+        let present = MemberFile::list(&member, true)?;
+        for file in &present {
+            let path = file.path_in(&member);
+            let is_unchanged = match &self.fingerprints {
+                Some(known) => known.contains(&Fingerprint::read(file, &path)?),
+                None => modified_at(&path) <= recorded_at,
+            };
+            if !is_unchanged {
+                return Ok(Some(path));
+            }
+        }
+        let may_be_absent = |file: &MemberFile| {
+            if self.new.contains(file) {
+                file.path_below(&folder, "new").exists()
+            } else {
+                self.old.contains(file)
+            }
+        };
+        let known = self.fingerprints.iter().flatten().map(|known| &known.file).chain(&self.new);
+        let mut missing = known.filter(|file| !present.contains(file) && !may_be_absent(file));
+        Ok(missing.next().map(|file| file.path_in(&member)))
+    }
+
+    /// Returns true if completing this exchange would still move or remove a file.
+    fn is_pending(&self, data_dir: &Path, folder: &Path) -> bool {
+        let member = self.member(data_dir);
+        self.new.iter().any(|file| file.path_below(folder, "new").exists())
+            || self
+                .old
+                .iter()
+                .any(|file| !self.new.contains(file) && file.path_in(&member).exists())
     }
 
     /// Moves the new files in, the database last, and removes the rest of the old ones. It can be run again after any stop.
@@ -164,13 +229,23 @@ impl<'f> Folders<'f> {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(RepairError::Busy { path: member.data_dir.clone() });
         }
-        let folders = Self { member, aside_dir, _lock: lock };
+        let mut folders = Self { member, aside_dir, completed_undo: None, _lock: lock };
         let last = folders.folder_of(folders.last_number()?);
         if last.join("new").exists() {
             refuse_if_open(member)?;
+            let is_outdated = find_outdated(&member.data_dir)?.is_some();
             match (ExchangeRecord::read(&last)?, dry_run) {
+                (Some(_), true) if is_outdated => {}
+                (Some(_), false) if is_outdated => {
+                    fs::rename(last.join("new"), last.join(ABANDONED))
+                        .and_then(|()| durable::sync_folder(&last))
+                        .map_err(io_error("abandon", &last))?;
+                }
                 (Some(_), true) => return Err(RepairError::Unfinished { path: last }),
-                (Some(record), false) => record.complete(&member.data_dir, &last)?,
+                (Some(record), false) => {
+                    record.complete(&member.data_dir, &last)?;
+                    folders.completed_undo = record.undoes.map(|_| last.join("old"));
+                }
                 (None, true) => {}
                 (None, false) => discard(&last).map_err(io_error("remove", &last))?,
             }
@@ -191,6 +266,7 @@ impl<'f> Folders<'f> {
         let mut number = self.last_number()?;
         while let Some(record) = ExchangeRecord::read(&self.folder_of(number))? {
             match record.undoes.filter(|undone| (1..number).contains(undone)) {
+                Some(_) if self.is_incomplete(number) => number -= 1,
                 Some(undone) => number = undone - 1,
                 None => return Ok(record),
             }
@@ -227,24 +303,50 @@ impl<'f> Folders<'f> {
         Ok(Room::of(&needs)?)
     }
 
+    fn is_incomplete(&self, number: u32) -> bool {
+        ["new", ABANDONED].iter().any(|name| self.folder_of(number).join(name).exists())
+    }
+
     fn folder_of(&self, number: u32) -> PathBuf {
-        self.member.data_dir.join(format!("{FOLDER_PREFIX}{number}"))
+        folder_of(&self.member.data_dir, number)
     }
 
     fn last_number(&self) -> Result<u32, RepairError> {
-        let names = list_names::<String>(&self.member.data_dir)?;
-        Ok(names
-            .iter()
-            .filter_map(|name| name.strip_prefix(FOLDER_PREFIX)?.parse::<u16>().ok())
-            .max()
-            .map_or(0, u32::from))
+        last_number(&self.member.data_dir)
     }
+}
+
+fn folder_of(data_dir: &Path, number: u32) -> PathBuf {
+    data_dir.join(format!("{FOLDER_PREFIX}{number}"))
+}
+
+fn last_number(data_dir: &Path) -> Result<u32, RepairError> {
+    let names = list_names::<String>(data_dir)?;
+    Ok(names
+        .iter()
+        .filter_map(|name| name.strip_prefix(FOLDER_PREFIX)?.parse::<u16>().ok())
+        .max()
+        .map_or(0, u32::from))
+}
+
+/// Returns the last exchange if it was interrupted and the member's files have changed since.
+pub(super) fn find_outdated(data_dir: &Path) -> Result<Option<OutdatedRepair>, RepairError> {
+    let folder = folder_of(data_dir, last_number(data_dir)?);
+    if !folder.join("new").exists() {
+        return Ok(None);
+    }
+    let record = ExchangeRecord::read(&folder)?;
+    let Some(record) = record.filter(|record| record.is_pending(data_dir, &folder)) else {
+        return Ok(None);
+    };
+    Ok(record.find_changed_file(data_dir)?.map(|changed| OutdatedRepair { folder, changed }))
 }
 
 impl<'f> Exchange<'f> {
     pub(super) fn begin(
         folders: &'f Folders<'f>,
         old: Vec<MemberFile>,
+        revision: Option<Revision>,
     ) -> Result<Self, RepairError> {
         let number = folders.last_number()? + 1;
         let folder = folders.folder_of(number);
@@ -273,6 +375,8 @@ impl<'f> Exchange<'f> {
             wal_dir,
             old,
             new: Vec::new(),
+            revision,
+            fingerprints: None,
         };
         let exchange = Self { folders, record, folder };
         let made =
@@ -291,8 +395,10 @@ impl<'f> Exchange<'f> {
     ) -> Result<(), RepairError> {
         let member = repair.member(&folders.member.data_dir);
         let held = MemberFiles::open_stopped(&member)?;
-        let with_log = repair.new.iter().any(|file| matches!(file, MemberFile::Wal(_)));
-        let mut exchange = Self::begin(folders, MemberFile::list(&member, with_log)?)?;
+        let replaced = MemberFile::list(&member, repair.replaces_log())?;
+        let mut exchange = Self::begin(folders, replaced, None)?;
+        // This makes the folder readable as a data directory. A file system without links loses only that.
+        let _ = symlink("old", exchange.folder.join("member"));
         (exchange.record.undoes, exchange.record.wal_dir) = (Some(repair.number), member.wal_dir);
         for file in &repair.old {
             let kept = file.path_below(&folders.folder_of(repair.number), "old");
@@ -328,17 +434,24 @@ impl<'f> Exchange<'f> {
         Ok((path, created))
     }
 
-    /// Makes the new files and a second name of the old ones durable.
-    pub(super) fn keep_old_files(&self) -> Result<(), RepairError> {
+    /// Makes the new files and a second name of the old ones durable, and notes their contents.
+    pub(super) fn keep_old_files(&mut self) -> Result<(), RepairError> {
         let member = self.record.member(&self.folders.member.data_dir);
         for file in &self.record.old {
             let path = file.path_in(&member);
             link_or_copy(&path, &file.path_below(&self.folder, "old"))
                 .map_err(io_error("set aside", &path))?;
         }
-        for path in self.record.new.iter().map(|file| file.path_below(&self.folder, "new")) {
-            sync_file(&path).map_err(io_error("write", &path))?;
+        let mut fingerprints = Vec::new();
+        for file in &MemberFile::list(&member, true)? {
+            fingerprints.push(Fingerprint::read(file, &file.path_in(&member))?);
         }
+        for file in &self.record.new {
+            let path = file.path_below(&self.folder, "new");
+            sync_file(&path).map_err(io_error("write", &path))?;
+            fingerprints.push(Fingerprint::read(file, &path)?);
+        }
+        self.record.fingerprints = Some(fingerprints);
         Ok(())
     }
 

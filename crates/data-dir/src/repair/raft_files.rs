@@ -56,6 +56,8 @@ pub(super) struct NewLog<'a> {
     state: HardState,
     /// The records of raft snapshots, each with its file if that is there.
     snapshots: Vec<(WalSnapshot, Option<Vec<u8>>)>,
+    /// Whether etcd starts from a new raft snapshot, whose v2 store has only the member.
+    pub(super) resets_v2_store: bool,
 }
 
 impl<'a> NewLog<'a> {
@@ -88,7 +90,9 @@ impl<'a> NewLog<'a> {
             .filter(|snapshot| entries.term_of(snapshot.index) == Some(snapshot.term));
         let mut snapshots: Vec<_> =
             kept.map(|snapshot| (snapshot.clone(), read_snap_file(member, snapshot))).collect();
-        if entries.first_index() != Some(1) && snapshots.iter().all(|(_, file)| file.is_none()) {
+        let resets_v2_store =
+            entries.first_index() != Some(1) && snapshots.iter().all(|(_, file)| file.is_none());
+        if resets_v2_store {
             let voter = Member { is_learner: false, ..own.clone() };
             let cluster = RestoredCluster::new(vec![voter])
                 .map_err(|_| RepairError::NotAMember { id: own.id })?;
@@ -104,6 +108,7 @@ impl<'a> NewLog<'a> {
             entries,
             state: HardState { term, vote: 0, commit: index },
             snapshots,
+            resets_v2_store,
         })
     }
 

@@ -1,17 +1,19 @@
 //! One base, tried: does the log continue it, does it agree with the log, and how far does it lead?
 
-use super::{FoundState, Search};
+use super::{FoundState, Search, dispute::ReplayEvidence};
 use crate::{
     clock::Clock,
     log::MemberLog,
     member::UseLog,
     point::{HistoryPoint, PointError},
-    report::{BaseOrigin, DatabaseCheck, LogLoss, ReachedPoint, Replayed, StateReport},
+    report::{
+        BaseOrigin, DatabaseCheck, Disagreement, LogLoss, ReachedPoint, Replayed, StateReport,
+    },
 };
 use bolt::{BoltError, Db};
 use etcd_apply::{
-    ApplyError, Change, Comparison, Mismatch, RaftLog, apply, check_newest_records,
-    compare_with_replay, consistent_index, empty_database,
+    ApplyError, Comparison, Mismatch, RaftLog, apply, check_end_after_fork, check_newest_records,
+    compare_with_replay, consistent_index, empty_database, ends_in_dropped_entry, read_revision,
 };
 use etcd_raftfiles::wal::Entries;
 use units::Revision;
@@ -47,6 +49,14 @@ pub(crate) enum Unfit {
         "the log has not led to it: it is of the time before the cluster was restored or made anew"
     )]
     OtherLife,
+    #[error("it lacks writes that the intact database has")]
+    FewerWrites,
+    #[error(
+        "etcd --force-new-cluster rewrote the WAL at entry {index}, and a replay across that entry does not match the records in the database"
+    )]
+    Forced { index: u64 },
+    #[error("it disagrees with the WAL, which is preferred")]
+    Overruled,
     #[error("{0}")]
     Unavailable(String),
     #[error(transparent)]
@@ -72,19 +82,27 @@ impl Unfit {
 }
 
 impl<'a> Search<'a> {
-    /// Applies the log to a base whose pages are sound.
+    /// Applies the log to a base whose pages are sound. `known` is a disagreement with the log that
+    /// was already decided in favour of this base, which is then not checked again.
     pub(super) fn continue_base<'b>(
         &self,
         origin: &BaseOrigin,
         base: Db<'b>,
+        known: Option<Disagreement>,
     ) -> Result<FoundState<'b>, Unfit>
     where
         'a: 'b,
     {
-        let stretch =
-            self.log.as_ref().map(|log| find_stretch(log, origin, &base)).transpose()?.flatten();
-        let check = self.check_base(origin, base, stretch)?;
-        if check != DatabaseCheck::Complete && !matches!(origin, BaseOrigin::Backup(_)) {
+        let mut report = StateReport { base: origin.clone(), ..StateReport::default() };
+        let stretch = match &self.log {
+            Some(log) => find_stretch(log, &base, &mut report)?,
+            None => None,
+        };
+        match known {
+            Some(_) => report.disagreement = known,
+            None => report.check = self.check_base(base, stretch, &mut report)?,
+        }
+        if report.check != DatabaseCheck::Complete && !matches!(origin, BaseOrigin::Backup(_)) {
             self.check_values(&base)?;
         }
         let index = consistent_index(&base)?;
@@ -92,19 +110,28 @@ impl<'a> Search<'a> {
             UseLog::Committed => stretch.entries.after(index).up_to(stretch.commit),
             _ => stretch.entries.after(index),
         });
-        let mut witnesses = self.witnesses.clone();
-        let applied = apply(&base, entries, &mut |_, changes| {
-            changes.iter().for_each(|change| witnesses.hear(change));
-        })?;
-        if *origin != BaseOrigin::Database && witnesses.contradict() {
-            return Err(Unfit::OtherHistory);
-        }
-        let report = StateReport { base: origin.clone(), check, ..StateReport::default() };
-        let reach = stretch.map_or(index, RaftLog::last_index);
+        let mut evidence =
+            ReplayEvidence::new(self, read_revision(&base).map_err(ApplyError::from)?);
+        let applied = apply(&base, entries, &mut |entry, changes| evidence.add(entry, changes))?;
+        let reach = stretch.map_or(index, RaftLog::last_index).max(index);
         let mut state = FoundState { applied, report, stretch: stretch.cloned(), reach };
+        let verdict = match origin {
+            BaseOrigin::Database => Ok(None),
+            _ => self.judge_replay(&state.applied, &evidence),
+        };
+        if let Ok(Some(disagreement)) = verdict {
+            state.report.disagreement = Some(disagreement);
+        }
         state.report.loss = self.measure_loss(&state)?;
-        if let Some(point) = &self.member.at {
-            self.rewind(&mut state, point)?;
+        let rewound = self.member.at.as_ref().map(|point| self.rewind(&mut state, point));
+        match (&mut state.report.point, verdict) {
+            // Up to `--force-new-cluster`, the WAL has what etcd applied.
+            (Some(point), _) if evidence.precedes_force(state.applied.revision) => {
+                let in_pages = self.witnesses.newest_revision().unwrap_or(0);
+                point.newest = point.newest.max(Revision(in_pages));
+                state.report.disagreement = None;
+            }
+            (_, verdict) => verdict.and(rewound.transpose()).map(drop)?,
         }
         state.report.revision = Revision(state.applied.revision);
         let replayed = |log: &MemberLog<'_>| {
@@ -117,26 +144,34 @@ impl<'a> Search<'a> {
     /// Holds a base against the log: silent damage is the worst, and a backup may be of another life of the cluster.
     fn check_base(
         &self,
-        origin: &BaseOrigin,
         base: Db<'_>,
         stretch: Option<&RaftLog<'_>>,
+        report: &mut StateReport,
     ) -> Result<DatabaseCheck, Unfit> {
-        let is_proved = matches!(origin, BaseOrigin::Empty | BaseOrigin::Backup(_));
-        if !is_proved && self.compare_with_older_state(base)? {
+        let is_proved = matches!(report.base, BaseOrigin::Empty | BaseOrigin::Backup(_));
+        if !is_proved
+            && report.disagreement.is_none()
+            && self.compare_with_older_state(base, report)?
+        {
             return Ok(DatabaseCheck::Complete);
         }
         let Some(stretch) = stretch else {
             // The disk has lost the end of the log, so it may have lost pages of the tree, and only the file itself can show that.
-            let in_tree =
-                Change::newest_in(&base).map_err(ApplyError::from)?.map(|newest| newest.revision());
-            let lost = self
-                .witnesses
-                .newest_revision()
-                .filter(|newest| self.log.is_some() && Some(*newest) > in_tree);
+            let in_tree = read_revision(&base).map_err(ApplyError::from)?;
+            let lost = self.witnesses.newest_revision().filter(|newest| {
+                self.log.is_some() && *newest > in_tree && report.disagreement.is_none()
+            });
             return lost
                 .map_or(Ok(DatabaseCheck::None), |revision| Err(Unfit::Outdated { revision }));
         };
-        match check_newest_records(&base, &stretch.entries).map_err(ApplyError::from)? {
+        let mismatch = match report.disagreement {
+            // Nothing shows where they parted, so the database may have any value that the log lacks.
+            Some(Disagreement::DatabaseKept { .. }) => {
+                check_end_after_fork(&base, &stretch.entries)
+            }
+            _ => check_newest_records(&base, &stretch.entries),
+        };
+        match mismatch.map_err(ApplyError::from)? {
             Some(_) if is_proved => Err(Unfit::OtherLife),
             Some(mismatch) => Err(Unfit::Differs(mismatch)),
             None if is_proved => Ok(DatabaseCheck::Complete),
@@ -145,7 +180,11 @@ impl<'a> Search<'a> {
     }
 
     /// Says whether every record could be compared with what the log makes of nothing, or of a backup that was named.
-    fn compare_with_older_state(&self, db: Db<'_>) -> Result<bool, Unfit> {
+    fn compare_with_older_state(
+        &self,
+        db: Db<'_>,
+        report: &mut StateReport,
+    ) -> Result<bool, Unfit> {
         let index = consistent_index(&db)?;
         for stretch in self.log.iter().flat_map(|log| &log.stretches) {
             let backups = self.member.bases.iter().map(|base| base.db());
@@ -153,15 +192,16 @@ impl<'a> Search<'a> {
                 .filter(|base| consistent_index(base).is_ok_and(|end| (1..=index).contains(&end)));
             for older in stretch.begins_with_cluster.then(empty_database).into_iter().chain(backups)
             {
-                match stretch
-                    .continue_database(&older)
-                    .and_then(|entries| compare_with_replay(&db, &older, &entries))
-                {
-                    Ok(Comparison::Differs(mismatch)) => return Err(Unfit::Differs(mismatch)),
+                // What cannot be applied with certainty proves nothing.
+                let Ok(entries) = stretch.continue_database(&older) else { continue };
+                let mismatch = match compare_with_replay(&db, &older, &entries) {
                     Ok(Comparison::Same) if stretch.last_index() >= index => return Ok(true),
-                    // What cannot be applied with certainty proves nothing.
-                    _ => {}
-                }
+                    Ok(Comparison::Differs(mismatch)) => Some(mismatch),
+                    // A backup with another history is the wrong backup, and says nothing about the database.
+                    Ok(Comparison::OtherHistory) if consistent_index(&older)? == 0 => None,
+                    _ => continue,
+                };
+                report.disagreement = self.settle_mismatch(db, older, entries, mismatch)?;
             }
         }
         Ok(false)
@@ -176,6 +216,7 @@ impl<'a> Search<'a> {
         let in_pages = self
             .witnesses
             .newest_revision()
+            .filter(|_| state.report.disagreement != Some(Disagreement::WalPreferred))
             .map_or(0, |newest| Revision(newest).writes_since(revision));
         let left_out = state.reach - state.applied.consistent_index;
         let entries =
@@ -215,15 +256,27 @@ impl<'a> Search<'a> {
 /// is lost.
 fn find_stretch<'l, 'a>(
     log: &'l MemberLog<'a>,
-    origin: &BaseOrigin,
     base: &Db<'_>,
+    report: &mut StateReport,
 ) -> Result<Option<&'l RaftLog<'a>>, Unfit> {
+    let origin = &report.base;
     if matches!(origin, BaseOrigin::Backup(_)) && consistent_index(base)? == 0 {
         return Err(Unfit::Detached);
     }
     let mut reason = None;
     for stretch in &log.stretches {
-        match stretch.continue_database(base) {
+        let continued = stretch.continue_database(base);
+        // After `--force-new-cluster`, etcd skips new entries up to the database's index, whatever their term.
+        if matches!(
+            continued,
+            Err(ApplyError::OtherTerm { .. } | ApplyError::LogBehindDatabase { .. })
+        ) && matches!(origin, BaseOrigin::Database | BaseOrigin::PreviousCommit)
+            && let Ok(Some(index)) = ends_in_dropped_entry(base, &stretch.entries)
+        {
+            report.disagreement = Some(Disagreement::ForcedNewCluster { index });
+            return Ok(Some(stretch));
+        }
+        match continued {
             // etcd makes an empty database where it finds none, which only the cluster's first entry continues.
             Ok(_) if consistent_index(base)? == 0 && !stretch.begins_with_cluster => {
                 reason = Some(Unfit::Restored);

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod disagreements;
 mod history;
 mod power_cuts;
 mod repairs;

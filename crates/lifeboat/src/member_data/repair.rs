@@ -5,8 +5,11 @@ use crate::{
     output::{self, Format, humanize_bytes},
     report::Failure,
 };
-use data_dir::repair::{RepairOptions, RepairPlan, repair, undo_repair};
-use std::path::{Path, PathBuf};
+use data_dir::repair::{
+    LaterWrites, OutdatedRepair, RepairOptions, RepairPlan, UndoReport, find_outdated_repair,
+    repair, undo_repair,
+};
+use std::path::PathBuf;
 use units::Revision;
 
 /// Make an etcd that does not start run again, from what its own disk still knows
@@ -44,6 +47,10 @@ pub(crate) struct RepairArgs {
     #[arg(long, value_name = "DIR")]
     aside_dir: Option<PathBuf>,
 
+    /// If the database and the WAL disagree, use a replay of the WAL even though it drops writes that only the database has
+    #[arg(long, conflicts_with = "undo")]
+    prefer_wal: bool,
+
     /// Put back the files that the last repair has set aside; those in their place are kept in turn
     #[arg(long, conflicts_with_all = ["at", "salvage", "bases", "other_members"])]
     undo: bool,
@@ -73,12 +80,16 @@ struct RepairJson<'a> {
 
 impl RepairArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let member = self.state.choose_state(&self.data_dir, self.wal_dir.clone());
+        let mut member = self.state.choose_state(&self.data_dir, self.wal_dir.clone());
+        member.prefer_wal = self.prefer_wal;
         let (aside_dir, dry_run) = (self.aside_dir.as_deref(), self.dry_run);
+        if let Some(outdated) = find_outdated_repair(&member)? {
+            report_outdated(&outdated);
+        }
         if self.undo {
-            return output::print_result(
-                &self.render_undo(context, &undo_repair(&member, aside_dir, dry_run)?),
-            );
+            let undone = undo_repair(&member, aside_dir, dry_run)?;
+            undone.later_writes.iter().for_each(report_later_writes);
+            return output::print_result(&self.render_undo(context, &undone));
         }
         let spool = self.aside_dir.clone().unwrap_or_else(std::env::temp_dir);
         let member = self.repository.add_to(member, &self.state.bases, &spool)?;
@@ -99,12 +110,20 @@ impl RepairArgs {
         let (dir, kept_in, revision) =
             (self.data_dir.display(), plan.kept_in.display(), plan.state.revision);
         let member = format!("member {} ({}) in {dir}", plan.member.name, plan.member.id);
+        if plan.database_bytes.is_none() && !plan.state.is_exact() {
+            return format!(
+                "Nothing was changed: {member} keeps its database, at revision {revision}. See the warning above.\n"
+            );
+        }
         if plan.database_bytes.is_none() {
             return format!(
                 "Nothing to repair: {member} is sound, at revision {revision}.\nIf etcd does not start, look at its flags, its certificates and the free room of its disk.\n"
             );
         }
         let state = match (plan.state.is_exact(), plan.state.point) {
+            (true, None) if !plan.state.dropped_v2_keys.is_empty() => {
+                format!("revision {revision}, with every v3 write in its WAL, WITHOUT its v2 keys")
+            }
             (true, None) => format!("revision {revision}, with every write that its log has"),
             (true, Some(_)) => format!("revision {revision}, as it was then"),
             (false, _) => format!("revision {revision}, WITHOUT what the warnings name"),
@@ -143,12 +162,14 @@ impl RepairArgs {
         })
     }
 
-    fn render_undo(&self, context: &CommandContext, kept_in: &Path) -> String {
-        let (dir, kept_in) = (self.data_dir.display(), kept_in.display().to_string());
+    fn render_undo(&self, context: &CommandContext, undone: &UndoReport) -> String {
+        let (dir, kept_in) = (self.data_dir.display(), undone.kept_in.display().to_string());
         match (context.format, self.dry_run) {
-            (Format::Json, dry_run) => output::to_json_line(
-                &serde_json::json!({"outcome": if dry_run { "planned" } else { "undone" }, "keptIn": kept_in}),
-            ),
+            (Format::Json, dry_run) => output::to_json_line(&serde_json::json!({
+                "outcome": if dry_run { "planned" } else { "undone" },
+                "keptIn": kept_in,
+                "laterWrites": undone.later_writes.is_some(),
+            })),
             (_, true) => format!(
                 "Would undo the last repair of {dir}, and keep its files in {kept_in}. Nothing was changed.\n"
             ),
@@ -159,9 +180,38 @@ impl RepairArgs {
     }
 }
 
+fn report_outdated(OutdatedRepair { folder, changed }: &OutdatedRepair) {
+    stderr_line!(
+        "warning: the interrupted repair in {} is not completed, because {} has changed since; the files from before that repair are in {}",
+        folder.display(),
+        changed.display(),
+        folder.join("old").display()
+    );
+}
+
+fn report_later_writes(LaterWrites { repaired_at, reached, source }: &LaterWrites) {
+    let revisions = match (repaired_at, reached) {
+        (Some(from), Some(to)) => format!(", from revision {from} to {to}"),
+        (None, Some(to)) => format!(", up to revision {to}"),
+        (_, None) => String::new(),
+    };
+    let wal_dir = source.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", dir.display()));
+    stderr_line!(
+        "warning: etcd has run since the repair{revisions}; the undo removes its writes from the database\n\
+         help: after the undo, save them with `lifeboat snapshot save later.db --data-dir {}{}`",
+        source.data_dir.display(),
+        wal_dir.unwrap_or_default()
+    );
+}
+
 fn report_plan(plan: &RepairPlan) {
     plan.snapshot_fault.iter().for_each(|fault| stderr_line!("warning: {fault}"));
     report_state(&plan.state);
+    if plan.resets_v2_store && plan.state.dropped_v2_keys.is_empty() {
+        stderr_line!(
+            "note: the new raft snapshot has no v2 API keys; none were found in the readable files"
+        );
+    }
     if let Some(database) = plan.database_bytes.map(humanize_bytes) {
         match plan.log_bytes.map(humanize_bytes) {
             Some(log) => stderr_line!(

@@ -1,8 +1,10 @@
 //! What a state was made of and what may be missing in it, for people and as JSON.
 
 use super::salvage::{SalvageJson, report_salvage};
-use crate::commands::findings::print_finding;
-use data_dir::{BaseOrigin, DatabaseCheck, GUESSED_TTL_SECONDS, Replayed, StateReport, TimeBounds};
+use crate::{commands::findings::print_finding, control_characters::escape_bytes};
+use data_dir::{
+    BaseOrigin, DatabaseCheck, Disagreement, GUESSED_TTL_SECONDS, Replayed, StateReport, TimeBounds,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 use snapshot::Finding;
@@ -20,6 +22,18 @@ pub(crate) fn print_first_findings() -> impl FnMut(Finding) {
 pub(crate) fn report_state(report: &StateReport) {
     report.passed_over.iter().for_each(|why| stderr_line!("warning: passed over {why}"));
     report.log_damage.iter().for_each(|damage| stderr_line!("warning: {damage}"));
+    match report.disagreement {
+        None => {}
+        Some(forced @ Disagreement::ForcedNewCluster { .. }) => info_line!("note: {forced}"),
+        Some(
+            kept @ (Disagreement::DatabaseKept { only_in_wal: 1.., .. }
+            | Disagreement::SuspectDatabaseKept),
+        ) => stderr_line!(
+            "warning: {kept}\nhelp: `lifeboat repair DIR --prefer-wal` replaces the database with the replay"
+        ),
+        Some(other) => stderr_line!("warning: {other}"),
+    }
+    report_v2_keys(&report.dropped_v2_keys);
     info_line!("the data are made of {}", report.base);
     match (&report.replayed, &report.salvage) {
         (_, Some(salvage)) => report_salvage(salvage),
@@ -43,12 +57,27 @@ pub(crate) fn report_state(report: &StateReport) {
     }
 }
 
+fn report_v2_keys(keys: &[String]) {
+    if keys.is_empty() {
+        return;
+    }
+    let shown: Vec<_> =
+        keys.iter().take(FINDINGS_SHOWN).map(|key| escape_bytes(key.as_bytes())).collect();
+    stderr_line!(
+        "warning: v2 API keys are dropped, because they are not stored in the database ({} found): {}{}",
+        keys.len(),
+        shown.join(", "),
+        if keys.len() > shown.len() { ", …" } else { "" }
+    );
+}
+
 fn report_log(
     report: &StateReport,
     Replayed { entries, beyond_commit, index, term, torn }: &Replayed,
 ) {
     match report.check {
         DatabaseCheck::Complete => {}
+        _ if report.disagreement == Some(Disagreement::SuspectDatabaseKept) => {}
         DatabaseCheck::NewestRecords => info_line!(
             "note: only the newest records of that database could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
         ),
@@ -93,6 +122,8 @@ pub(crate) struct StateJson {
     base_name: Option<String>,
     checked: &'static str,
     passed_over: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped_v2_keys: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     log: Option<ReplayedLogJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,6 +190,7 @@ impl From<&StateReport> for StateJson {
                 DatabaseCheck::Complete => "all",
             },
             passed_over: report.passed_over.clone(),
+            dropped_v2_keys: report.dropped_v2_keys.clone(),
             log: report.replayed.map(|replayed| ReplayedLogJson {
                 entries: replayed.entries,
                 beyond_commit: replayed.beyond_commit,

@@ -16,6 +16,7 @@ mod live;
 mod member_data;
 mod offline;
 mod releases;
+mod repair_safety;
 mod restore_forms;
 mod round_trip;
 mod versions;
