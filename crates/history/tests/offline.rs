@@ -589,6 +589,8 @@ async fn the_present_is_not_marked_while_a_capture_still_catches_up() {
         }
         () = confirming => panic!("no mark was set"),
     }
+    let latest = archive.access.read_status().await.unwrap().timelines[0].stretches[0].until;
+    assert!(latest.time < ahead, "history ends at the time of its last revision");
 }
 
 #[tokio::test]

@@ -124,8 +124,10 @@ impl<'a> Stretch<'a> {
             .timeline
             .segments_along(self.revisions)
             .filter(|segment| segment.name.revisions.last <= self.revisions.last);
-        ends.map(|segment| segment.name.until)
-            .fold(self.base_for(self.revisions.last).manifest.started, Ord::max)
+        // An earlier segment has a later time if the capture's clock was ahead for a while.
+        let end = ends.map(|segment| (segment.name.revisions.last, segment.name.until)).max();
+        let started = self.base_for(self.revisions.last).manifest.started;
+        end.map_or(started, |(_, until)| until.max(started))
     }
 }
 
