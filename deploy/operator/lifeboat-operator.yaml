@@ -420,7 +420,9 @@ spec:
                 type: string
               hashMismatch:
                 default: Warn
-                description: What to do when the members' HashKV values differ.
+                description: What to do when the members' HashKV values differ. `Fail`
+                  compares in full at any size, which blocks writes on each member
+                  in turn.
                 enum:
                 - Warn
                 - Fail
@@ -678,6 +680,8 @@ spec:
                   hashMismatch:
                     default: Warn
                     description: What to do when the members' HashKV values differ.
+                      `Fail` compares in full at any size, which blocks writes on
+                      each member in turn.
                     enum:
                     - Warn
                     - Fail
@@ -908,6 +912,11 @@ spec:
                     items:
                       type: string
                     type: array
+                  check:
+                    description: 'How the members were compared: `full` (with the
+                      snapshot), `compaction` (with each other, by cached hashes)
+                      or `skipped`.'
+                    type: string
                   differed:
                     description: 'Members with another HashKV: their data differ from
                       the snapshot.'
@@ -1014,6 +1023,10 @@ spec:
                       makes one. Default: `24h`.'
                     pattern: ^([0-9]+[smhd])+$
                     type: string
+                  fullHashKv:
+                    description: 'Whether members compute that hash above 64 MiB too,
+                      which blocks their writes. Default: `false`.'
+                    type: boolean
                   hashEvery:
                     description: 'How often members are asked for the HashKV that
                       proves history. Default: `4m`.'
@@ -1282,6 +1295,8 @@ spec:
                       hashMismatch:
                         default: Warn
                         description: What to do when the members' HashKV values differ.
+                          `Fail` compares in full at any size, which blocks writes
+                          on each member in turn.
                         enum:
                         - Warn
                         - Fail

@@ -522,7 +522,7 @@ reads *theirs → ours*; the ratio is our time by theirs. `./bench` writes this 
   save`, `zstd` ({zstd_version()}, its default level and one thread unless said otherwise) and `rclone copyto`
   ({s3.rclone_version()}, its defaults), one after the other; back again, `rclone copyto`, `zstd -d` and `etcdutl snapshot
   restore`. Lifeboat does all of it in one command, and proves what etcdctl and zstd do not look at: every page and
-  record, the hashes of all members, the digests of both ends.
+  record, the digests of both ends. [The effect on writes](history-performance.md) is the case `stall` of `./bench history`.
 - **Cluster dead**: three sshds and three etcds on the same machine, so that all three hosts share its cores and its disk, and
   their work is not in the columns for CPU and memory. *Theirs* is a script of the manual steps (`tools/bench/by-hand.sh`):
   stop etcd, set the old data aside, `scp` of the snapshot, `etcdutl snapshot restore`, start, wait until every member is

@@ -7,10 +7,11 @@ import shutil
 import statistics
 import subprocess
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from bench import LIFEBOAT, ROOT, etcd_version, lifeboat_version, machine, say
+from bench import FILE_BYTES_PER_VALUE_BYTE, LIFEBOAT, ROOT, TESTBED, etcd_version, lifeboat_version, machine, say
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
@@ -21,6 +22,7 @@ LOSS_RATE = 100
 LATENCY_RATE = 300
 CAPTURE_RATE = 5_000
 SMALL_VALUE_BYTES = 16
+STALL_RATE = 50
 
 # What is measured, the goal, and the result.
 Row = tuple[str, str, str]
@@ -39,14 +41,17 @@ class Scale:
     # A capture asks for its first hash after 10 s.
     warm_up_seconds: float = 11
     latency_runs: int = 6
+    stall_megabytes: int = 1000
 
 
-SMOKE = Scale(base_keys=250, events=500, small_events=2_500, kills=1, runs=1, seconds=0.1, warm_up_seconds=0.1, latency_runs=1)
+SMOKE = Scale(
+    base_keys=250, events=500, small_events=2_500, kills=1, runs=1, seconds=0.1, warm_up_seconds=0.1, latency_runs=1, stall_megabytes=1
+)
 
 
 def record_puts(rig: Rig, requests: int, *flags: str) -> tuple[float, int]:
     """Records the puts as history and removes etcd. Returns the seconds that etcd took, and the revision of the base."""
-    capture, base = rig.start_capture("--segment-age=1s"), rig.read_live_revision()
+    capture, base = rig.start_capture("--segment-age=1s", "--full-hash-kv"), rig.read_live_revision()
     seconds = run(rig.make_puts_command(requests, *flags)).wall
     rig.wait_until("capture", capture, lambda: rig.read_stored_revision() == base + requests)
     # The hash of a cold database takes etcd longer than a stopping capture waits.
@@ -141,6 +146,61 @@ def measure_latency(scale: Scale) -> list[Row]:
     return rows
 
 
+def time_longest_put(rig: Rig, work: Callable[[], object]) -> float:
+    """Returns the seconds of the longest put on any member while the work is done."""
+    names = [f"writer{number}" for number in range(len(rig.endpoints))]
+    puts = [TESTBED, "puts", f"--requests={STALL_RATE * 3600}", f"--rate={STALL_RATE}"]
+    writers = [rig.start_process(name, [*puts, f"--endpoint={at}"]) for name, at in zip(names, rig.endpoints, strict=True)]
+
+    def wait_for_puts_since(since: float) -> None:
+        for name, writer in zip(names, writers, strict=True):
+            rig.wait_until(name, writer, lambda name=name: any(put.time - put.latency > since for put in rig.read_answers(name)))
+
+    os.sync()
+    wait_for_puts_since(0)
+    began = time.time()
+    work()
+    # A put that is still blocked counts too.
+    wait_for_puts_since(time.time())
+    kill_all(writers)
+    return max(put.latency for name in names for put in rig.read_answers(name) if put.time > began)
+
+
+def measure_stall(scale: Scale) -> list[Row]:
+    with start_rig(members=3) as rig:
+        run([TESTBED, "load", f"--endpoint={rig.endpoints[0]}", f"--bytes={int(scale.stall_megabytes * 1e6 / FILE_BYTES_PER_VALUE_BYTE)}"])
+        saved = rig.folder / "saved.db"
+        backup = [LIFEBOAT, "backup", "--endpoints=" + ",".join(rig.endpoints), *rig.repository, f"--spool-dir={rig.folder}"]
+
+        def capture() -> None:
+            process = rig.start_capture("--segment-age=1s", "--hash-every=2s", watched=2)
+            time.sleep(scale.seconds)
+            process.terminate()
+            if process.wait() != 0:
+                raise rig.describe_failure("capture")
+
+        works: dict[str, Callable[[], object]] = {
+            "`etcdctl snapshot save`": lambda: rig.ask_etcd("snapshot", "save", str(saved)),
+            "a backup": lambda: run(backup),
+            "a capture": capture,
+            "a backup with `--hash-kv full`": lambda: run([*backup, "--hash-kv=full"]),
+        }
+        runs: dict[str, list[float]] = {title: [] for title in works}
+        for _ in range(scale.runs):
+            rig.ask_etcd("compact", "--physical", str(rig.read_live_revision()))
+            for title, work in works.items():
+                shutil.rmtree(rig.folder / "repository", ignore_errors=True)
+                runs[title].append(time_longest_put(rig, work))
+        size = saved.stat().st_size
+    rows: list[Row] = []
+    theirs = statistics.median(runs["`etcdctl snapshot save`"])
+    for title, seconds in runs.items():
+        longest = statistics.median(seconds)
+        result = f"**{longest / theirs:.2f} ×**, {longest * 1000:.0f} ms ({min(seconds) * 1000:.0f}–{max(seconds) * 1000:.0f})"
+        rows.append((f"longest put during {title}, {size / 1e6:,.0f} MB", "≤ 1.5 ×" if title in ("a backup", "a capture") else "", result))
+    return rows
+
+
 def measure_capture_heap(scale: Scale) -> list[Row]:
     with start_rig() as rig:
         capture = rig.start_capture()
@@ -168,6 +228,7 @@ CASES = {
     "replay": measure_replay,
     "loss": measure_loss,
     "latency": measure_latency,
+    "stall": measure_stall,
     "capture-heap": measure_capture_heap,
     "replay-heap": measure_replay_heap,
 }
@@ -201,7 +262,10 @@ replay,loss` renews only those rows.
   the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
 - **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.latency_runs} runs of {scale.seconds} s, in turn. CPU is
   the share of one core, of all three members together. Each follows a warm-up of {scale.warm_up_seconds} s, so neither a base nor
-  [a HashKV](history-capture.md#limits), which comes once in four minutes, falls into it.
+  [a HashKV](cluster-impact.md#hashkv), which comes once in four minutes, falls into it.
+- **Stall** (`--only stall`): three members, each with a writer of {STALL_RATE} puts a second. The longest put on any member, as a multiple of that
+  during `etcdctl snapshot save`; the median, the least and the most of {scale.runs} runs, in turn. etcd is compacted before each round. The
+  capture includes its base and {scale.seconds} s with `--hash-every 2s`.
 - **Heap** is the peak of anonymous memory (`RssAnon`). The long replay has values of {SMALL_VALUE_BYTES} bytes, {BATCH} to a revision.
 """
 
@@ -211,10 +275,11 @@ def main() -> None:
     parser.add_argument("--only", type=lambda text: text.split(","), default=list(CASES), metavar=",".join(CASES))
     parser.add_argument("--no-write", action="store_true", help=f"leave docs/{PAGE.name} as it is")
     parser.add_argument("--smoke", action="store_true", help="small, once, and nothing is written")
+    parser.add_argument("--stall-megabytes", type=int, default=Scale.stall_megabytes, metavar="NUMBER", help="database size for the case stall")
     options = parser.parse_args()
     if unknown := set(options.only) - set(CASES):
         parser.error(f"no case is called {', '.join(unknown)}")
-    scale = SMOKE if options.smoke else Scale()
+    scale = SMOKE if options.smoke else Scale(stall_megabytes=options.stall_megabytes)
 
     def run_case(case: str) -> None:
         began = time.monotonic()

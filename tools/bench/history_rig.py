@@ -107,8 +107,8 @@ class Rig:
             raise self.describe_failure("writer")
         return self.read_answers()
 
-    def read_answers(self) -> list[Answer]:
-        lines = map(str.split, (self.folder / "writer.out").read_text().splitlines())
+    def read_answers(self, name: str = "writer") -> list[Answer]:
+        lines = map(str.split, (self.folder / f"{name}.out").read_text().split("\n")[:-1])
         return [Answer(int(revision), float(at), float(latency)) for revision, at, latency in lines]
 
     def restore_point(self, point: str) -> tuple[Sample, int]:

@@ -3,7 +3,7 @@
 use crate::{import::LeftOut, names::NameDoubt};
 use data_dir::StateReport;
 use etcd_live::{Endpoint, one_line};
-use repository::{Manifest, listing::FallenRevision};
+use repository::{Manifest, listing::FallenRevision, manifest::HashKvCheck};
 use snapshot::{Finding, SaveError};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 use units::Revision;
@@ -42,8 +42,9 @@ pub enum Event {
     Verifying,
     /// Something was found wrong.
     Found(Finding),
-    /// The members were asked for the hash of what the snapshot holds.
+    /// The members were compared, or their database is too large for that and no hash is cached.
     HashKv {
+        check: HashKvCheck,
         revision: Revision,
         /// Members with the same data.
         agreed: Vec<String>,

@@ -1,15 +1,19 @@
-//! HashKV of the members, held against that of a snapshot: does every member hold the same history?
+//! Compares the members by HashKV: does every member hold the same history?
 //!
-//! * Members are asked at the snapshot's own revision, so writes that come meanwhile change nothing.
+//! * The full check compares each member with the snapshot, at the snapshot's revision. It blocks
+//!   the member's writes, so it is the default only for small databases, and members take turns.
+//! * Otherwise the members are compared with each other by the hashes that they cached at a
+//!   compaction. The snapshot cannot take part: those hashes include the records that were removed.
 //! * Hashes can be compared only where history was compacted to the same revision. If a compaction came
 //!   between, the member counts as one that could not be asked.
 //! * A member is asked once, whatever the number of endpoints that lead to it.
 //! * One that has not got to that revision yet, as a follower may be some entries behind, is waited for a little.
 
-use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal};
-use etcd_schema::MemberId;
+use etcd_live::{Connection, Connector, Endpoint, HashKv, LiveError, Member, Refusal, Status};
+use etcd_schema::{MemberId, RecordRevision, bucket};
 use futures::future::join_all;
-use repository::manifest::HashKvComparison;
+use repository::manifest::{HashKvCheck, HashKvComparison};
+use snapshot::{Snapshot, Verified};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 use units::Revision;
@@ -20,13 +24,15 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 /// How long until it is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// What to do where a member differs.
+/// How members are compared, and what to do if one differs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HashKvPolicy {
-    /// Say so, and keep the backup.
+    /// Warn, and keep the backup. Only a small database is compared in full.
     #[default]
     Warn,
-    /// Make no backup if a member differs.
+    /// Compare in full at any size; warn, and keep the backup.
+    Full,
+    /// Compare in full at any size, and make no backup if a member differs.
     Fail,
     /// Do not ask the members for their hashes.
     Skip,
@@ -40,53 +46,136 @@ struct HashKvAnswer {
     compact_revision: Option<Revision>,
 }
 
-/// What all members answered, by their ids.
-pub(crate) struct HashKvAnswers(BTreeMap<MemberId, HashKvAnswer>);
+impl From<&HashKv> for HashKvAnswer {
+    fn from(answer: &HashKv) -> Self {
+        let compacted = Some(answer.compact_revision).filter(|at| *at > Revision::UNSET);
+        Self { hash: answer.hash, compact_revision: compacted }
+    }
+}
 
-/// Asks all members, by the endpoints that were given and, where these do not lead to a member, by those
-/// that it tells itself.
+/// What all members answered at one revision, by their ids.
+pub(crate) struct HashKvAnswers {
+    revision: Revision,
+    /// The cached hash that the others must equal, or `None` if they must equal the snapshot's.
+    reference: Option<HashKvAnswer>,
+    by_member: BTreeMap<MemberId, HashKvAnswer>,
+}
+
+/// What the check needs to know of a snapshot.
+pub(crate) struct SnapshotPosition {
+    source: MemberId,
+    revision: Revision,
+    /// The last compaction, unless it is known to have no cached hash.
+    compacted: Revision,
+}
+
+impl SnapshotPosition {
+    pub(crate) fn new(snapshot: &Snapshot<Verified>, source: MemberId) -> Self {
+        let main = snapshot.survey().meta.compact_revision().unwrap_or(0);
+        // A restore bumps the revision with an empty record and marks it compacted. etcd completes
+        // that compaction at startup, and caches no hash for it.
+        let key = RecordRevision { main, sub: 0 }.encode();
+        let is_bump = snapshot.db().bucket(bucket::KEY).ok().flatten().is_some_and(|keys| {
+            keys.range_from(&key).flatten().next().is_some_and(|(_, record)| record.is_empty())
+        });
+        let compacted = if is_bump { Revision::UNSET } else { Revision(main) };
+        Self { source, revision: snapshot.survey().revision(), compacted }
+    }
+}
+
+/// Queries the members, one at a time. Returns `None` if the policy leaves nothing to compare.
 pub(crate) async fn ask_members(
     connector: &Connector,
     endpoints: &[Endpoint],
     members: &[Member],
-    revision: Revision,
-) -> HashKvAnswers {
-    let given = endpoints.iter().map(|endpoint| ask(connector, endpoint, revision));
-    let mut answers: BTreeMap<MemberId, HashKvAnswer> =
-        join_all(given).await.into_iter().flatten().collect();
-    let unheard = members.iter().filter(|member| !answers.contains_key(&member.id));
-    let unheard = unheard.map(|member| ask_by_its_urls(connector, member, revision));
-    let more = join_all(unheard).await;
-    answers.extend(more.into_iter().flatten());
-    HashKvAnswers(answers)
+    snapshot: SnapshotPosition,
+    policy: HashKvPolicy,
+) -> Option<HashKvAnswers> {
+    if policy == HashKvPolicy::Skip {
+        return None;
+    }
+    let reached = connect_to_members(connector, endpoints, members).await;
+    if policy == HashKvPolicy::Warn
+        && !reached.values().all(|(_, status)| status.is_cheap_to_hash())
+    {
+        let mut cached = BTreeMap::new();
+        for (id, (connection, _)) in &reached {
+            let hashes =
+                connection.read_cached_hashes(snapshot.compacted).await.unwrap_or_default();
+            // This member had to compute the hash after all, and so would the others.
+            if hashes.iter().any(|hash| hash.compact_revision >= hash.hash_revision) {
+                break;
+            }
+            cached.insert(*id, hashes);
+        }
+        return select_compaction(&cached, snapshot.source);
+    }
+    let (revision, mut by_member) = (snapshot.revision, BTreeMap::new());
+    for (connection, _) in reached.values() {
+        if let Ok(answer) = retry_until_caught_up(|| connection.hash_kv(revision)).await {
+            by_member.insert(answer.header.member_id, HashKvAnswer::from(&answer));
+        }
+    }
+    Some(HashKvAnswers { revision, reference: None, by_member })
 }
 
-async fn ask_by_its_urls(
+/// Connects to all members, by the endpoints that were given and, where these do not lead to a
+/// member, by its advertised URLs.
+async fn connect_to_members(
+    connector: &Connector,
+    endpoints: &[Endpoint],
+    members: &[Member],
+) -> BTreeMap<MemberId, (Connection, Status)> {
+    let given = join_all(endpoints.iter().map(|endpoint| connect(connector, endpoint))).await;
+    let mut reached: BTreeMap<_, _> = given.into_iter().flatten().collect();
+    let others = members.iter().filter(|member| !reached.contains_key(&member.id));
+    let more = join_all(others.map(|member| connect_by_its_urls(connector, member))).await;
+    reached.extend(more.into_iter().flatten());
+    reached
+}
+
+async fn connect_by_its_urls(
     connector: &Connector,
     member: &Member,
-    revision: Revision,
-) -> Option<(MemberId, HashKvAnswer)> {
+) -> Option<(MemberId, (Connection, Status))> {
     for url in &member.client_urls {
         let Ok(endpoint) = url.parse() else { continue };
-        let answer = ask(connector, &endpoint, revision).await;
-        // An address that leads elsewhere, such as to `localhost`.
-        if answer.is_some_and(|(id, _)| id == member.id) {
-            return answer;
+        // An address may lead elsewhere, such as to `localhost`.
+        if let Some(found) = connect(connector, &endpoint).await.filter(|(id, _)| *id == member.id)
+        {
+            return Some(found);
         }
     }
     None
 }
 
-async fn ask(
+async fn connect(
     connector: &Connector,
     endpoint: &Endpoint,
-    revision: Revision,
-) -> Option<(MemberId, HashKvAnswer)> {
+) -> Option<(MemberId, (Connection, Status))> {
     let connection = connector.connect(endpoint).await.ok()?;
-    let answer = retry_until_caught_up(|| connection.hash_kv(revision)).await.ok()?;
-    let compact_revision =
-        (answer.compact_revision > Revision::UNSET).then_some(answer.compact_revision);
-    Some((answer.header.member_id, HashKvAnswer { hash: answer.hash, compact_revision }))
+    let status = connection.status().await.ok()?;
+    Some((status.header.member_id, (connection, status)))
+}
+
+/// Selects the latest compaction that at least two members can be compared at. The reference is the
+/// hash of the snapshot's source, or else the most common one.
+fn select_compaction(
+    cached: &BTreeMap<MemberId, Vec<HashKv>>,
+    source: MemberId,
+) -> Option<HashKvAnswers> {
+    let all = || cached.values().flatten();
+    let span = |hash: &HashKv| (hash.hash_revision, hash.compact_revision);
+    let is_shared = |shared: &_| all().filter(|hash| span(hash) == *shared).count() > 1;
+    let latest = all().map(span).filter(is_shared).max()?;
+    let by_member: BTreeMap<_, _> = all()
+        .filter(|hash| span(hash) == latest)
+        .map(|hash| (hash.header.member_id, HashKvAnswer::from(hash)))
+        .collect();
+    let count = |answer: &&HashKvAnswer| by_member.values().filter(|other| other == answer).count();
+    let reference =
+        by_member.get(&source).or_else(|| by_member.values().max_by_key(count)).copied();
+    Some(HashKvAnswers { revision: latest.0, reference, by_member })
 }
 
 /// What a member answers when it has the revision that is asked for, or has not had it for too long.
@@ -105,21 +194,30 @@ where
     }
 }
 
-/// Holds the answers against the hash of the snapshot.
+/// Sorts the members by whether they have the expected hash.
 pub(crate) fn compare_hashes(
     members: &[Member],
-    HashKvAnswers(answers): &HashKvAnswers,
+    answers: Option<&HashKvAnswers>,
     own: &etcd_schema::HashKv,
 ) -> HashKvComparison {
     let mut result = of_snapshot(own);
-    let compacted = own.compact_revision.filter(|revision| *revision > 0).map(Revision);
-    let unlisted = answers.keys().filter(|id| !members.iter().any(|member| member.id == **id));
+    let Some(HashKvAnswers { revision, reference, by_member }) = answers else {
+        result.check = Some(HashKvCheck::Skipped);
+        result.unasked = members.iter().map(|member| member.id.to_string()).collect();
+        return result;
+    };
+    result.check = Some(reference.map_or(HashKvCheck::Full, |_| HashKvCheck::Compaction));
+    result.checked_revision = Some(*revision);
+    let compact_revision = own.compact_revision.filter(|revision| *revision > 0).map(Revision);
+    let expected = reference.unwrap_or(HashKvAnswer { hash: own.hash, compact_revision });
+    let unlisted = by_member.keys().filter(|id| !members.iter().any(|member| member.id == **id));
     for id in members.iter().map(|member| &member.id).chain(unlisted) {
-        let group = match answers.get(id) {
-            Some(answer) if answer.compact_revision != compacted => &mut result.unasked,
-            Some(answer) if answer.hash == own.hash => &mut result.agreed,
-            Some(_) => &mut result.differed,
-            None => &mut result.unasked,
+        let group = match by_member.get(id) {
+            Some(answer) if *answer == expected => &mut result.agreed,
+            Some(answer) if answer.compact_revision == expected.compact_revision => {
+                &mut result.differed
+            }
+            _ => &mut result.unasked,
         };
         group.push(id.to_string());
     }
@@ -134,6 +232,8 @@ pub(crate) fn of_snapshot(own: &etcd_schema::HashKv) -> HashKvComparison {
         agreed: Vec::new(),
         differed: Vec::new(),
         unasked: Vec::new(),
+        check: None,
+        checked_revision: None,
     }
 }
 
@@ -172,6 +272,40 @@ mod tests {
         assert_eq!(begun.elapsed(), Duration::ZERO, "that does not pass");
     }
 
+    fn full(by_member: BTreeMap<MemberId, HashKvAnswer>) -> HashKvAnswers {
+        HashKvAnswers { revision: Revision(9), reference: None, by_member }
+    }
+
+    #[test]
+    fn cached_hashes_are_compared_at_the_latest_compaction_that_two_members_have() {
+        let members = [1, 2, 3].map(|id| Member { id: MemberId(id), ..Member::default() });
+        let own = etcd_schema::HashKv { hash: 99, hash_revision: 40, compact_revision: Some(30) };
+        // For each member: the revisions of its compactions, ten apart, and their hashes.
+        let compare = |caches: [&[(i64, u32)]; 3], source| {
+            let cached = members.iter().zip(caches).map(|(member, cache)| {
+                let hashes = cache.iter().map(|&(revision, hash)| HashKv {
+                    header: etcd_live::Header { member_id: member.id, ..Default::default() },
+                    hash,
+                    compact_revision: Revision(revision - 10),
+                    hash_revision: Revision(revision),
+                });
+                (member.id, hashes.collect())
+            });
+            let answers = select_compaction(&cached.collect(), MemberId(source));
+            compare_hashes(&members, answers.as_ref(), &own)
+        };
+        let found = compare([&[(30, 5), (20, 4)], &[(20, 4)], &[(20, 6)]], 1);
+        assert_eq!(found.check, Some(HashKvCheck::Compaction));
+        assert_eq!((found.hash, found.checked_revision), (99, Some(Revision(20))));
+        assert_eq!(found.agreed, ["1", "2"]);
+        assert_eq!(found.differed, ["3"]);
+        assert_eq!(compare([&[(20, 4)], &[(20, 4)], &[(20, 6)]], 3).differed, ["1", "2"]);
+        assert_eq!(compare([&[(20, 4)], &[(20, 4)], &[(20, 6)]], 7).differed, ["3"]);
+
+        let alone = compare([&[(30, 5)], &[], &[]], 1);
+        assert_eq!((alone.check, alone.unasked.len()), (Some(HashKvCheck::Skipped), 3));
+    }
+
     #[test]
     fn members_are_sorted_by_what_their_hashes_can_tell() {
         let member = |id| Member { id: MemberId(id), ..Member::default() };
@@ -180,14 +314,14 @@ mod tests {
             hash,
             compact_revision: compacted.map(Revision),
         };
-        let answers = HashKvAnswers(BTreeMap::from([
+        let answers = full(BTreeMap::from([
             (MemberId(0xa), answer(7, Some(5))),
             (MemberId(0xb), answer(8, Some(5))),
             (MemberId(0xc), answer(7, Some(6))),
             (MemberId(0xe), answer(7, Some(5))),
         ]));
         let own = etcd_schema::HashKv { hash: 7, hash_revision: 9, compact_revision: Some(5) };
-        let result = compare_hashes(&members, &answers, &own);
+        let result = compare_hashes(&members, Some(&answers), &own);
         assert_eq!(result.agreed, ["a", "e"]);
         assert_eq!(result.differed, ["b"]);
         assert_eq!(result.unasked, ["c", "d"]);
@@ -196,13 +330,11 @@ mod tests {
     #[test]
     fn a_store_that_was_never_compacted_is_compared_however_that_is_written() {
         let members = [Member { id: MemberId(1), ..Member::default() }];
-        let answers = HashKvAnswers(BTreeMap::from([(
-            MemberId(1),
-            HashKvAnswer { hash: 7, compact_revision: None },
-        )]));
+        let answers =
+            full(BTreeMap::from([(MemberId(1), HashKvAnswer { hash: 7, compact_revision: None })]));
         for compact_revision in [None, Some(0)] {
             let own = etcd_schema::HashKv { hash: 7, hash_revision: 9, compact_revision };
-            assert_eq!(compare_hashes(&members, &answers, &own).agreed, ["1"]);
+            assert_eq!(compare_hashes(&members, Some(&answers), &own).agreed, ["1"]);
         }
     }
 }

@@ -1,10 +1,12 @@
 //! A connection to one member, and what can be asked of it.
 
 mod compaction;
+mod hashes;
 mod history;
 mod http;
 mod membership;
 
+pub use hashes::FULL_HASH_BYTES_MAX;
 pub use history::AuthFingerprint;
 
 use std::fmt;
@@ -14,8 +16,8 @@ use std::time::{Duration, Instant};
 use units::Revision;
 
 use etcd_rpc::{
-    AlarmRequest, Call, Client, DeleteRangeRequest, HashKvRequest, MemberListRequest, PutRequest,
-    RangeRequest, StatusRequest,
+    AlarmRequest, Call, Client, DeleteRangeRequest, MemberListRequest, PutRequest, RangeRequest,
+    StatusRequest,
 };
 use tokio::time::timeout;
 
@@ -23,7 +25,7 @@ use crate::dial::Dialer;
 use crate::endpoint::Endpoint;
 use crate::error::{LiveError, Peer, Refusal, Request};
 use crate::options::ConnectOptions;
-use crate::reply::{Alarm, AlarmKind, HashKv, Members, Status};
+use crate::reply::{Alarm, AlarmKind, Members, Status};
 use crate::snapshot_stream::SnapshotStream;
 
 /// The key that a health check reads; etcdctl's too. It need not exist.
@@ -115,27 +117,6 @@ impl Connection {
         Ok(self.ask(Request::MemberList, MemberListRequest {}).await?.into())
     }
 
-    /// The hash of this member's history up to `revision`; [`Revision::UNSET`] stands for its newest.
-    ///
-    /// Takes the time to read the whole database, so only the connection is watched, not the clock.
-    ///
-    /// Asked by number for the revision that history was compacted to, etcd refuses, or gives a hash that it stored
-    /// before. While nothing was written since, it is asked for its newest instead, which it always reckons.
-    pub async fn hash_kv(&self, revision: Revision) -> Result<HashKv, LiveError> {
-        if revision != Revision::UNSET && self.status().await?.header.revision == revision {
-            let newest = self.ask_hash_kv(Revision::UNSET).await?;
-            if newest.header.revision == revision {
-                return Ok(newest);
-            }
-        }
-        self.ask_hash_kv(revision).await
-    }
-
-    async fn ask_hash_kv(&self, revision: Revision) -> Result<HashKv, LiveError> {
-        let reply = self.client.call(HashKvRequest { revision: revision.0 }).await;
-        Ok(reply.map_err(|status| self.peer.failed(Request::HashKv, status))?.into())
-    }
-
     /// The alarms of the whole cluster.
     pub async fn alarms(&self) -> Result<Vec<Alarm>, LiveError> {
         let reply = self.ask(Request::Alarm, AlarmRequest {}).await?;
@@ -204,5 +185,5 @@ impl Connection {
 }
 
 fn read_of(key: &str) -> RangeRequest {
-    RangeRequest { key: key.into(), range_end: Vec::new() }
+    RangeRequest { key: key.into(), ..RangeRequest::default() }
 }

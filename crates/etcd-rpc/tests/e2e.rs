@@ -13,7 +13,7 @@ async fn a_forgotten_token_is_renewed() {
     }
     let server = Channel::from_shared(cluster.client_url(0)).unwrap();
     let client = Client::new(server.connect().await.unwrap());
-    let read = RangeRequest { key: b"a".to_vec(), range_end: Vec::new() };
+    let read = RangeRequest { key: b"a".to_vec(), ..RangeRequest::default() };
     let refused = client.call(read.clone()).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
 

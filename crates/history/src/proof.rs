@@ -222,6 +222,17 @@ impl HistoryAccess {
             Err(error) => return Err(error),
         };
         warnings.append(&mut summary.damage);
+        // The next base covers only the revisions since its last compaction.
+        if let Some(compacted) = next.map(|next| next.etcd.hash_kv.compact_revision)
+            && compacted > revisions.after
+            && summary.checkpoints.iter().all(|answer| answer.revision < compacted.0)
+        {
+            let later = RevisionRange { after: revisions.last, last: Revision::MAX };
+            let late = self.read_changes(timeline, later, move |reader| {
+                Ok(reader.find_late_checkpoints(revisions))
+            });
+            summary.checkpoints.extend(late.await?);
+        }
         // A backup is as good as an answer: it came from etcd, or from history that was proved.
         summary.checkpoints.extend(next.map(|next| Checkpoint {
             revision: next.etcd.revision.0,
@@ -322,7 +333,11 @@ pub(crate) fn check_newest_answers(
     let comparable = || answers.iter().filter(|answer| answer.compact_revision >= compacted);
     let newest = comparable().map(|answer| answer.revision).max();
     let mut outcome = Ok(None);
-    for answer in comparable().filter(|answer| Some(answer.revision) == newest) {
+    // A cached and a computed hash can share a revision. The one that covers more goes first.
+    let mut latest: Vec<_> =
+        comparable().filter(|answer| Some(answer.revision) == newest).collect();
+    latest.sort_by_key(|answer| answer.compact_revision);
+    for answer in latest {
         let (revision, found) = (Revision(answer.revision), hash_as_member(database, answer)?);
         if found == answer.hash {
             // The state at the revision itself is proved even if the member had compacted up to it.
@@ -354,6 +369,13 @@ fn hash_as_member(database: &ReplayedDatabase, answer: &Checkpoint) -> Result<u3
         if hash_kv(left, compacted, revision)?.hash == answer.hash {
             return Ok(answer.hash);
         }
+    }
+    // A cached compaction hash omits all earlier records if it keeps nothing but tombstones.
+    let newer = || {
+        records(&keys).filter(|record| !record.as_ref().is_ok_and(|old| old.main() <= compact_to))
+    };
+    if hash_kv(newer, compacted, revision)?.hash == answer.hash {
+        return Ok(answer.hash);
     }
     Ok(hash)
 }

@@ -210,6 +210,24 @@ fn decode_segments(
 }
 
 impl ChangeReader {
+    /// Returns the checkpoints for `earlier` revisions that are stored in the blocks that follow
+    /// them. The hash of a compaction is recorded some time after its revision.
+    pub(crate) fn find_late_checkpoints(mut self, earlier: RevisionRange) -> Vec<Checkpoint> {
+        const DELAY_MAX: jiff::SignedDuration = jiff::SignedDuration::from_mins(15);
+        let (mut found, mut first) = (Vec::new(), None);
+        while let Some(decoded) = self.decoded.blocking_recv() {
+            let Decoded::Block(_, index, content) = decoded else { continue };
+            let (late, newer): (Vec<_>, Vec<_>) =
+                content.checkpoints.into_iter().partition(|at| at.revision <= earlier.last.0);
+            found.extend(late.into_iter().filter(|at| at.revision > earlier.after.0));
+            let delay = index.until.duration_since(*first.get_or_insert(index.until));
+            if !newer.is_empty() || delay > DELAY_MAX {
+                break;
+            }
+        }
+        found
+    }
+
     /// Shows each revision once, in order, with what is known so far. Those that several segments have are compared.
     pub(crate) fn visit(
         mut self,

@@ -303,6 +303,36 @@ pub struct HashKvComparison {
     /// Ids of the members that could not be asked, or had compacted that revision meanwhile.
     #[serde(default)]
     pub unasked: Vec<String>,
+    /// What the members were compared with. Earlier releases omit it, and always compared in full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<HashKvCheck>,
+    /// The revision at which they were compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked_revision: Option<Revision>,
+}
+
+/// How a backup has compared the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HashKvCheck {
+    /// Each member computed its hash at the snapshot's revision, for comparison with the snapshot.
+    Full,
+    /// The hashes that the members cached at a compaction were compared with each other.
+    Compaction,
+    /// The members were not compared.
+    #[serde(other)]
+    Skipped,
+}
+
+impl HashKvCheck {
+    /// The name that the manifest uses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Compaction => "compaction",
+            Self::Skipped => "skipped",
+        }
+    }
 }
 
 /// A member of the cluster.

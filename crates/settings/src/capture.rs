@@ -18,6 +18,7 @@ impl HistorySettings {
         CaptureOptions {
             segment_age: self.segment_age.0,
             hash_every: self.hash_every.0,
+            full_hash_kv: self.full_hash_kv,
             base_every: self.base_every.0,
             spool_bytes_max: self.max_spool_size.bytes(),
             member: self
@@ -35,6 +36,7 @@ impl Default for HistorySettings {
             repository: None,
             segment_age: Span(options.segment_age),
             hash_every: Span(options.hash_every),
+            full_hash_kv: options.full_hash_kv,
             base_every: Span(options.base_every),
             max_spool_size: Size::new(options.spool_bytes_max),
             fill_from: None,

@@ -124,7 +124,8 @@ pub struct ClusterSettings {
     /// Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include_unencrypted: bool,
-    /// What to do when members disagree on the hash of their data (HashKV). Default: `warn`.
+    /// What to do when members disagree on the hash of their data (HashKV). `fail` compares in full at any size, which blocks
+    /// writes on each member in turn. Default: `warn`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub hash_mismatch: HashMismatch,
     /// How long there may be no successful backup before the cluster counts as stale. Default: twice the time between two
@@ -180,6 +181,10 @@ pub struct HistorySettings {
     /// How often members are asked for the HashKV that proves history. Default: `4m`.
     #[serde(deserialize_with = "emptied::or_hash_every")]
     pub hash_every: Span,
+    /// Whether members compute that hash above 64 MiB too, which blocks their writes. Otherwise cached compaction hashes are used.
+    /// Default: `false`.
+    #[serde(deserialize_with = "emptied::or_default")]
+    pub full_hash_kv: bool,
     /// How old the newest backup may get before the capture makes one. Default: `24h`.
     #[serde(deserialize_with = "emptied::or_base_every")]
     pub base_every: Span,

@@ -394,7 +394,9 @@ spec:
                 type: string
               hashMismatch:
                 default: Warn
-                description: What to do when the members' HashKV values differ.
+                description: >-
+                  What to do when the members' HashKV values differ. `Fail` compares in full at
+                  any size, which blocks writes on each member in turn.
                 enum:
                 - Warn
                 - Fail
@@ -636,7 +638,9 @@ spec:
                     type: string
                   hashMismatch:
                     default: Warn
-                    description: What to do when the members' HashKV values differ.
+                    description: >-
+                      What to do when the members' HashKV values differ. `Fail` compares in full at
+                      any size, which blocks writes on each member in turn.
                     enum:
                     - Warn
                     - Fail
@@ -847,6 +851,9 @@ spec:
                     items:
                       type: string
                     type: array
+                  check:
+                    description: "How the members were compared: `full` (with the snapshot), `compaction` (with each other, by cached hashes) or `skipped`."
+                    type: string
                   differed:
                     description: "Members with another HashKV: their data differ from the snapshot."
                     items:
@@ -944,6 +951,9 @@ spec:
                     description: "How old the newest backup may get before the capture makes one. Default: `24h`."
                     pattern: ^([0-9]+[smhd])+$
                     type: string
+                  fullHashKv:
+                    description: "Whether members compute that hash above 64 MiB too, which blocks their writes. Default: `false`."
+                    type: boolean
                   hashEvery:
                     description: "How often members are asked for the HashKV that proves history. Default: `4m`."
                     pattern: ^([0-9]+[smhd])+$
@@ -1186,7 +1196,9 @@ spec:
                         type: string
                       hashMismatch:
                         default: Warn
-                        description: What to do when the members' HashKV values differ.
+                        description: >-
+                          What to do when the members' HashKV values differ. `Fail` compares in full at
+                          any size, which blocks writes on each member in turn.
                         enum:
                         - Warn
                         - Fail

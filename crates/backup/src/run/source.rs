@@ -11,7 +11,7 @@ use crate::{
     error::BackupError,
     event::{self, Event, Watcher},
     facts::{self, ClusterAnswers, Facts},
-    hashkv::{self, HashKvPolicy},
+    hashkv::{self, HashKvPolicy, SnapshotPosition},
     import, room,
     spool::{Spool, SpoolError},
 };
@@ -399,22 +399,21 @@ impl LiveSource {
             return Err(BackupError::WentBack { promised: self.at_least, found });
         }
         let content = facts::content_of(&snapshot, snapshot.digests().file);
+        let position = SnapshotPosition::new(&snapshot, candidate.status.header.member_id);
         let now = options.clock.now();
         let gathered = tokio::task::spawn_blocking(move || {
             facts::gather_facts(&snapshot, source, content, now)
         });
         // The members compute theirs meanwhile.
-        let answers = async {
-            match options.hash_kv {
-                HashKvPolicy::Skip => None,
-                _ => Some(hashkv::ask_members(connector, endpoints, &told.members, found).await),
-            }
-        };
+        let policy = options.hash_kv;
+        let answers = hashkv::ask_members(connector, endpoints, &told.members, position, policy);
         let (gathered, answers) = futures::join!(gathered, answers);
         let (mut facts, own) = gathered.expect("reading records does not panic")?;
-        if let Some(answers) = answers {
-            facts.etcd.hash_kv = hashkv::compare_hashes(&told.members, &answers, &own);
-            judge_hash_kv(&mut facts, options.hash_kv, Revision(own.hash_revision), watcher)?;
+        if policy == HashKvPolicy::Skip {
+            facts.etcd.hash_kv.check = Some(manifest::HashKvCheck::Skipped);
+        } else {
+            facts.etcd.hash_kv = hashkv::compare_hashes(&told.members, answers.as_ref(), &own);
+            judge_hash_kv(&mut facts, policy, watcher)?;
         }
         told.add_to(&mut facts.etcd);
         facts.etcd.doubt = facts::doubt_of(candidate);
@@ -451,12 +450,14 @@ fn source_of(candidate: &Candidate, told: &ClusterAnswers) -> manifest::Source {
 fn judge_hash_kv(
     facts: &mut Facts,
     policy: HashKvPolicy,
-    revision: Revision,
     watcher: &Watcher,
 ) -> Result<(), BackupError> {
-    let manifest::HashKvComparison { agreed, differed, unasked, .. } = facts.etcd.hash_kv.clone();
+    let manifest::HashKvComparison { agreed, differed, unasked, check, checked_revision, .. } =
+        facts.etcd.hash_kv.clone();
+    let check = check.unwrap_or(manifest::HashKvCheck::Skipped);
+    let revision = checked_revision.unwrap_or(facts.etcd.revision);
     facts.verification.hash_kv = differed.is_empty() && !agreed.is_empty();
-    watcher.tell(Event::HashKv { revision, agreed, differed: differed.clone(), unasked });
+    watcher.tell(Event::HashKv { check, revision, agreed, differed: differed.clone(), unasked });
     if policy == HashKvPolicy::Fail && !differed.is_empty() {
         return Err(BackupError::MembersDiffer { revision, differed });
     }

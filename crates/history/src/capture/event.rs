@@ -49,6 +49,12 @@ pub enum CaptureEvent {
     AuthChanged,
     AuthCheckLimited,
     ClockStepped(jiff::SignedDuration),
+    /// The database is too large to hash in full, so history is verified by cached hashes.
+    UsingCachedHashes,
+    /// The database is too large to hash in full, and this release caches no hashes.
+    NoCachedHashes {
+        version: String,
+    },
     BaseMade {
         manifest: Box<Manifest>,
         reason: &'static str,
@@ -97,6 +103,7 @@ impl CaptureEvent {
             | Self::Hole(_)
             | Self::AuthCheckLimited
             | Self::ClockStepped(_)
+            | Self::NoCachedHashes { .. }
             | Self::Failed { .. } => true,
             _ => false,
         }
@@ -172,6 +179,16 @@ impl fmt::Display for CaptureEvent {
                 )
             ),
             Self::AuthChanged => write!(f, "users or roles have changed"),
+            Self::UsingCachedHashes => write!(
+                f,
+                "the database exceeds {}, so only cached compaction hashes are recorded: revisions can be verified after etcd compacts them or after the next backup",
+                humanize_bytes(etcd_live::FULL_HASH_BYTES_MAX)
+            ),
+            Self::NoCachedHashes { version } => write!(
+                f,
+                "the database exceeds {} and etcd {version} caches no compaction hashes: revisions that are compacted before the next backup cannot be verified; upgrade etcd, or enable full-hash-kv, which blocks writes",
+                humanize_bytes(etcd_live::FULL_HASH_BYTES_MAX)
+            ),
             Self::AuthCheckLimited => write!(
                 f,
                 "password changes and `auth enable` are not detected while a member may run etcd 3.4 (the endpoint does not report cluster version 3.5 or later at /version); take a backup after such a change"

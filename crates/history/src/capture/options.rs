@@ -31,6 +31,8 @@ pub struct CaptureOptions {
     pub segment_age: Duration,
     /// How often the members are asked for their HashKV.
     pub hash_every: Duration,
+    /// Whether members compute it for a large database too, which blocks their writes.
+    pub full_hash_kv: bool,
     /// How old the newest base may get before the capture makes one.
     pub base_every: Duration,
     /// How much may wait in the spool. Beyond that, changes are left in etcd.
@@ -55,6 +57,7 @@ impl Default for CaptureOptions {
             segment_age: Duration::from_secs(10),
             // Kubernetes keeps at least five minutes, so every revision is in an answer before it is compacted.
             hash_every: Duration::from_mins(4),
+            full_hash_kv: false,
             base_every: Duration::from_hours(24),
             spool_bytes_max: 1 << 30,
             member: None,

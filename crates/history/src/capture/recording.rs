@@ -53,6 +53,8 @@ pub(super) struct Recording<'c> {
     pub(super) hole_end: Cell<Revision>,
     /// A base is needed from this time or later, because users or roles have changed.
     pub(super) auth_changed: Cell<Timestamp>,
+    /// Whether a database has been too large to hash in full. It may shrink with each compaction.
+    pub(super) has_been_large: Cell<bool>,
     /// Wakes the upkeep.
     pub(super) base_needed: Notify,
     observations: mpsc::Sender<Observation>,
@@ -75,6 +77,7 @@ impl<'c> Recording<'c> {
             watched: RefCell::default(),
             hole_end: Cell::default(),
             auth_changed: Cell::new(start.index.auth.changed),
+            has_been_large: Cell::new(false),
             base_needed: Notify::new(),
             observations,
             end: watch::Sender::new(None),

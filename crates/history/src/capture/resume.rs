@@ -33,6 +33,8 @@ struct LiveState {
     /// When it was asked.
     time: Timestamp,
     auth_fingerprint: Option<u32>,
+    /// Whether the member may compute a hash, which blocks its writes.
+    may_hash: bool,
 }
 
 impl Capture<'_> {
@@ -81,6 +83,7 @@ impl Capture<'_> {
                 (self.tell)(CaptureEvent::LossyRelease { version, mended_in });
             }
         }
+        let may_hash = self.job.options.full_hash_kv || candidates[0].status.is_cheap_to_hash();
         let (connection, time) = (candidates.swap_remove(0).connection, Timestamp::now());
         let header = connection.read_agreed_header().await?;
         Ok(LiveState {
@@ -88,6 +91,7 @@ impl Capture<'_> {
             time,
             auth_fingerprint: connection.read_auth_fingerprint().await.ok().map(|auth| auth.value),
             connection,
+            may_hash,
         })
     }
 
@@ -261,8 +265,12 @@ impl LiveState {
         })
     }
 
-    /// Whether the cluster has the backup's hash at the backup's revision. After a compaction that cannot be told.
+    /// Whether the cluster has the backup's hash at the backup's revision. After a compaction that cannot be told,
+    /// and a large database is not hashed.
     async fn has_state_of(&self, backup: &Manifest) -> Option<bool> {
+        if !self.may_hash {
+            return None;
+        }
         let answer = self.connection.hash_kv(backup.etcd.revision).await.ok()?;
         let stored = &backup.etcd.hash_kv;
         (answer.compact_revision.max(Revision::UNSET) == stored.compact_revision)

@@ -99,7 +99,9 @@ pub(crate) struct BackupArgs {
     #[arg(long, conflicts_with_all = ["recipients", "recipients_files"])]
     unencrypted: bool,
 
-    /// What to do if a member's data differs from the snapshot's
+    /// How to compare the members' data, and what to do if it differs
+    ///
+    /// A full comparison blocks writes on each member in turn, for about a second per GB.
     ///
     /// [default: warn]
     #[arg(long, value_enum, value_name = "POLICY")]
@@ -127,9 +129,11 @@ pub(crate) struct BackupArgs {
 /// `--hash-kv`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum HashKv {
-    /// Say so, and keep the backup
+    /// Warn, and keep the backup; above 64 MiB, compare only cached compaction hashes
     Warn,
-    /// Make no backup
+    /// Compare in full at any size; warn, and keep the backup
+    Full,
+    /// Compare in full at any size; create no backup
     Fail,
     /// Do not compare
     Skip,
@@ -139,6 +143,7 @@ impl From<HashKv> for HashKvPolicy {
     fn from(policy: HashKv) -> Self {
         match policy {
             HashKv::Warn => Self::Warn,
+            HashKv::Full => Self::Full,
             HashKv::Fail => Self::Fail,
             HashKv::Skip => Self::Skip,
         }

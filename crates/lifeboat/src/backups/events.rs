@@ -2,6 +2,7 @@
 
 use crate::{commands::findings, output::humanize_bytes, progress::ByteProgress, report::in_flags};
 use backup::{Event, Watcher};
+use repository::manifest::HashKvCheck;
 use std::sync::{Arc, Mutex};
 use units::Revision;
 
@@ -91,8 +92,13 @@ impl PrinterState {
             ),
             Event::Replayed(report) => crate::member_data::report_state(&report),
             Event::Found(finding) => findings::print_finding(&finding),
-            Event::HashKv { revision, agreed, differed, unasked } => {
-                tell_hash_kv(revision, &agreed, &differed, &unasked);
+            Event::HashKv { check: HashKvCheck::Skipped, .. } => info_line!(
+                "note: the members were not compared: the database exceeds {}, and no two members have a cached \
+                 compaction hash; --hash-kv full compares them, and blocks writes on each in turn",
+                units::humanize_bytes(etcd_live::FULL_HASH_BYTES_MAX)
+            ),
+            Event::HashKv { check, revision, agreed, differed, unasked } => {
+                tell_hash_kv(check, revision, &agreed, &differed, &unasked);
             }
             Event::UploadFailed { repository, why, again_in } => stderr_line!(
                 "warning: the upload to {} failed: {why}; trying again in {} s",
@@ -115,18 +121,35 @@ pub(crate) fn tell_new_repository(name: &str) {
     );
 }
 
-fn tell_hash_kv(revision: Revision, agreed: &[String], differed: &[String], unasked: &[String]) {
+fn tell_hash_kv(
+    check: HashKvCheck,
+    revision: Revision,
+    agreed: &[String],
+    differed: &[String],
+    unasked: &[String],
+) {
+    let is_full = check == HashKvCheck::Full;
     if !differed.is_empty() {
         stderr_line!(
-            "WARNING: at revision {revision} the data of member{} {} DIFFER from the snapshot's: the members of \
+            "WARNING: at revision {revision} the data of member{} {} DIFFER from {}: the members of \
              this cluster do not hold the same data",
             if differed.len() == 1 { "" } else { "s" },
-            differed.join(", ")
+            differed.join(", "),
+            if is_full {
+                "the snapshot's".to_owned()
+            } else {
+                format!("those of {}", agreed.join(", "))
+            }
         );
     }
-    if !agreed.is_empty() {
+    if !is_full && differed.is_empty() {
         info_line!(
-            "the data of {} member{} equal the snapshot's",
+            "{} members have the same cached compaction hash at revision {revision}; later revisions were not compared",
+            agreed.len()
+        );
+    } else if is_full && !agreed.is_empty() {
+        info_line!(
+            "the data of {} member{} equal the snapshot's (full HashKV)",
             agreed.len(),
             if agreed.len() == 1 { "" } else { "s" }
         );

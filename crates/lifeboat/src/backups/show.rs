@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use repository::{
     ClusterName,
     listing::{ListedBackup, Target},
-    manifest::{HashKvComparison, Source},
+    manifest::{HashKvCheck, HashKvComparison, Source},
 };
 use units::age;
 
@@ -145,6 +145,12 @@ fn how(backup: &ListedBackup) -> String {
 fn hash_kv(hash: &HashKvComparison) -> String {
     let mut text = match hash.agreed.len() {
         0 => format!("{}, compared with no member", hash.hash),
+        agreed if hash.check == Some(HashKvCheck::Compaction) => format!(
+            "{}; the compaction hash at revision {} is equal on {agreed} member{}",
+            hash.hash,
+            hash.checked_revision.unwrap_or_default(),
+            plural(agreed)
+        ),
         agreed => format!("{}, equal on {agreed} member{}", hash.hash, plural(agreed)),
     };
     if !hash.differed.is_empty() {

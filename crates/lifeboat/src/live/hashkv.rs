@@ -62,7 +62,11 @@ impl EndpointHashKvArgs {
             (given, _) => Revision(given),
         };
         let ask = move |connection| ask_hash(connection, revision, limit);
-        let answers = ask_each(connector, endpoints, ask).await;
+        // A member blocks its writes while it hashes, so only one does at a time.
+        let mut answers = Vec::new();
+        for endpoint in endpoints.chunks(1) {
+            answers.extend(ask_each(connector, endpoint, ask).await);
+        }
         let (answers, outcome) = report_failed("hash", answers);
         output::print_result(&render_hashes(style, &answers))?;
         match compare_hashes(&answers) {

@@ -2,6 +2,7 @@
 
 mod faults;
 mod key_loss;
+mod large;
 mod points;
 mod timelines;
 mod uncertainty;

@@ -50,7 +50,7 @@ pub struct EtcdBackupSpec {
     /// Options for that pod, if `runAs` is `Job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobOptions>,
-    /// What to do when the members' HashKV values differ.
+    /// What to do when the members' HashKV values differ. `Fail` compares in full at any size, which blocks writes on each member in turn.
     #[serde(default)]
     pub hash_mismatch: HashMismatch,
     /// How many attempts are made before the backup counts as failed.
@@ -212,6 +212,9 @@ pub struct BackupVerification {
     pub differed: Vec<String>,
     /// Members that did not answer.
     pub unasked: Vec<String>,
+    /// How the members were compared: `full` (with the snapshot), `compaction` (with each other, by cached hashes) or `skipped`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<String>,
 }
 
 fn default_attempts() -> u32 {

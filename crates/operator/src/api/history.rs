@@ -18,6 +18,9 @@ pub struct HistorySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]
     pub hash_every: Option<String>,
+    /// Whether members compute that hash above 64 MiB too, which blocks their writes. Default: `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_hash_kv: Option<bool>,
     /// How old the newest backup may get before the capture makes one. Default: `24h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]

@@ -275,6 +275,7 @@ pub fn fill_status(status: &mut EtcdBackupStatus, manifest: &Manifest, url: &str
         agreed: hash_kv.agreed.clone(),
         differed: hash_kv.differed.clone(),
         unasked: hash_kv.unasked.clone(),
+        check: hash_kv.check.map(|check| check.name().to_owned()),
     });
     status.started_at = Some(whole_seconds(manifest.started));
     status.finished_at = Some(whole_seconds(manifest.finished));

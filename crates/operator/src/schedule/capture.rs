@@ -91,7 +91,8 @@ pub(super) fn choose_capture_options(
 
 /// The error begins with the name of the field.
 fn parse_options(spec: &HistorySpec) -> Result<CaptureOptions, String> {
-    let mut options = CaptureOptions::default();
+    let full_hash_kv = spec.full_hash_kv.unwrap_or_default();
+    let mut options = CaptureOptions { full_hash_kv, ..CaptureOptions::default() };
     type Setter = fn(&mut CaptureOptions, &str) -> Result<(), String>;
     let fields: [(_, _, Setter); 4] = [
         ("segmentAge", &spec.segment_age, |to, text| {

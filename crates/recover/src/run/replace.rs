@@ -371,7 +371,12 @@ impl RecoveryRun<'_> {
             let put = WriteProbe::Put { key: key.clone(), value: value.clone() };
             let written = self.probe_cluster(replace, step, put).await?;
             let revision = written.probed.unwrap_or(written.revision);
-            let answers = self.hash_when_healthy(step, Some(revision)).await?;
+            // A member blocks its writes while it hashes, and this cluster has clients.
+            let mut answers = Vec::new();
+            for part in &step.hosts {
+                let one_host = RunStep { hosts: vec![part.clone()], ..step.clone() };
+                answers.extend(self.hash_when_healthy(&one_host, Some(revision)).await?);
+            }
             let hash_kv = answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default();
             let mut faults =
                 find_cluster_faults(&planned, Some(ExpectedHash { revision, hash_kv }), &answers);

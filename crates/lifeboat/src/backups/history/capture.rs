@@ -42,6 +42,12 @@ pub(crate) struct CaptureArgs {
     #[arg(long, value_name = "SPAN")]
     hash_every: Option<Span>,
 
+    /// Have members compute that hash above 64 MiB too, instead of using cached compaction hashes
+    ///
+    /// This blocks writes on each watched member in turn, for about a second per GB.
+    #[arg(long)]
+    full_hash_kv: bool,
+
     /// How old the newest backup may get before one is made [default: 24h]
     #[arg(long, value_name = "SPAN")]
     base_every: Option<Span>,
@@ -122,6 +128,7 @@ impl CaptureArgs {
         let options = CaptureOptions {
             segment_age: self.segment_age.map_or(default.segment_age, |span| span.0),
             hash_every: self.hash_every.map_or(default.hash_every, |span| span.0),
+            full_hash_kv: self.full_hash_kv || default.full_hash_kv,
             base_every: self.base_every.map_or(default.base_every, |span| span.0),
             spool_bytes_max: self.max_spool_size.map_or(default.spool_bytes_max, Size::bytes),
             member: self
