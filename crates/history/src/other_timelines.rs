@@ -80,12 +80,13 @@ impl HistoryAccess {
             RestorePoint::Past(HistoryPoint::Revision(wanted)) => {
                 compare_at_revision(*wanted, chosen, own, from)
             }
-            RestorePoint::Past(_) => {
+            RestorePoint::Past(past) => {
                 let last = from.stretches.last().map(|last| last.timeline.start.id);
                 let other = last.filter(|last| own.is_some_and(|own| own.start.id != *last));
-                Vec::from_iter(other.map(|last| {
+                let moved_on = other.map(|last| {
                     format!("the cluster was last on timeline {}, not on this one", last.number)
-                }))
+                });
+                Vec::from_iter(moved_on.or_else(|| describe_unsearched(past, own?, from)))
             }
             _ => Vec::new(),
         };
@@ -94,6 +95,14 @@ impl HistoryAccess {
         {
             doubts.push(format!(
                 "it had already passed revision {} when its base {} was taken; either the clocks differ, or that backup is of a copy of the cluster",
+                base.etcd.revision, base.id
+            ));
+        }
+        if let Some(own) = own.filter(|_| !matches!(point, RestorePoint::Backup(_)))
+            && self.is_ahead(own, base).await
+        {
+            doubts.push(format!(
+                "the captured cluster had not yet reached revision {} when backup {} was taken; either the clocks differ, or that backup is of a copy of the cluster",
                 base.etcd.revision, base.id
             ));
         }
@@ -228,6 +237,29 @@ fn compare_at_revision(
         }
     }
     doubts
+}
+
+/// Describes changes after the end of the timeline, which a search for a key has not seen.
+fn describe_unsearched(
+    point: &HistoryPoint,
+    own: &TimelineHistory,
+    from: &Candidates<'_>,
+) -> Option<String> {
+    let last = from.stretches.iter().rfind(|it| it.timeline.start.id == own.start.id)?;
+    let end = last.revisions.last;
+    let stray = from.find_stray_backup(own, Timestamp::MAX);
+    if let Some(stray) = stray.filter(|stray| stray.manifest.started > last.until()) {
+        return Some(describe_stray(stray));
+    }
+    let reached = match point {
+        HistoryPoint::BeforeChange { revision, .. } => *revision,
+        _ => own.bases(from.listing).last()?.manifest.etcd.revision,
+    };
+    (reached > end).then(|| {
+        format!(
+            "its history ends at revision {end}, so the key may have changed again by revision {reached}"
+        )
+    })
 }
 
 /// Under one cluster id and without a revision bump, a second restore looks like a rollback.

@@ -5,15 +5,19 @@
 //! `TimelineHistory::bases` drops those that segment names reveal; this looks at single revisions.
 
 use crate::{HistoryAccess, HistoryError};
+use jiff::Timestamp;
 use repository::{
     Manifest,
-    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineId},
+    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineHistory, TimelineId},
     listing::ListedBackup,
 };
 use units::Revision;
 
 /// If this many bases in a row disagree with history, the cause is a clock, not another past.
 const CANDIDATES_MAX: usize = 8;
+
+/// How many segments after a backup are searched for a confirmation by the capture.
+const SEGMENTS_MAX: usize = 3;
 
 /// How the time of a backup compares with the recorded history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,12 +51,35 @@ impl HistoryAccess {
             }
             match self.check_base(stretch.timeline.start.id, &base.manifest).await? {
                 BaseFit::Confirmed => return Ok(base),
+                BaseFit::Unconfirmed if self.is_ahead(stretch.timeline, &base.manifest).await => {}
                 BaseFit::Unconfirmed if base.manifest.etcd.revision == revision => return Ok(base),
                 BaseFit::Unconfirmed => _ = unconfirmed.get_or_insert(base),
                 BaseFit::Contradicted => {}
             }
         }
         Ok(unconfirmed.unwrap_or(nearest))
+    }
+
+    /// Returns true if the capture confirmed a lower revision as the current one after the backup
+    /// had finished. An unreadable segment shows nothing; a replay that needs it reports that.
+    pub(crate) async fn is_ahead(&self, timeline: &TimelineHistory, base: &Manifest) -> bool {
+        let (revision, now) = (base.etcd.revision, Timestamp::now());
+        let is_later = |time: Timestamp| time.duration_since(base.finished) > BASE_SKEW_MAX;
+        let names = timeline.segments.iter().map(|segment| segment.name);
+        let mut names: Vec<_> =
+            names.filter(|name| name.revisions.after < revision && is_later(name.until)).collect();
+        names.sort_by_key(|name| name.until);
+        for name in names.into_iter().take(SEGMENTS_MAX) {
+            let read = self.repository.read_segment(&self.cluster, name).await;
+            let blocks = read.map(|(blocks, _)| blocks).unwrap_or_default();
+            if blocks.iter().map(|block| &block.index).any(|index| {
+                let confirmed = index.caught_up;
+                index.revisions().last < revision && is_later(confirmed) && confirmed <= now
+            }) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(crate) async fn check_base(

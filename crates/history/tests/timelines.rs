@@ -307,3 +307,15 @@ async fn a_clock_that_was_ahead_does_not_keep_a_timeline_current() {
     scene.record(second, 60..110, BUMP).await;
     assert_eq!(scene.choose("latest").await.timeline, 2);
 }
+
+#[tokio::test]
+async fn a_backup_of_a_copy_that_is_ahead_of_the_captured_cluster_is_not_taken_silently() {
+    let scene = Scene::new().await;
+    let timeline = scene.begin("a", 0, 100, 50).await;
+    scene.record(timeline, 0..50, 100).await;
+    scene.back_up("a", 22, 108, 50);
+    assert!(scene.choose("latest").await.warnings.contains("had not yet reached revision 108"));
+
+    scene.record(timeline, 50..100, 105).await;
+    assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);
+}
