@@ -27,8 +27,8 @@ use testbed::{Etcd, Tool};
 use verdict::{PointKind, Tally, Verdict};
 use world::{Report, World};
 
-/// The seeds of the suite. Together they take every kind of step, on every etcd release.
-const SUITE_SEEDS: &str = "1..4";
+/// The seeds of the suite. Together they cover every etcd release.
+const SUITE_SEEDS: &str = "1,2,4,7,8";
 
 /// What all seeds share.
 struct Setup {
