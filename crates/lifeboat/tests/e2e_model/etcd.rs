@@ -73,7 +73,7 @@ impl Member {
 
     /// Returns the current revision and all keys.
     pub(crate) fn read(&self) -> (i64, Keys) {
-        let all = RangeRequest { key: vec![0], range_end: vec![0] };
+        let all = RangeRequest { key: vec![0], range_end: vec![0], ..RangeRequest::default() };
         let response = until("a read", || self.call(all.clone()).ok(), || self.log());
         let keys = response.kvs.into_iter().map(|kv| {
             let etcd_rpc::KeyValue { key, value, create_revision, mod_revision, version, .. } = kv;
