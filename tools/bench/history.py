@@ -11,7 +11,16 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from bench import FILE_BYTES_PER_VALUE_BYTE, LIFEBOAT, ROOT, TESTBED, etcd_version, lifeboat_version, machine, say
+from bench import (
+    FILE_BYTES_PER_VALUE_BYTE,
+    LIFEBOAT,
+    ROOT,
+    TESTBED,
+    etcd_version,
+    lifeboat_version,
+    machine,
+    say,
+)
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
