@@ -50,7 +50,8 @@ pub struct ChosenPoint {
     pub fallen: Option<FallenRevision>,
     /// The backup to take if this one turns out to be damaged.
     pub next: Option<BackupId>,
-    /// The highest revision that history has recorded, and so clients may have seen.
+    /// The highest revision in history or in a backup, which clients may have seen. It is unset in
+    /// a repository without history.
     pub recorded: Revision,
 }
 
@@ -176,7 +177,11 @@ impl HistoryAccess {
                 })?
             }
         };
-        chosen.recorded = catalog.highest_revision();
+        if !catalog.timelines.is_empty() {
+            // The history of an abandoned timeline may be pruned before its backups are.
+            let backed_up = listing.backups.iter().map(|backup| backup.manifest.etcd.revision);
+            chosen.recorded = backed_up.fold(catalog.highest_revision(), Ord::max);
+        }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
         self.check_time(point, &mut chosen, (&catalog, &listing), now, warn).await?;

@@ -171,6 +171,16 @@ async fn a_timeline_is_left_and_resumed_twice() {
 }
 
 #[tokio::test]
+async fn the_highest_revision_includes_backups_whose_history_is_gone() {
+    let scene = Scene::new().await;
+    let original = scene.begin("a", 0, 100, 50).await;
+    scene.back_up("b", 60, BUMP + 7, 50);
+    scene.record(original, 0..170, 100).await;
+    let chosen = scene.access.choose_point(&"latest".parse().unwrap(), at(9000), &drop).await;
+    assert_eq!(chosen.unwrap().recorded, Revision(BUMP + 7));
+}
+
+#[tokio::test]
 async fn a_copy_that_is_captured_next_to_the_original_does_not_replace_it() {
     let scene = Scene::new().await;
     let original = scene.begin("a", 0, 100, 50).await;

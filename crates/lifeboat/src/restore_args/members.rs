@@ -51,8 +51,8 @@ impl NewClusterArgs {
         former: impl IntoIterator<Item = impl Into<FormerMember<'a>>>,
     ) -> Result<PlannedCluster, Failure> {
         // One without a name was added, and never started.
-        let mut former: Vec<FormerMember<'_>> = former.into_iter().map(Into::into).collect();
-        former.retain(|member| !member.name.is_empty());
+        let (unstarted, mut former): (Vec<FormerMember<'_>>, Vec<_>) =
+            former.into_iter().map(Into::into).partition(|member| member.name.is_empty());
         former.sort_by_key(|member| member.name);
         let listed = format_members(former.iter().map(|member| (member.name, member.peer_urls)));
         let learned = former.iter().filter(|member| member.is_learner);
@@ -61,6 +61,13 @@ impl NewClusterArgs {
         let mut planned = match &self.initial_cluster {
             Some(given) => self.plan_members(given, name, &self.learners)?,
             None if self.takes_over(&former) => {
+                for member in unstarted {
+                    stderr_line!(
+                        "warning: the member at {} is omitted, because it had not started and had no name when the backup \
+                         was taken; to include it, list all members in --initial-cluster",
+                        member.peer_urls.join(",")
+                    );
+                }
                 let name = self.name.as_deref().unwrap_or(former[0].name);
                 let learners = [self.learners.as_slice(), &learned].concat();
                 let planned = self.plan_members(&listed, name, &learners)?;
