@@ -42,6 +42,29 @@ impl<'a> Candidates<'a> {
         timeline.bases(self.listing).iter().all(|base| base.id() != last.id()).then_some(last)
     }
 
+    /// Finds the first backup after that time of another cluster that was also seen before it.
+    /// Its capture may have been stopped, so only its backups show that it was still live.
+    fn find_other_cluster_around(
+        &self,
+        own: &TimelineHistory,
+        time: Timestamp,
+    ) -> Option<&'a ListedBackup> {
+        let backups = || self.listing.backups.iter();
+        let existed = |id: &String| {
+            backups().any(|earlier| {
+                earlier.manifest.started <= time
+                    && earlier.manifest.etcd.cluster_id.as_ref() == Some(id)
+            })
+        };
+        let is_of_other = |backup: &&ListedBackup| {
+            let id = backup.manifest.etcd.cluster_id.as_ref();
+            matches!(backup.manifest.source, Source::Live { .. })
+                && backup.manifest.started > time
+                && id.is_some_and(|id| *id != own.start.cluster_id && existed(id))
+        };
+        backups().filter(is_of_other).min_by_key(|backup| backup.manifest.started)
+    }
+
     pub(crate) fn presence_of(&self, timeline: &TimelineHistory) -> Option<&'a Presence<'a>> {
         self.ranked.iter().find(|seen| seen.timeline.start.id == timeline.start.id)
     }
@@ -206,6 +229,16 @@ fn compare_at_time(
     let stray = own.and_then(|own| from.find_stray_backup(own, time));
     let before = seen.and_then(|seen| seen.before);
     doubts.extend(stray.filter(|stray| Some(stray.manifest.started) > before).map(describe_stray));
+    if doubts.is_empty() {
+        let uncaptured = own.and_then(|own| from.find_other_cluster_around(own, time));
+        doubts.extend(uncaptured.map(|backup| {
+            format!(
+                "another cluster was backed up both before and after that time, so one of the two \
+                 may be a copy; its first backup after that time is {}",
+                backup.id()
+            )
+        }));
+    }
     doubts
 }
 

@@ -193,6 +193,18 @@ async fn a_copy_that_is_captured_next_to_the_original_does_not_replace_it() {
 }
 
 #[tokio::test]
+async fn a_copy_that_is_captured_instead_of_the_original_is_revealed_by_later_backups() {
+    let scene = Scene::new().await;
+    let original = scene.begin("a", 0, 100, 50).await;
+    scene.record(original, 0..50, 100).await;
+    let copy = scene.begin("b", 60, BUMP, 50).await;
+    scene.record(copy, 60..110, BUMP).await;
+    scene.expect(&time(87), (2, BUMP + 3), "").await;
+    scene.back_up("a", 200, 120, 50);
+    scene.expect(&time(87), (2, BUMP + 3), "one of the two may be a copy").await;
+}
+
+#[tokio::test]
 async fn a_rollback_under_one_cluster_id_is_no_data_loss() {
     // With a bump and a timeline of its own; as older versions recorded it; restored by etcdutl.
     for (restored, has_timeline) in [(BUMP, true), (BUMP, false), (103, true)] {
