@@ -60,14 +60,18 @@ impl HistoryAccess {
         chosen: &ChosenPoint,
     ) -> Result<(u64, Option<KeyLoss>), HistoryError> {
         let base = &chosen.backup.manifest;
+        let trend = self.follow_to_point(chosen, 0).await?;
+        let keys = trend.current().keys;
+        // All backups are listed only if a sample of them does not rule a loss out.
+        let sample = self.repository.sample_earlier_manifests(base, LOOKBACK).await;
+        let is_similar = |backup: &Manifest| backup.etcd.live_keys <= keys * 2;
+        if !trend.has_lost_most() && sample.is_ok_and(|sample| sample.iter().all(is_similar)) {
+            return Ok((keys, None));
+        }
         let listing = self.repository.backups_by_index(&self.cluster).await?;
         let earlier = list_earlier_backups(&listing, base);
         let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max().unwrap_or(0);
-        let trend = match &chosen.replay {
-            Some(replay) => self.follow_keys(base, replay.timeline, replay.revision, peak).await?,
-            None => KeyTrend::new(count_of(base), peak),
-        };
-        let keys = trend.current().keys;
+        let trend = if peak > keys * 2 { self.follow_to_point(chosen, peak).await? } else { trend };
         if !trend.has_lost_most() {
             return Ok((keys, None));
         }
@@ -102,6 +106,18 @@ impl HistoryAccess {
         let last = last.unwrap_or(stretch.revisions.last);
         let trend = self.follow_keys(base, stretch.timeline.start.id, last, peak).await?;
         Ok(trend.find_last_good().unwrap_or_else(|| trend.current()))
+    }
+
+    async fn follow_to_point(
+        &self,
+        chosen: &ChosenPoint,
+        earlier_peak: u64,
+    ) -> Result<KeyTrend, HistoryError> {
+        let base = &chosen.backup.manifest;
+        match &chosen.replay {
+            Some(plan) => self.follow_keys(base, plan.timeline, plan.revision, earlier_peak).await,
+            None => Ok(KeyTrend::new(count_of(base), earlier_peak)),
+        }
     }
 
     async fn follow_keys(

@@ -29,6 +29,7 @@ mod find;
 mod index;
 pub mod order;
 pub(crate) mod rollback;
+mod sample;
 mod window;
 
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
