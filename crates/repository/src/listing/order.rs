@@ -29,7 +29,7 @@
 //! * With another token or URL an empty etcd has a new cluster id, as a restored cluster has. Time decides then. But a revision
 //!   that is lower than that of the cluster before is told all the same, and [pruning](crate::prune) keeps that cluster's best
 //!   backup: Lifeboat raises the revision when it restores, so either etcd began anew, or other tools have restored it.
-//! * A [rollback](super::rollback) to the data from before a restore is no fall.
+//! * A rollback (see `rollback.rs`) to the data from before a restore is no fall.
 
 use super::{ListedBackup, Listing, find::latest_start};
 use crate::{
