@@ -19,7 +19,7 @@ e2e:
 fuzz seconds="60":
     fuzz/run {{seconds}}
 
-# Side by side with etcdctl and etcdutl; writes docs/performance.md
+# Side by side with etcdctl and etcdutl; writes docs/reference/performance.md
 bench *options:
     ./bench {{options}}
 

@@ -4,7 +4,7 @@
 # FOLDER gets lifeboat-VERSION-linux-ARCH and its digest beside it, as `sha256sum --check` reads it, and the packages and the
 # container image that tools/package.sh makes of it.
 #
-# The C library is linked in (docs/static-binary.md says what that means). With --target, its flags are for the
+# The C library is linked in (docs/install.md says what that means). With --target, its flags are for the
 # product alone and not for build scripts and macros, which cannot be static.
 set -euo pipefail
 shopt -s inherit_errexit

@@ -5,7 +5,7 @@
 # The binary runs in a root of its own that holds the binary and the files named below, in a network of its own where
 # an etcd and a name server listen on 127.0.0.1. Needs root, LIFEBOAT_ETCD_3_5 and
 # LIFEBOAT_FOREIGN_NSS (tools/install.sh test).
-# docs/static-binary.md says for users what is proved here.
+# docs/install.md says for users what is proved here.
 set -euo pipefail
 shopt -s inherit_errexit
 self=$(readlink -f "$0")

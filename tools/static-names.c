@@ -3,7 +3,7 @@
  * glibc looks names up as /etc/nsswitch.conf says, and loads a module for each source but files and dns. A static
  * binary carries its own glibc; a module of a machine with another one brings that with it, and the process dies of
  * SIGFPE in the first lookup that reaches it (seen: glibc 2.36 inside, 2.41 outside, `hosts: files myhostname dns`).
- * So before main() the sources are set to those that are linked in. docs/static-binary.md tells users.
+ * So before main() the sources are set to those that are linked in. docs/install.md tells users.
  */
 #include <stdlib.h>
 

@@ -33,7 +33,7 @@ CLIENT_PORT, PEER_PORT = 19479, 19480
 CLUSTER = [f"m{n}=http://127.0.0.1:{29000 + n}" for n in (1, 2, 3)]
 BACKUPS, BACKUPS_SMOKE = 5_000, 100
 SMOKE = "--smoke" in sys.argv
-PAGE = ROOT / "docs/performance.md"
+PAGE = ROOT / "docs/reference/performance.md"
 # etcd advises against larger databases. They are measured for our heap alone.
 ETCD_BYTES_MAX = 8 << 30
 
@@ -532,7 +532,7 @@ reads *theirs → ours*; the ratio is our time by theirs. `./bench` writes this 
 - **Rebuilt from a log**: updates of 1 KiB to 20,000 keys, as Kubernetes writes them, with compactions. *Theirs* is etcd itself,
   started without its database, until it is healthy; its memory is not in the columns. *Ours* is `lifeboat repair`.
 - **List**: {BACKUPS:,} backups of one cluster, listed by a new process, the machine's page cache dropped. `prune` writes the
-  [index](repository-format.md#the-index); without it, each manifest is read.
+  [index](../internals/repository-format.md#the-index); without it, each manifest is read.
 - **Not in the page cache**: {how} before each run.
 - **CPU** is user and system time. **Peak RSS** counts mapped files, which the kernel takes back when it needs the
   memory; **heap** is anonymous memory alone (`RssAnon`). Both are read every {SAMPLE_SECONDS * 1000:.0f} ms.
@@ -573,7 +573,7 @@ def main():
     parser.add_argument("--sizes", type=lambda text: text.split(","), default=["100M", "2G"], metavar="SIZE,...")
     parser.add_argument("--runs", type=int, default=5, metavar="NUMBER")
     parser.add_argument("--only", type=lambda text: text.split(","), metavar="CASE,...")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/performance.md as it is")
+    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md as it is")
     parser.add_argument("--smoke", action="store_true", help="small, once, and nothing is written")
     options = parser.parse_args()
     if SMOKE:
@@ -590,7 +590,7 @@ def main():
             PAGE.write_text(page(rows, disk))
     print(table(rows))
     if not options.no_write:
-        say("wrote docs/performance.md")
+        say("wrote docs/reference/performance.md")
 
 
 if __name__ == "__main__":

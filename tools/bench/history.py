@@ -24,7 +24,7 @@ from bench import (
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
-PAGE = ROOT / "docs/history-performance.md"
+PAGE = ROOT / "docs/reference/history-performance.md"
 BATCH = 125  # etcd takes 128 operations in a transaction.
 KILLS_AT_ONCE = 5
 LOSS_RATE = 100
@@ -254,7 +254,7 @@ def make_page(lines: list[str], scale: Scale) -> str:
     table = "\n".join(["| case | what | goal | measured |", "| --- | --- | --- | --- |", *lines])
     return f"""# Performance of history
 
-What [history](history.md) costs, loses and takes to restore. `./bench history` writes this page, and `./bench history --only
+What [history](../restore/point-in-time-recovery.md) costs, loses and takes to restore. `./bench history` writes this page, and `./bench history --only
 replay,loss` renews only those rows.
 
 {table}
@@ -271,7 +271,7 @@ replay,loss` renews only those rows.
   the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
 - **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.latency_runs} runs of {scale.seconds} s, in turn. CPU is
   the share of one core, of all three members together. Each follows a warm-up of {scale.warm_up_seconds} s, so neither a base nor
-  [a HashKV](cluster-impact.md#hashkv), which comes once in four minutes, falls into it.
+  [a HashKV](../backup/cluster-impact.md#hashkv), which comes once in four minutes, falls into it.
 - **Stall** (`--only stall`): three members, each with a writer of {STALL_RATE} puts a second. The longest put on any member, as a multiple of that
   during `etcdctl snapshot save`; the median, the least and the most of {scale.runs} runs, in turn. etcd is compacted before each round. The
   capture includes its base and {scale.seconds} s with `--hash-every 2s`.

@@ -32,7 +32,7 @@ const BAD_ARGUMENTS: u8 = 128;
 /// Whose exit codes a command ends with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExitCodes {
-    /// Lifeboat's own, which `docs/commands.md` lists.
+    /// Lifeboat's own, which `docs/reference/commands.md` lists.
     Lifeboat,
     /// Those of `etcdctl snapshot save`.
     SnapshotSave,

@@ -24,7 +24,7 @@ use crate::{context::CommandContext, report::Failure};
 /// Bring a whole cluster back over SSH
 ///
 /// What an administrator would do by hand, at night, as a plan that is printed before it is run, can be resumed after a stop, and taken back
-/// until it is committed. docs/recover.md describes the file and the steps.
+/// until it is committed. docs/recover/overview.md describes the file and the steps.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum RecoverCommand {
     Plan(plan::PlanArgs),

@@ -10,7 +10,7 @@ use advice::{Advice, Explain, FailureKind, Means};
 use repository::lease::LeaseError;
 use std::error::Error;
 
-/// Exit codes. They are documented in `docs/commands.md` and never change meaning.
+/// Exit codes. They are documented in `docs/reference/commands.md` and never change meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// It failed for another reason than those below.

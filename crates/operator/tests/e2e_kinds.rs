@@ -283,7 +283,7 @@ async fn the_objects_of_the_guide_are_right(client: &Client) {
         include_str!("../../../docs/kubernetes/backups.md"),
         include_str!("../../../docs/kubernetes/schedules.md"),
         include_str!("../../../docs/kubernetes/restores.md"),
-        include_str!("../../../docs/kubernetes/coreos.md"),
+        include_str!("../../../docs/migrate/from-coreos-operator.md"),
     );
     // A key that stood there would be taken over as it stands, and nobody could read what is encrypted to it.
     let guide = guide

@@ -8,7 +8,7 @@
 //!
 //! `lifeboat serve` works by this file, and every other command finds repositories and clusters in it by their names.
 //!
-//! The doc comments of the structs here are the reference: a test makes `docs/configuration.md` of them. The sentence that begins
+//! The doc comments of the structs here are the reference: a test makes `docs/reference/configuration.md` of them. The sentence that begins
 //! with "Default:" becomes a column of its own.
 //!
 //! **Invariant:** no field holds a secret. Passwords, tokens and keys are named by the file that has them.

@@ -431,7 +431,7 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
 
 #[test]
 fn the_reference_says_what_the_doc_comments_say() {
-    let path = "../../docs/configuration.md";
+    let path = "../../docs/reference/configuration.md";
     let mut page = format!(
         "# Settings\n\nThe file of `lifeboat serve`, and of every command that is given a name from it. `lifeboat config example` prints the example\nbelow, `lifeboat config check` says everything that is wrong with a file.\n\nThis page is made of the doc comments in `crates/settings/src/lib.rs`: to change it, change them and run that crate's tests with\n`UPDATE_DOCS=1`.\n\n## Example\n\n```yaml\n{}```\n",
         Settings::example()

@@ -169,7 +169,7 @@ impl Explain for StoreError {
             // A signature without the right region is refused, which looks like wrong credentials.
             Self::Denied { at, .. } if at.url.starts_with("oss://") => {
                 advise!(
-                    "check the credentials and what they allow; if the endpoint does not name the bucket's region, give that too (docs/stores.md)"
+                    "check the credentials and what they allow; if the endpoint does not name the bucket's region, give that too (docs/backup/storage-backends.md)"
                 )
             }
             Self::Denied { .. } => {
@@ -178,7 +178,7 @@ impl Explain for StoreError {
                 )
             }
             Self::NoCredentials { .. } => advise!(
-                "give credentials as the provider's own tools take them (docs/stores.md); of a role, check that it may be assumed"
+                "give credentials as the provider's own tools take them (docs/backup/storage-backends.md); of a role, check that it may be assumed"
             ),
             Self::ClockSkew { .. } => advise!("set the clock that is wrong, best by NTP"),
             Self::Refused { .. } => {
@@ -262,7 +262,7 @@ mod tests {
             let at = StoreRequest::new(url, StoreOperation::Read, "lifeboat.json");
             StoreError::Denied { at, source: "403".into() }.advice()
         };
-        assert!(format!("{:?}", advice("oss://b/r")).contains("docs/stores.md"));
+        assert!(format!("{:?}", advice("oss://b/r")).contains("docs/backup/storage-backends.md"));
         assert!(!format!("{:?}", advice("s3://b/r")).contains("OSS"));
     }
 }

@@ -8,7 +8,7 @@ use calendar::CalendarTime;
 use jiff::{SignedDuration, Span, Timestamp, tz::TimeZone};
 use std::str::FromStr;
 
-/// An instant on the command line. `docs/points.md` lists the accepted formats.
+/// An instant on the command line. `docs/reference/sources-and-points.md` lists the accepted formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment(pub Timestamp);
 

@@ -23,7 +23,7 @@ pub(crate) struct RepositoryArgs {
     ///
     /// file:///PATH, s3://BUCKET/PREFIX, gcs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or
     /// oss://BUCKET/PREFIX. Options follow a question mark, as in
-    /// `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; docs/stores.md lists them.
+    /// `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; docs/backup/storage-backends.md lists them.
     /// Credentials come from each provider's usual places, never from the URL.
     #[arg(long, help_heading = HEADING, value_name = "URL")]
     pub(crate) repo: Option<String>,

@@ -157,7 +157,7 @@ impl AdoptArgs {
             Failure::new(
                 Exit::Failed,
                 format!("none of {hosts} keeps a plan of run {wanted}"),
-                "docs/recover/continue-a-run.md says how to put a host right by hand",
+                "docs/recover/resume-and-roll-back.md says how to put a host right by hand",
             )
         })?;
         if plan.spec.cluster != spec.cluster {

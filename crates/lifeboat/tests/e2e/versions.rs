@@ -1,5 +1,5 @@
 //! Every release of etcd starts on what is restored from a backup of every other. What the test finds is the table in
-//! `docs/versions.md`.
+//! `docs/reference/compatibility.md`.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::round_trip::Contents;
 use crate::{hash_snapshot, lifeboat, restore_all, run_file_tool, save, text};
 
 /// The page with the table, which begins with this cell.
-const PAGE: &str = "../../docs/versions.md";
+const PAGE: &str = "../../docs/reference/compatibility.md";
 const FIRST_CELL: &str = "backup of";
 
 /// A snapshot file, and what the etcd that it comes from had at its revision.

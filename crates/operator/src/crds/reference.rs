@@ -7,7 +7,7 @@ use std::fmt::Write;
 const ABOUT: &str = "# Kubernetes: reference of the kinds
 
 `lifeboat.dev/v1alpha1`. All are namespaced, and name only what is in their own namespace: Secrets, stores, claims. How to begin:
-[kubernetes.md](kubernetes.md). `kubectl get lifeboat` lists all of them. At the end: the [EtcdBackup](#etcdbackup-of-the-coreos-operator) that
+[kubernetes.md](../kubernetes/overview.md). `kubectl get lifeboat` lists all of them. At the end: the [EtcdBackup](#etcdbackup-of-the-coreos-operator) that
 the CoreOS etcd-operator had.
 
 This page is made of the doc comments in `crates/operator/src/api`: to change it, change them and run that crate's tests with

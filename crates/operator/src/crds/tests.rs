@@ -177,5 +177,5 @@ fn the_reference_says_what_the_definitions_say() {
     ] {
         assert!(page.contains(row), "{row}");
     }
-    assert_up_to_date("docs/kubernetes-reference.md", &page);
+    assert_up_to_date("docs/reference/crds.md", &page);
 }

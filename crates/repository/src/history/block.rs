@@ -1,6 +1,6 @@
 //! A block of a segment: an open index, a payload that is compressed and may be encrypted, and a checksum of both.
 //!
-//! `docs/repository-format.md` has the diagram. A block depends on no other, so segments are merged by writing their blocks
+//! `docs/internals/repository-format.md` has the diagram. A block depends on no other, so segments are merged by writing their blocks
 //! one after the other, and a segment that has lost its end is read up to there.
 
 use super::{RevisionRange, TimelineId};
