@@ -18,6 +18,7 @@ from pathlib import Path
 
 import hosts
 import limits
+import report
 import s3
 from measure import SAMPLE_SECONDS, median, run
 
@@ -33,7 +34,7 @@ CLIENT_PORT, PEER_PORT = 19479, 19480
 CLUSTER = [f"m{n}=http://127.0.0.1:{29000 + n}" for n in (1, 2, 3)]
 BACKUPS, BACKUPS_SMOKE = 5_000, 100
 SMOKE = "--smoke" in sys.argv
-PAGE = ROOT / "docs/reference/performance.md"
+SECTION = "Backup, restore and recovery"
 # etcd advises against larger databases. They are measured for our heap alone.
 ETCD_BYTES_MAX = 8 << 30
 
@@ -173,7 +174,7 @@ def heap_cases(data: Data, work: str) -> list[Case]:
     restore = [LIFEBOAT, "snapshot", "restore", file, f"--data-dir={work}/ours/m1"]
     return [
         Case("verify", "verify", None, [[LIFEBOAT, "snapshot", "verify", file]], heap=64, limit=limits.hashing(data.snapshot)),
-        Case("restore", "restore of one member", None, [restore], heap=64, limit=limits.writing(data.snapshot, f"{work}/theirs")),
+        Case("restore", "restore one member", None, [restore], heap=64, limit=limits.writing(data.snapshot, f"{work}/theirs")),
     ]
 
 
@@ -194,23 +195,23 @@ def local_cases(data, work):
 
     return [
         Case(
-            "save", "save, and verify",
+            "save", "save and verify",
             [etcdctl("snapshot", "save", f"{work}/theirs/saved.db")],
             [[LIFEBOAT, f"--endpoints={Server.endpoint}", "snapshot", "save", f"{work}/ours/saved.db"]],
             target=0.7, limit=write, around=[lambda: Server(data.folder / "data")],
         ),
-        Case("status-warm", "status, file in the page cache", [status], [our_status], target=0.35, limit=read),
-        Case("status-cold", "status, file not in the page cache", [status], [our_status], target=0.2, limit=read, cold=True),
-        Case("verify", "verify (against their status, which reads no digest)", [status],
+        Case("status-warm", "status, warm page cache", [status], [our_status], target=0.35, limit=read),
+        Case("status-cold", "status, cold page cache", [status], [our_status], target=0.2, limit=read, cold=True),
+        Case("verify", "verify (vs. `etcdutl snapshot status`, which skips the checksum)", [status],
              [[LIFEBOAT, "snapshot", "verify", file]], limit=limits.hashing(data.snapshot)),
         Case(
-            "restore", "restore of one member",
+            "restore", "restore one member",
             [[etcdutl, "snapshot", "restore", file, f"--data-dir={work}/theirs/m1", *one]],
             [[LIFEBOAT, "snapshot", "restore", file, f"--data-dir={work}/ours/m1", *one]],
             target=0.6, limit=write,
         ),
         Case(
-            "restore-three", "restore of three members",
+            "restore-three", "restore three members",
             [their_restore(n) for n in range(3)],
             [[LIFEBOAT, "snapshot", "restore", file, f"--all-members={work}/ours/all",
               "--initial-cluster=" + ",".join(CLUSTER)]],
@@ -266,15 +267,15 @@ def store_cases(data, work, options):
 
     found = [
         Case(
-            f"backup{suffix}", f"live member to verified, compressed object in S3{tell}",
+            f"backup{suffix}", f"back up to S3{tell}",
             their_backup(*threads), [[LIFEBOAT, *live]],
             target=target, heap=128, around=[etcd, lambda: store], before=store.empty, limit=limits.compressing(data.snapshot),
         )
-        for suffix, threads, tell, target in [("", [], "", 0.6), ("-threads", ["-T0"], " (their zstd on all cores)", None)]
+        for suffix, threads, tell, target in [("", [], "", 0.6), ("-threads", ["-T0"], " (baseline zstd on all cores)", None)]
     ]  # fmt: skip
     found.append(
         Case(
-            "restore-s3", "object in S3 to data directory",
+            "restore-s3", "restore from S3",
             [
                 store.rclone("copyto", store.there("saved.db.zst"), f"{theirs}/saved.db.zst"),
                 ["zstd", "-q", "-d", f"{theirs}/saved.db.zst", "-o", f"{theirs}/saved.db"],
@@ -286,8 +287,8 @@ def store_cases(data, work, options):
     )  # fmt: skip
     if data.size == options.sizes[0]:
         count = BACKUPS_SMOKE if SMOKE else BACKUPS
-        names = limits.Limit("names", [store.rclone("size", "--fast-list", store.there("lifeboat"))])
-        title, listing = f"list of {count:,} backups in S3", [[LIFEBOAT, "list", *repository]]
+        names = limits.Limit("list", [store.rclone("size", "--fast-list", store.there("lifeboat"))])
+        title, listing = f"list {count:,} backups in S3", [[LIFEBOAT, "list", *repository]]
         found += [
             Case("list", title, None, listing, seconds=1, cold=True, around=[many, indexed], limit=names),
             Case("list-unpruned", f"{title}, without an index", None, listing, cold=True, around=[many], limit=names),
@@ -309,7 +310,7 @@ def repair_cases(data: Data, work: str) -> list[Case]:
         shutil.copytree(log, f"{work}/ours/data")
 
     theirs = [str(ROOT / "tools/bench/etcd-replay.sh"), Server.endpoint, *Server(f"{work}/ours/data").command]
-    title = f"database rebuilt from a log of {log_bytes / 1e6:,.0f} MB"
+    title = f"repair from a WAL of {log_bytes / 1e6:,.0f} MB"
     ours = [LIFEBOAT, "repair", f"{work}/ours/data"]
     read = limits.Limit("read", [["sh", "-c", 'cat "$0"/member/wal/*.wal >/dev/null', log]])
     return [Case("repair", title, [theirs], [ours], seconds=4, heap=64, around=[written], before=copy_log, limit=read)]
@@ -336,13 +337,13 @@ def recover_cases(data, work):
     ours = [LIFEBOAT, "recover", "run", str(dead.spec), "--backup", repository, "--yes", f"--state-dir={work}/ours"]
     return [
         Case(
-            name, f"cluster dead to all of three members healthy, over ssh{tell}", [dead.by_hand(how, snapshot)], [ours],
+            name, f"recover a three-member cluster over SSH{tell}", [dead.by_hand(how, snapshot)], [ours],
             target=target, around=[lambda: dead, stored], before=before, elsewhere=True,
             limit=limits.writing(data.snapshot, f"{work}/theirs", 3),
         )
         for name, how, tell, target in [
             ("recover", "one", "", 0.5),
-            ("recover-all", "all", " (theirs on all hosts at once)", 0.8),
+            ("recover-all", "all", " (baseline on all hosts in parallel)", 0.8),
         ]
     ]  # fmt: skip
 
@@ -478,7 +479,7 @@ def spread(samples):
     return f"{min(walls):.2f}–{max(walls):.2f}"
 
 
-HEADINGS = ["data", "what", "ratio", "wanted", "time, s", "limit, s", "runs", "least–most, s", "CPU, s", "peak RSS, MiB", "heap, MiB"]
+HEADINGS = ["size", "operation", "ratio", "target", "time, s", "reference, s", "runs", "min–max, s", "CPU, s", "peak RSS, MiB", "heap, MiB"]
 
 
 def table(rows):
@@ -491,51 +492,58 @@ def format_table(rows: list[list[str]]) -> str:
 
 def renew_rows(rows: list[Row]) -> list[list[str]]:
     """The rows of the page, with those that were just measured in their places. Rows of another machine are dropped."""
-    text = PAGE.read_text() if PAGE.exists() else ""
+    text = report.read_section(SECTION)
     lines = [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")]
     earlier = lines[2:] if machine() in text and lines[:1] == [HEADINGS] else []
     by_title = {tuple(cells[:2]): cells for cells in [*earlier, *(row.cells() for row in rows)]}
     return sorted(by_title.values(), key=lambda cells: parse_size(cells[0]))
 
 
-def page(rows: list[Row], disk: str) -> str:
-    how = "all caches dropped" if can_drop_caches() else "the file's pages dropped with posix_fadvise"
-    return f"""# Performance
+def make_section(rows: list[Row], disk: str) -> str:
+    how = "all caches are dropped" if can_drop_caches() else "the file's pages are dropped with posix_fadvise"
+    return f"""Lifeboat is compared with a baseline of etcd's own tools, on the same files and the same machine, in
+alternating runs. Values are medians, and each pair reads *baseline → Lifeboat*. The ratio is
+Lifeboat's time divided by the baseline's, so lower is better.
 
-Lifeboat beside etcd's own tools: the same files on the same machine, their run and ours in turn, medians of the runs. Each pair
-reads *theirs → ours*; the ratio is our time by theirs. `./bench` writes this page, and renews only the rows that it has run:
-`./bench --sizes 100M --only restore`. The rows of 10 GB need `--sizes 10G` and 25 GB of disk.
+`./bench` measures these rows. `./bench --sizes 100M --only restore` updates only the selected rows.
+The 10 GB rows need `--sizes 10G` and 25 GB of disk space.
 
 {format_table(renew_rows(rows))}
 
+### Environment and method
+
 - **Machine**: {machine()}.
 - **Disk**: {disk}.
-- **Limit**: the time of a stock command for one part of the work that no tool can avoid. *Read* is `dd` or `cat` to `/dev/null`,
-  *write* is `dd conv=fsync` of the snapshot, *hash* is `openssl dgst -sha256`, *compress* is `zstd -1`, and *names* is `rclone size`,
-  which lists the objects and reads none. `dd` syncs only at its end, so it can be beaten.
-- **Tools**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
-- **Data**: a snapshot of about that size, made by the loader in `crates/testbed`. Values of 1 to 3 KiB; 3 of 10 puts overwrite a key,
-  and there are deletes.
-- **Save**: from one running member on loopback, without TLS. etcdctl checks nothing after the stream has ended; lifeboat
-  compares the digest, walks the tree, and computes hash and counts before the file gets its name.
-- **S3**: SeaweedFS {s3.version()} on the same machine, its own work among the times of both. *Theirs* is `etcdctl snapshot
-  save`, `zstd` ({zstd_version()}, its default level and one thread unless said otherwise) and `rclone copyto`
-  ({s3.rclone_version()}, its defaults), one after the other; back again, `rclone copyto`, `zstd -d` and `etcdutl snapshot
-  restore`. Lifeboat does all of it in one command, and proves what etcdctl and zstd do not look at: every page and
-  record, the digests of both ends. [The effect on writes](history-performance.md) is the case `stall` of `./bench history`.
-- **Cluster dead**: three sshds and three etcds on the same machine, so that all three hosts share its cores and its disk, and
-  their work is not in the columns for CPU and memory. *Theirs* is a script of the manual steps (`tools/bench/by-hand.sh`):
-  stop etcd, set the old data aside, `scp` of the snapshot, `etcdutl snapshot restore`, start, wait until every member is
-  healthy; a host after the other, or all at once. *Ours* is one command, `lifeboat recover run`, from a repository on the
-  same disk; it also puts itself on the hosts, checks what arrived, compares the HashKV of all members with the
-  backup's, and writes, reads and removes a key.
-- **Rebuilt from a log**: updates of 1 KiB to 20,000 keys, as Kubernetes writes them, with compactions. *Theirs* is etcd itself,
-  started without its database, until it is healthy; its memory is not in the columns. *Ours* is `lifeboat repair`.
-- **List**: {BACKUPS:,} backups of one cluster, listed by a new process, the machine's page cache dropped. `prune` writes the
-  [index](../internals/repository-format.md#the-index); without it, each manifest is read.
-- **Not in the page cache**: {how} before each run.
-- **CPU** is user and system time. **Peak RSS** counts mapped files, which the kernel takes back when it needs the
-  memory; **heap** is anonymous memory alone (`RssAnon`). Both are read every {SAMPLE_SECONDS * 1000:.0f} ms.
+- **Versions**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
+- **Size**: approximate snapshot size. The loader in `crates/testbed` writes values of 1 to 3 KiB.
+  3 of 10 puts overwrite a key, and some keys are deleted.
+- **Reference**: the time a standard tool takes for one unavoidable part of the work. *Read* is `dd`
+  or `cat` to `/dev/null`, *write* is `dd conv=fsync` of the snapshot, *hash* is
+  `openssl dgst -sha256`, *compress* is `zstd -1`, and *list* is `rclone size`, which reads no
+  objects. `dd` syncs only at the end, so it can be beaten.
+- **CPU** is user plus system time. **Peak RSS** includes mapped files, which the kernel can
+  reclaim. **Heap** is anonymous memory only (`RssAnon`). Memory is sampled every {SAMPLE_SECONDS * 1000:.0f} ms.
+- **Cold page cache**: {how} before each run.
+- **Save**: from one running member on loopback, without TLS. etcdctl checks nothing after the
+  stream ends. Lifeboat verifies the checksum, walks the B+tree and computes the hash and key counts
+  before it renames the file into place.
+- **S3**: SeaweedFS {s3.version()} on the same machine; its work counts in both times. The baseline backup
+  runs `etcdctl snapshot save`, `zstd` ({zstd_version()}, default level, one thread unless noted) and
+  `rclone copyto` ({s3.rclone_version()}, defaults) in sequence. The baseline restore runs `rclone copyto`,
+  `zstd -d` and `etcdutl snapshot restore`. Lifeboat runs one command, which also verifies every
+  page, every record and the checksums at both ends.
+- **Recover**: the time from a dead cluster to three healthy members. Three sshd and three etcd
+  processes share the machine's cores and disk; their CPU and memory are not reported. The baseline
+  scripts the manual steps (`tools/bench/by-hand.sh`), host by host or in parallel: stop etcd, move
+  the old data aside, `scp` the snapshot, run `etcdutl snapshot restore`, start etcd, wait for
+  health. `lifeboat recover run` reads a repository on the same disk. It also copies itself to the
+  hosts, verifies the transfer, compares every member's HashKV with the backup's, and writes, reads
+  and deletes a key.
+- **Repair**: `lifeboat repair` rebuilds the database from a WAL of 1 KiB Kubernetes-style updates
+  to 20,000 keys, with compactions. The baseline is the time etcd takes to become healthy when
+  started without its database; etcd's memory is not reported.
+- **List**: a new process lists {BACKUPS:,} backups of one cluster with a cold page cache. `prune` writes
+  the [index](../internals/repository-format.md#the-index); without it, every manifest is read.
 """
 
 
@@ -573,8 +581,8 @@ def main():
     parser.add_argument("--sizes", type=lambda text: text.split(","), default=["100M", "2G"], metavar="SIZE,...")
     parser.add_argument("--runs", type=int, default=5, metavar="NUMBER")
     parser.add_argument("--only", type=lambda text: text.split(","), metavar="CASE,...")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md as it is")
-    parser.add_argument("--smoke", action="store_true", help="small, once, and nothing is written")
+    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
+    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
     options = parser.parse_args()
     if SMOKE:
         options.sizes, options.runs, options.no_write = ["8M"], 1, True
@@ -587,7 +595,7 @@ def main():
         rows.append(row)
         # A bench that is interrupted keeps what it has measured.
         if not options.no_write:
-            PAGE.write_text(page(rows, disk))
+            report.write_section(SECTION, make_section(rows, disk))
     print(table(rows))
     if not options.no_write:
         say("wrote docs/reference/performance.md")

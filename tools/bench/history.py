@@ -1,4 +1,4 @@
-"""The bench of history; `./bench history` starts it. `make_page` says how each row is measured."""
+"""The bench of history; `./bench history` starts it. `make_section` says how each row is measured."""
 
 import argparse
 import os
@@ -11,10 +11,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+import report
 from bench import (
     FILE_BYTES_PER_VALUE_BYTE,
     LIFEBOAT,
-    ROOT,
     TESTBED,
     etcd_version,
     lifeboat_version,
@@ -24,7 +24,7 @@ from bench import (
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
-PAGE = ROOT / "docs/reference/history-performance.md"
+SECTION = "Continuous backup and point-in-time recovery"
 BATCH = 125  # etcd takes 128 operations in a transaction.
 KILLS_AT_ONCE = 5
 LOSS_RATE = 100
@@ -88,11 +88,11 @@ def measure_replay(scale: Scale) -> list[Row]:
             raise SystemExit("the last revision has no hash, so its replay would be measured without the proof")
         alone, whole = (median([time_restore(rig, at) for _ in range(scale.runs)]).wall for at in (base, base + scale.events))
     replay = max(whole - alone, 0.001)
-    parts = f"{whole:.2f} s, less {alone:.2f} s for the base"
+    parts = f"{whole:.2f} s minus {alone:.2f} s for the base"
     return [
-        (f"replay of {scale.events:,} events of 1 KB", "≤ 4 s", f"**{replay:.2f} s**, {scale.events / 1000 / replay:.0f} MB/s ({parts})"),
-        ("the same events through etcd", "≥ 10 × as long", f"{single:.1f} s, **{single / replay:.1f} ×**"),
-        (f"the same values through etcd, {BATCH} to a revision", "", f"{batched:.1f} s, {batched / replay:.1f} ×"),
+        (f"replay {scale.events:,} events of 1 KB", "≤ 4 s", f"**{replay:.2f} s**, {scale.events / 1000 / replay:.0f} MB/s ({parts})"),
+        ("write the same events through etcd", "≥ 10 × replay time", f"{single:.1f} s, **{single / replay:.1f} ×**"),
+        (f"write the same values through etcd, {BATCH} per revision", "", f"{batched:.1f} s, {batched / replay:.1f} ×"),
     ]
 
 
@@ -118,10 +118,10 @@ def kill_everything(delay: float) -> tuple[float, int]:
 def measure_loss(scale: Scale) -> list[Row]:
     with ThreadPoolExecutor(KILLS_AT_ONCE) as pool:
         seconds, writes = zip(*pool.map(kill_everything, [random.uniform(0, 2) for _ in range(scale.kills)]), strict=True)
-    lost = f"median **{statistics.median(seconds):.2f} s**, at most **{max(seconds):.2f} s**"
+    lost = f"median **{statistics.median(seconds):.2f} s**, max **{max(seconds):.2f} s**"
     return [
-        (f"lost when everything is killed, {scale.kills} times", "median < 1 s, at most 2 s", lost),
-        ("the same with a member's disk left", "0 writes", f"**{sum(writes)} writes**"),
+        (f"data loss (RPO) after killing etcd and the capture, {scale.kills} times", "median < 1 s, max 2 s", lost),
+        ("data loss if a member's disk survives", "0 writes", f"**{sum(writes)} writes**"),
     ]
 
 
@@ -148,10 +148,10 @@ def measure_latency(scale: Scale) -> list[Row]:
     rows: list[Row] = []
     for watched, title in enumerate(titles):
         p99, of_etcd, of_capture = map(statistics.median, zip(*runs[watched], strict=True))
-        result = f"{p99:.2f} ms ({min(runs[watched])[0]:.2f}–{max(runs[watched])[0]:.2f}); CPU of etcd {of_etcd:.0%}"
+        result = f"{p99:.2f} ms ({min(runs[watched])[0]:.2f}–{max(runs[watched])[0]:.2f}); etcd CPU {of_etcd:.0%}"
         if watched:
-            result = f"**{p99 / statistics.median(one[0] for one in runs[0]) - 1:+.0%}**, {result}, of the capture {of_capture:.0%}"
-        rows.append((f"p99 of a put {title}", "within 5%" if watched else "", result))
+            result = f"**{p99 / statistics.median(one[0] for one in runs[0]) - 1:+.0%}**, {result}, capture CPU {of_capture:.0%}"
+        rows.append((f"p99 put latency {title}", "within 5%" if watched else "", result))
     return rows
 
 
@@ -220,8 +220,8 @@ def measure_capture_heap(scale: Scale) -> list[Row]:
             peaks.append(f"{watcher.heap / 1024:.0f}")
         rate = CAPTURE_RATE * scale.seconds * scale.runs / (time.monotonic() - began)
         rig.stop_capture(capture)
-    result = f"**{watcher.heap / 1024:.0f} MiB** ({', '.join(peaks)} after each {scale.seconds} s; etcd took {rate:,.0f}/s)"
-    return [(f"heap of a capture at {CAPTURE_RATE:,} events/s", "≤ 64 MiB, flat", result)]
+    result = f"**{watcher.heap / 1024:.0f} MiB** ({', '.join(peaks)} after each {scale.seconds} s; etcd accepted {rate:,.0f}/s)"
+    return [(f"capture heap at {CAPTURE_RATE:,} events/s", "≤ 64 MiB, flat", result)]
 
 
 def measure_replay_heap(scale: Scale) -> list[Row]:
@@ -229,8 +229,8 @@ def measure_replay_heap(scale: Scale) -> list[Row]:
     with start_rig() as rig:
         _, base = record_puts(rig, requests, f"--batch={BATCH}", f"--value-size={SMALL_VALUE_BYTES}")
         tenth, whole = time_restore(rig, base + requests // 10), time_restore(rig, base + requests)
-    result = f"**{whole.heap:.0f} MiB**, in {whole.wall:.1f} s ({tenth.heap:.0f} MiB for a tenth of them)"
-    return [(f"heap of a replay of {scale.small_events:,} events", "≤ 64 MiB, flat", result)]
+    result = f"**{whole.heap:.0f} MiB**, in {whole.wall:.1f} s ({tenth.heap:.0f} MiB for a tenth of the events)"
+    return [(f"replay heap for {scale.small_events:,} events", "≤ 64 MiB, flat", result)]
 
 
 CASES = {
@@ -245,49 +245,56 @@ CASES = {
 
 def renew_lines(case: str, lines: list[str]) -> list[str]:
     """The lines of the page's table, with those of one case replaced. Those of another machine are dropped."""
-    text = PAGE.read_text() if PAGE.exists() else ""
+    text = report.read_section(SECTION)
     earlier = text.splitlines() if machine() in text else []
     return [line for name in CASES for line in (lines if name == case else earlier) if line.startswith(f"| {name} |")]
 
 
-def make_page(lines: list[str], scale: Scale) -> str:
-    table = "\n".join(["| case | what | goal | measured |", "| --- | --- | --- | --- |", *lines])
-    return f"""# Performance of history
-
-What [history](../restore/point-in-time-recovery.md) costs, loses and takes to restore. `./bench history` writes this page, and `./bench history --only
-replay,loss` renews only those rows.
+def make_section(lines: list[str], scale: Scale) -> str:
+    table = "\n".join(["| case | measurement | target | result |", "| --- | --- | --- | --- |", *lines])
+    return f"""These rows show the overhead of [continuous backup](../backup/continuous-backup.md), its recovery
+point objective (RPO) and the speed of [point-in-time recovery](../restore/point-in-time-recovery.md)
+(PITR). `./bench history` measures them; `./bench history --only replay,loss` updates only those cases.
 
 {table}
 
-- **Machine**: {machine()}. etcd {etcd_version()} without TLS, the
-  writer and lifeboat {lifeboat_version()} (release build) share its cores and its disk. The repository is a folder there, not encrypted.
-- **Events** are puts to 100,000 keys in turn, each a revision of its own, with values of 1,000 bytes that compress to about a
-  quarter. etcd is never compacted. It has one member, unless more are named.
-- **Replay**: `lifeboat restore` of the last revision with its proof, less that of the base of {scale.base_keys:,} keys; medians of {scale.runs} runs.
-  *Through etcd* is the time in which the events were written, 64 at once, with the capture beside it. A replay that has to keep their
-  order would take longer. With {BATCH} to a revision and no capture, etcd is at its fastest, but the revisions are no longer the same.
-- **Loss**: {LOSS_RATE} puts a second, `--segment-age 1s`, {KILLS_AT_ONCE} clusters at once. etcd and the capture get SIGKILL at a random instant, and the
-  spool is not used. The loss is the age, at that instant, of the oldest acknowledged write above the restored revision. A bucket adds
-  the time of an upload. Then `lifeboat history fill` reads the member's disk, and the restore is repeated.
-- **Latency**: three members, {LATENCY_RATE} puts a second; the median, the least and the most of {scale.latency_runs} runs of {scale.seconds} s, in turn. CPU is
-  the share of one core, of all three members together. Each follows a warm-up of {scale.warm_up_seconds} s, so neither a base nor
-  [a HashKV](../backup/cluster-impact.md#hashkv), which comes once in four minutes, falls into it.
-- **Stall** (`--only stall`): three members, each with a writer of {STALL_RATE} puts a second. The longest put on any member, as a multiple of that
-  during `etcdctl snapshot save`; the median, the least and the most of {scale.runs} runs, in turn. etcd is compacted before each round. The
-  capture includes its base and {scale.seconds} s with `--hash-every 2s`.
-- **Heap** is the peak of anonymous memory (`RssAnon`). The long replay has values of {SMALL_VALUE_BYTES} bytes, {BATCH} to a revision.
+### Environment and method for history
+
+- **Machine**: {machine()}. etcd {etcd_version()} without TLS,
+  the writer and lifeboat {lifeboat_version()} (release build) share its cores and disk. The repository is an
+  unencrypted local directory.
+- **Events** are round-robin puts to 100,000 keys, one revision each. Values are 1,000 bytes and
+  compress to about a quarter. Unless noted, etcd has one member and is never compacted.
+- **Replay**: the time of a verified `lifeboat restore` of the last revision, minus the time to
+  restore the base of {scale.base_keys:,} keys; medians of {scale.runs} runs. *Through etcd* is the time taken to write
+  the events, 64 concurrently, with the capture running. Preserving their order would take longer.
+  etcd is fastest with {BATCH} values per revision and no capture, but the revisions then differ.
+- **Loss**: {LOSS_RATE} puts per second, `--segment-age 1s`, {KILLS_AT_ONCE} clusters in parallel. etcd and the capture
+  receive SIGKILL at a random time, and the spool is not used. The loss is the age, at that time, of
+  the oldest acknowledged write after the restored revision. Object storage adds the upload time.
+  For the second row, `lifeboat history fill` reads the member's disk and the restore is repeated.
+- **Latency**: three members, {LATENCY_RATE} puts per second; median (min–max) of {scale.latency_runs} alternating runs of {scale.seconds} s.
+  CPU is a share of one core, summed over the three members. Each run follows a warm-up of {scale.warm_up_seconds} s, so
+  it includes neither a base nor a [HashKV call](../backup/cluster-impact.md), which occurs every
+  four minutes.
+- **Stall** (`--only stall`): three members, each receiving {STALL_RATE} puts per second. The result is the
+  longest put on any member, as a multiple of the longest during `etcdctl snapshot save`; median
+  (min–max) of {scale.runs} alternating runs. etcd is compacted before each round. The capture run covers its
+  base and {scale.seconds} s with `--hash-every 2s`.
+- **Heap** is peak anonymous memory (`RssAnon`). The long replay uses {SMALL_VALUE_BYTES}-byte values, {BATCH} per
+  revision.
 """
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench history")
     parser.add_argument("--only", type=lambda text: text.split(","), default=list(CASES), metavar=",".join(CASES))
-    parser.add_argument("--no-write", action="store_true", help=f"leave docs/{PAGE.name} as it is")
-    parser.add_argument("--smoke", action="store_true", help="small, once, and nothing is written")
-    parser.add_argument("--stall-megabytes", type=int, default=Scale.stall_megabytes, metavar="NUMBER", help="database size for the case stall")
+    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
+    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--stall-megabytes", type=int, default=Scale.stall_megabytes, metavar="NUMBER", help="database size for the stall case")
     options = parser.parse_args()
     if unknown := set(options.only) - set(CASES):
-        parser.error(f"no case is called {', '.join(unknown)}")
+        parser.error(f"unknown case: {', '.join(unknown)}")
     scale = SMOKE if options.smoke else Scale(stall_megabytes=options.stall_megabytes)
 
     def run_case(case: str) -> None:
@@ -296,7 +303,7 @@ def main() -> None:
         print("\n".join(lines), flush=True)
         say(f"history: {case} took {time.monotonic() - began:.0f} s")
         if not (options.no_write or options.smoke):
-            PAGE.write_text(make_page(renew_lines(case, lines), scale))
+            report.write_section(SECTION, make_section(renew_lines(case, lines), scale))
 
     if options.smoke:
         # Its figures mean nothing, and most of its time is spent waiting.

@@ -58,6 +58,6 @@ def describe_disk(folder: Path) -> str:
         synced = statistics.median(time_append(block[:4096], 1) for _ in range(50))
     megabytes = blocks * len(block) / 1e6
     return (
-        f"{found.stdout.split()[-1]}; writes {megabytes / written:,.0f} MB/s with the fsync, reads {megabytes / read:,.0f} MB/s; "
-        f"an fsync of 4 KiB takes {synced * 1000:.1f} ms"
+        f"{found.stdout.split()[-1]}; writes {megabytes / written:,.0f} MB/s including fsync, reads {megabytes / read:,.0f} MB/s; "
+        f"a 4 KiB fsync takes {synced * 1000:.1f} ms"
     )
