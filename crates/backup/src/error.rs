@@ -38,16 +38,16 @@ pub enum BackupError {
     #[error(transparent)]
     Include(#[from] IncludeError),
     /// The members' data differ, and that shall be an error.
-    #[error("at revision {revision} the data of members {} differ from the snapshot's", differed.join(", "))]
+    #[error("at revision {revision} the data on members {} differs from the snapshot", differed.join(", "))]
     MembersDiffer { revision: Revision, differed: Vec<String> },
     /// The snapshot is older than what its member had said before.
-    #[error("the members were at revision {promised}, but the snapshot is of {found}")]
+    #[error("the members reported revision {promised}, but the snapshot is at revision {found}")]
     WentBack { promised: Revision, found: Revision },
     /// A file of a size that no database has.
-    #[error("{} has {bytes} bytes, which is no whole number of pages", path.display())]
+    #[error("the size of {} ({bytes} bytes) is not a multiple of the page size", path.display())]
     Size { path: PathBuf, bytes: u64 },
     /// It was to stop.
-    #[error("interrupted; no backup was made")]
+    #[error("interrupted; no backup was created")]
     Interrupted,
 }
 
@@ -81,14 +81,14 @@ impl Explain for BackupError {
             Self::Include(error) => error.advice(),
             Self::MembersDiffer { .. } => {
                 advise!(
-                    "find out which member is right: a majority of equal hashes is a hint; then replace the other"
+                    "identify the inconsistent member (usually the one whose hash is in the minority) and replace it"
                 )
             }
             Self::WentBack { .. } => {
-                advise!("check whether the cluster was restored just now, and run the backup again")
+                advise!("check whether the cluster was just restored, then run the backup again")
             }
-            Self::Size { .. } => advise!("copy it again from its source; it is cut"),
-            Self::Interrupted => advise!("run again when you are ready"),
+            Self::Size { .. } => advise!("the file is truncated: copy it again from its source"),
+            Self::Interrupted => advise!("run the backup again"),
         }
     }
 }
@@ -117,29 +117,32 @@ pub enum TargetError {
     Store(#[from] StoreError),
     /// What was read for the upload is not what was proved.
     #[error(
-        "{found_bytes} bytes with SHA-256 {found_hash} were uploaded, but {proved_bytes} with {proved_hash} were proved",
+        "checksum mismatch: uploaded {found_bytes} bytes with SHA-256 {found_hash}, but verified \
+         {proved_bytes} bytes with SHA-256 {proved_hash}",
         found_bytes = .found.bytes, found_hash = .found.sha256,
         proved_bytes = .proved.bytes, proved_hash = .proved.sha256,
     )]
     NotAsProved { proved: ContentDigest, found: ContentDigest },
     /// A file for the upload could not be opened again.
-    #[error("cannot read the temporary file again")]
+    #[error("cannot read back the temporary file")]
     Reopen(#[source] std::io::Error),
     /// Its backups are encrypted, and this one would not be.
-    #[error("the newest backup of {cluster} there is encrypted, and this one would not be")]
+    #[error(
+        "the latest backup of {cluster} in this repository is encrypted, but this one would be unencrypted"
+    )]
     Exposed { cluster: ClusterName },
     /// It was to stop while this repository was still waited for.
-    #[error("interrupted before the backup was there")]
+    #[error("interrupted before the backup was stored")]
     Interrupted,
     /// The request that completes the backup was sent, and its answer is not known: the store failed, or, without a source,
     /// the run was to stop before the answer came.
     #[error(
-        "{}the store has not confirmed the backup {name}, which is either whole or not there",
+        "{}the store did not confirm backup {name}; it is either complete or absent",
         if source.is_none() { "interrupted; " } else { "" }
     )]
     Unconfirmed { name: String, source: Option<StoreError> },
     /// There was nothing to store in the end.
-    #[error("there is no snapshot to store")]
+    #[error("no snapshot to store")]
     NoSnapshot,
 }
 
@@ -183,19 +186,19 @@ impl Explain for TargetError {
             Self::Repository(error) => error.advice(),
             Self::Codec(error) => error.advice(),
             Self::NotAsProved { .. } | Self::Reopen(_) => {
-                advise!("check the disk and the memory of this machine, then run the backup again")
+                advise!("check this machine's disk and memory, then run the backup again")
             }
             Self::Exposed { .. } => {
                 advise!(
-                    "name its recipients" => Recipients,
-                    "say that it is meant" => Unencrypted,
+                    "specify the recipients" => Recipients,
+                    "allow an unencrypted backup" => Unencrypted,
                 )
             }
-            Self::Interrupted => advise!("run again when you are ready"),
+            Self::Interrupted => advise!("run the backup again"),
             Self::Unconfirmed { .. } => {
-                advise!("when the store answers, see whether the backup is there" => ListBackups)
+                advise!("once the store responds, check whether the backup exists" => ListBackups)
             }
-            Self::NoSnapshot => advise!("see why there is no snapshot"),
+            Self::NoSnapshot => advise!("fix the error that prevented the snapshot"),
         }
     }
 }

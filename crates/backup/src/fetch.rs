@@ -106,7 +106,7 @@ impl Explain for FetchError {
             Self::Spool(error) => error.advice(),
             Self::Write { .. } => {
                 advise!(
-                    "free space there",
+                    "free up disk space",
                     "put temporary files on another file system" => SpoolDir,
                 )
             }

@@ -38,10 +38,10 @@ pub enum ImportError {
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// A folder without files.
-    #[error("{place} holds no backup")]
+    #[error("no backup found in {place}")]
     Empty { place: String },
     /// A folder of which it cannot be told what is meant.
-    #[error("{place} holds {} files, and their names do not tell which is the backup", names.len())]
+    #[error("cannot identify the backup among the {} files in {place}", names.len())]
     Ambiguous { place: String, names: Vec<String> },
     /// The data directory of a member, which is no backup.
     #[error("{} is the data directory of an etcd member", path.display())]
@@ -50,7 +50,7 @@ pub enum ImportError {
     #[error("{} is a repository", path.display())]
     Repository { path: PathBuf },
     /// The file cannot be unwrapped.
-    #[error("cannot take a snapshot out of {place}")]
+    #[error("cannot extract a snapshot from {place}")]
     Unwrap { place: String, source: LayerError },
     /// The file is encrypted by age, and cannot be opened, or has no zstd in it.
     #[error("cannot decrypt {place}")]
@@ -64,14 +64,14 @@ impl ImportError {
             Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
                 advise!("check the path")
             }
-            Self::Io { .. } => advise!("run as a user that may read it, or with sudo"),
-            Self::Empty { .. } => advise!("give the folder that the backups are in"),
-            Self::Ambiguous { .. } => advise!("give the file that is meant"),
+            Self::Io { .. } => advise!("run as a user with read permission, or with sudo"),
+            Self::Empty { .. } => advise!("specify the directory that contains the backups"),
+            Self::Ambiguous { .. } => advise!("specify the snapshot file"),
             Self::DataDir { .. } => {
-                advise!("stop the member, and take its data directory as it is" => FromDataDir)
+                advise!("stop the member and read its data directory" => FromDataDir)
             }
             Self::Repository { .. } => {
-                advise!("restore from it by `lifeboat restore --repo FOLDER`")
+                advise!("restore from it with `lifeboat restore --repo DIR`")
             }
             Self::Unwrap { source, .. } => source.advice(),
             Self::Decrypt { source, .. } => source.advice(),

@@ -35,10 +35,10 @@ const DEPTH_MAX: usize = 64;
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum IncludeError {
     /// A file cannot be read.
-    #[error("cannot read {} to include it", userfile::name_of(path))]
+    #[error("cannot read included path {}", userfile::name_of(path))]
     Read { path: PathBuf, source: io::Error },
     /// A file was written to while it was read.
-    #[error("{} changed while it was read", path.display())]
+    #[error("{} changed while being read", path.display())]
     Changed { path: PathBuf },
     /// A device, a socket, a pipe.
     #[error("{} is {kind}, which cannot be included", path.display())]
@@ -47,13 +47,13 @@ pub enum IncludeError {
     #[error("{} cannot be included under its own name", path.display())]
     Path { path: PathBuf },
     /// Folders within folders without end.
-    #[error("{} lies in more than {DEPTH_MAX} folders", path.display())]
+    #[error("{} is nested more than {DEPTH_MAX} directories deep", path.display())]
     TooDeep { path: PathBuf },
     /// The tar cannot be written.
     #[error("cannot write the archive of included files")]
     Write(#[source] io::Error),
     /// They would be stored for everybody to read.
-    #[error("files to include hold secrets, but {repository} is not encrypted")]
+    #[error("included files contain secrets, but {repository} is not encrypted")]
     Plain { repository: String },
 }
 
@@ -62,23 +62,25 @@ impl IncludeError {
     pub fn advice(&self) -> Advice {
         match self {
             Self::Read { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-                advise!("check the path, or leave it out")
+                advise!("check the path, or do not include it")
             }
-            Self::Read { .. } => advise!("run as a user that may read it, or leave it out"),
-            Self::Changed { .. } => advise!("run again when nobody writes to it"),
-            Self::Kind { .. } => advise!("leave it out"),
-            Self::Path { .. } => advise!("give a path without `..`"),
+            Self::Read { .. } => {
+                advise!("run as a user with read permission, or do not include the path")
+            }
+            Self::Changed { .. } => advise!("try again when the file is not being written"),
+            Self::Kind { .. } => advise!("do not include this path"),
+            Self::Path { .. } => advise!("specify a path without `..`"),
             Self::TooDeep { .. } => {
-                advise!("include the files that are meant, and not the folder around them")
+                advise!("include the individual files instead of their parent directory")
             }
             Self::Write(_) => advise!(
-                "free space where temporary files are written",
-                "put them into another folder" => SpoolDir,
+                "free up disk space for temporary files",
+                "use another directory" => SpoolDir,
             ),
             Self::Plain { .. } => {
                 advise!(
-                    "name a recipient to encrypt to" => Recipients,
-                    "allow it" => IncludeUnencrypted,
+                    "specify an encryption recipient" => Recipients,
+                    "allow unencrypted files" => IncludeUnencrypted,
                 )
             }
         }

@@ -42,10 +42,13 @@ impl NameDoubt {
     pub fn advice(&self) -> Advice {
         match self.is_new {
             true => advise!(
-                "if the name is mistyped, back up again under the right one, and delete the folder of this name in the repository; if it is meant, nothing is to be done"
+                "if the name is a typo, back up again with the correct name and delete the \
+                 mistyped name's directory from the repository; otherwise no action is needed"
             ),
             false => advise!(
-                "keep to one name, as restores and policies look at one alone, and delete the other's folder when its backups are not needed; if these are two clusters, made with the same URLs and token, nothing is to be done"
+                "use one name, because restores and retention policies apply per name, and \
+                 delete the other name's directory once you no longer need its backups; if these \
+                 are two clusters created with the same URLs and token, no action is needed"
             ),
         }
     }
@@ -57,18 +60,19 @@ impl fmt::Display for NameDoubt {
         match (is_new, same.is_empty()) {
             (true, true) => write!(
                 f,
-                "there was no backup of {cluster}, so a NEW cluster was begun beside those that are there: {}",
+                "no earlier backup of {cluster} exists, so it was added as a NEW cluster; existing clusters: {}",
                 join_names(others)
             ),
             (true, false) => write!(
                 f,
-                "there was no backup of {cluster}, so a NEW cluster was begun, but the SAME etcd cluster is there already as {}",
+                "no earlier backup of {cluster} exists, so it was added as a NEW cluster, but \
+                 the SAME etcd cluster is already backed up as {}",
                 join_names(same)
             ),
             (false, _) => {
                 write!(
                     f,
-                    "the SAME etcd cluster as {cluster} is there under another name: {}",
+                    "the SAME etcd cluster as {cluster} is also backed up under another name: {}",
                     join_names(same)
                 )
             }
@@ -100,13 +104,10 @@ mod tests {
     fn a_name_is_doubted_if_it_is_new_beside_others_or_its_cluster_has_another() {
         let beside = [("prod", Some("aa")), ("filed", None)];
         let text = doubt(Some("aa"), true, &beside).unwrap();
-        assert!(text.ends_with("SAME etcd cluster is there already as prod"), "{text}");
+        assert!(text.ends_with("SAME etcd cluster is already backed up as prod"), "{text}");
         for id in [Some("bb"), None] {
             let text = doubt(id, true, &beside).unwrap();
-            assert!(
-                text.ends_with("NEW cluster was begun beside those that are there: prod, filed"),
-                "{text}"
-            );
+            assert!(text.ends_with("NEW cluster; existing clusters: prod, filed"), "{text}");
             assert_eq!(doubt(id, false, &beside), None);
         }
         let text = doubt(Some("aa"), false, &beside).unwrap();

@@ -37,7 +37,7 @@ type Trailer = Option<[u8; DIGEST_BYTES]>;
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum SpoolError {
     /// It cannot be made.
-    #[error("cannot make a temporary file in {}", dir.display())]
+    #[error("cannot create a temporary file in {}", dir.display())]
     Create { dir: PathBuf, source: io::Error },
     /// It would not fit.
     #[error("{}: {}", dir.display(), units::shortage(*needed, *available))]
@@ -48,8 +48,8 @@ impl SpoolError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         advise!(
-            "free space there",
-            "put temporary files into another folder that can be written to" => SpoolDir,
+            "free up disk space",
+            "use another writable directory for temporary files" => SpoolDir,
         )
     }
 }
@@ -260,10 +260,10 @@ pub struct SpoolTail {
 #[non_exhaustive]
 pub enum TailError {
     /// Another attempt has taken the place of this one.
-    #[error("the snapshot is fetched again from its beginning")]
+    #[error("the snapshot download was restarted")]
     Restarted,
     /// There will be nothing more.
-    #[error("the snapshot was given up")]
+    #[error("the snapshot download was aborted")]
     GivenUp,
 }
 
@@ -312,7 +312,7 @@ impl SpoolTail {
     /// or by somebody else.
     fn vanished(&self) -> io::Error {
         if self.shared.trailer.is_some() {
-            let why = "the file became shorter while it was read";
+            let why = "the file was truncated while being read";
             return io::Error::new(io::ErrorKind::UnexpectedEof, why);
         }
         let waiting = |state: &mut SpoolState| {

@@ -41,7 +41,7 @@ pub enum BackupProblem {
     #[error("{}", etcd_live::one_line(.0))]
     Snapshot(SnapshotError),
     /// The manifest says something else.
-    #[error("the manifest says {field} {said}, but it is {found}")]
+    #[error("{field} mismatch: the manifest has {said}, but the snapshot has {found}")]
     Differs { field: &'static str, said: String, found: String },
 }
 
@@ -174,7 +174,7 @@ fn compare_with_manifest(said: &Etcd, found: &Etcd) -> Vec<BackupProblem> {
     compare("live key count", &said.live_keys, &found.live_keys);
     compare("HashKV", &said.hash_kv.hash, &found.hash_kv.hash);
     let compacted = (said.hash_kv.compact_revision, found.hash_kv.compact_revision);
-    compare("HashKV's compact revision", &compacted.0, &compacted.1);
+    compare("HashKV compact revision", &compacted.0, &compacted.1);
     problems
 }
 

@@ -10,7 +10,8 @@ use units::Letters;
 /// Text that is no rate.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no rate: write bytes per second as 800k, 5M or 10MiB/s (k, M, G are powers of 1000; Ki, Mi, Gi of 1024)"
+    "invalid rate {0:?}: expected bytes per second, such as 800k, 5M or 10MiB/s (k, M, G are \
+     powers of 1000; Ki, Mi, Gi of 1024)"
 )]
 pub struct BandwidthError(String);
 

@@ -121,7 +121,7 @@ impl Write for OutletWriter {
 }
 
 fn transfer_ended() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the transfer was given up")
+    io::Error::new(io::ErrorKind::BrokenPipe, "the transfer was aborted")
 }
 
 /// The store's end of an [`OutletWriter`].

@@ -34,10 +34,10 @@ const CHUNKS_WAITING_MAX: usize = 4;
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum FrameError {
     /// Something else begins where a frame should.
-    #[error("no zstd frame begins at offset {offset}")]
+    #[error("no zstd frame at offset {offset}")]
     NotZstd { offset: u64 },
     /// It ends in the middle.
-    #[error("the zstd frame at offset {offset} is cut short at offset {end}")]
+    #[error("the zstd frame at offset {offset} is truncated at offset {end}")]
     CutShort { offset: u64, end: u64 },
     /// It needs more memory than we give.
     #[error("the zstd frame at offset {offset} needs a window of more than {max} bytes", max = 1 << WINDOW_LOG_MAX)]
@@ -61,7 +61,7 @@ pub(super) enum PassError {
     Write(#[source] io::Error),
     #[error("cannot compress: {0}")]
     Compress(&'static str),
-    #[error("cannot begin a thread")]
+    #[error("cannot start a thread")]
     Thread(#[from] io::Error),
     /// Only ever replaced by what the other side says.
     #[error("stopped")]

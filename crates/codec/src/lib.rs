@@ -137,7 +137,8 @@ pub enum CodecError {
     NotForUs { object: String, recipients: Vec<String> },
     /// It is not what it should be.
     #[error(
-        "the {end} of {object} should be {expected_bytes} bytes with SHA-256 {expected_hash}, but are {found_bytes} with {found_hash}",
+        "checksum mismatch in the {end} of {object}: expected {expected_bytes} bytes with \
+         SHA-256 {expected_hash}, found {found_bytes} with {found_hash}",
         expected_bytes = .expected.bytes,
         expected_hash = .expected.sha256,
         found_bytes = .found.bytes,
@@ -145,10 +146,10 @@ pub enum CodecError {
     )]
     Mismatch { object: String, end: ObjectEnd, expected: ContentDigest, found: ContentDigest },
     /// It has another size than it should have.
-    #[error("the {end} of {object} should be {expected} bytes, but are {found}{}", if *.is_at_least { " or more" } else { "" })]
+    #[error("size mismatch in the {end} of {object}: expected {expected} bytes, found {found}{}", if *.is_at_least { " or more" } else { "" })]
     Size { object: String, end: ObjectEnd, expected: u64, found: u64, is_at_least: bool },
     /// The machine gives no thread.
-    #[error("cannot begin a thread")]
+    #[error("cannot start a thread")]
     Thread(#[source] io::Error),
 }
 
@@ -200,25 +201,29 @@ impl Explain for CodecError {
     fn advice(&self) -> Advice {
         match self {
             Self::Store(error) => error.advice(),
-            Self::Read { .. } | Self::Write { .. } => advise!("see the cause, and try again"),
-            Self::Compress { .. } => advise!("give a level between 1 and 19"),
+            Self::Read { .. } | Self::Write { .. } => {
+                advise!("fix the cause above, then try again")
+            }
+            Self::Compress { .. } => advise!("specify a level between 1 and 19"),
             Self::Frame { source: FrameError::Window { .. }, .. } => {
-                advise!("decompress it by `zstd -d --long=31` first; no backup of ours needs that")
+                advise!(
+                    "decompress the file with `zstd -d --long=31` first; Lifeboat's own backups never need this"
+                )
             }
             Self::Frame { source: FrameError::Dictionary { .. }, .. } => {
                 advise!(
-                    "decompress it by `zstd -d -D DICTIONARY` first; no backup of ours needs that"
+                    "decompress the file with `zstd -d -D DICTIONARY` first; Lifeboat's own backups never need this"
                 )
             }
             Self::Frame { .. } | Self::Mismatch { .. } | Self::Size { .. } => {
-                advise!("use another backup, or another copy of this one; it is damaged")
+                advise!("the data is damaged: use another backup, or another copy of this one")
             }
             Self::Seal { source, .. } => source.advice(),
             Self::NotForUs { .. } => {
-                advise!("give the identity of one of these recipients" => Identities)
+                advise!("specify the identity (private key) of one of these recipients" => Identities)
             }
             Self::Thread(_) => {
-                advise!("raise the limit of threads, or stop other work on this machine")
+                advise!("raise the thread limit, or stop other processes on this machine")
             }
         }
     }

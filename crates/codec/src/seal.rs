@@ -67,78 +67,70 @@ const EXAMPLES: [&str; 7] = [
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum SealError {
     /// A recipient is no public key.
-    #[error("{place} is no age recipient: one begins with age1")]
+    #[error("{place} is not an age recipient: a recipient starts with age1")]
     Recipient { place: String },
     /// A recipient was cut short, wrapped or mistyped.
-    #[error(
-        "{place} is incomplete or mistyped: it begins as an age recipient does, but its checksum does not fit"
-    )]
+    #[error("{place} is incomplete or mistyped: invalid age recipient checksum")]
     BrokenRecipient { place: String },
     /// A recipient of a plugin, of hardware or of another kind of key than `age-keygen` makes unasked.
-    #[error(
-        "{place} is an age recipient of another kind than X25519, the only one that can be used"
-    )]
+    #[error("{place} is an unsupported type of age recipient: only X25519 is supported")]
     OtherRecipient { place: String },
     /// A recipient was copied from documentation.
-    #[error(
-        "{place} is an example's key, and not yours: you could never read what is encrypted to it"
-    )]
+    #[error("{place} is an example key: you could never decrypt data encrypted to it")]
     ExampleRecipient { place: String },
     /// A secret key was given as a recipient.
-    #[error("{place} is a secret key, but recipients are public")]
+    #[error("{place} is a secret key, but a recipient must be a public key")]
     SecretRecipient { place: String },
     /// An identity is no secret key.
-    #[error("{place} is no age identity: one begins with AGE-SECRET-KEY-1")]
+    #[error("{place} is not an age identity: an identity starts with AGE-SECRET-KEY-1")]
     Identity { place: String },
     /// An identity was cut short, wrapped or mistyped.
-    #[error(
-        "{place} is incomplete or mistyped: it begins as an age identity does, but its checksum does not fit"
-    )]
+    #[error("{place} is incomplete or mistyped: invalid age identity checksum")]
     BrokenIdentity { place: String },
     /// A file of keys is one line, and that is a comment.
-    #[error("the line breaks of {path} are lost, so its key stands in a comment", path = name_of(path))]
+    #[error("{path} has lost its line breaks, so the key is inside a comment", path = name_of(path))]
     LineBreaksLost { path: PathBuf },
     /// A file of keys holds none.
-    #[error("{path} holds no key", path = name_of(path))]
+    #[error("{path} contains no key", path = name_of(path))]
     NoKeys { path: PathBuf },
     /// A file of keys is larger than any.
-    #[error("{path} is too large for a file of keys", path = name_of(path))]
+    #[error("{path} is too large for a key file", path = name_of(path))]
     KeyFileSize { path: PathBuf },
     /// A file of keys cannot be read.
     #[error("cannot read {path}", path = name_of(path))]
     KeyFile { path: PathBuf, source: io::Error },
     /// The passphrase could not be had.
-    #[error("there is no passphrase for {path}", path = name_of(path))]
+    #[error("no passphrase provided for {path}", path = name_of(path))]
     NoPassphrase { path: PathBuf, source: io::Error },
     /// The passphrase does not open the file.
-    #[error("the passphrase does not open {path}", path = name_of(path))]
+    #[error("wrong passphrase for {path}", path = name_of(path))]
     Passphrase { path: PathBuf },
     /// Opening the file would cost too much time and memory.
     #[error(
-        "the passphrase of {path} costs 2^{work_factor} steps to try, more than 2^{WORK_FACTOR_MAX}",
+        "the scrypt work factor of {path} is 2^{work_factor}, above the limit of 2^{WORK_FACTOR_MAX}",
         path = name_of(path)
     )]
     Work { path: PathBuf, work_factor: u8 },
     /// A file of identities is encrypted, but not by a passphrase.
-    #[error("{path} is encrypted, but not by a passphrase", path = name_of(path))]
+    #[error("{path} is encrypted, but not with a passphrase", path = name_of(path))]
     NotByPassphrase { path: PathBuf },
     /// It does not begin as an encrypted file does.
-    #[error("it is not an age file")]
+    #[error("not an age file")]
     NotAge,
     /// Its header is wrong.
     #[error("the age header is damaged")]
     Header,
     /// None of the identities opens it.
-    #[error("it is encrypted to other keys")]
+    #[error("the data is encrypted to other keys")]
     NotForUs,
     /// There is no identity to open it with.
-    #[error("it is encrypted, and no identity was given")]
+    #[error("the data is encrypted, and no identity was specified")]
     NoIdentity,
     /// Its end is missing.
-    #[error("the age file is cut short")]
+    #[error("the age file is truncated")]
     CutShort,
     /// Its bytes are not those that were encrypted.
-    #[error("the age file is damaged: a piece of it does not match its tag")]
+    #[error("the age file is damaged: a chunk failed authentication")]
     Damaged,
     /// The input failed.
     #[error("cannot read")]
@@ -164,12 +156,12 @@ impl Explain for SealError {
         match self {
             Self::Recipient { .. } | Self::OtherRecipient { .. } => {
                 advise!(
-                    "give the public key that age-keygen printed, or the output of age-keygen -y FILE"
+                    "specify the public key that age-keygen printed, or the output of age-keygen -y FILE"
                 )
             }
             Self::BrokenRecipient { .. } => {
                 advise!(
-                    "copy all of it again, on one line: a recipient has 62 characters; age-keygen -y FILE prints it"
+                    "copy the complete key on one line: a recipient has 62 characters; age-keygen -y FILE prints it"
                 )
             }
             Self::BrokenIdentity { .. } => {
@@ -179,35 +171,35 @@ impl Explain for SealError {
             }
             Self::ExampleRecipient { .. } => {
                 advise!(
-                    "make a pair of keys with age-keygen, keep its file, and give the public key that it prints"
+                    "generate a key pair with age-keygen, keep the key file, and specify the public key that it prints"
                 )
             }
             Self::LineBreaksLost { .. } => advise!("write the file again with its line breaks"),
             Self::SecretRecipient { .. } => {
                 advise!(
-                    "give its public key, which age-keygen -y prints, and consider whether the secret key was exposed"
+                    "specify the public key (age-keygen -y prints it), and check whether the secret key was exposed"
                 )
             }
             Self::Identity { .. } | Self::NoKeys { .. } | Self::KeyFileSize { .. } => {
-                advise!("give a file that age-keygen wrote")
+                advise!("specify a key file generated by age-keygen")
             }
             Self::KeyFile { .. } => advise!("check the path and the permissions of the file"),
             Self::NoPassphrase { .. } => {
-                advise!("run on a terminal", "give the passphrase" => Passphrase)
+                advise!("run on a terminal", "provide the passphrase" => Passphrase)
             }
-            Self::Passphrase { .. } => advise!("give the right passphrase" => Passphrase),
+            Self::Passphrase { .. } => advise!("provide the correct passphrase" => Passphrase),
             Self::Work { .. } | Self::NotByPassphrase { .. } => {
                 advise!(
                     "decrypt the identities with the age command, and encrypt them again with age -p"
                 )
             }
             Self::NotForUs | Self::NoIdentity => {
-                advise!("give the identity of one of the recipients" => Identities)
+                advise!("specify the identity (private key) of one of the recipients" => Identities)
             }
             Self::NotAge | Self::Header | Self::CutShort | Self::Damaged => {
-                advise!("use another backup, or another copy of this one; it is damaged")
+                advise!("the data is damaged: use another backup, or another copy of this one")
             }
-            Self::Read(_) | Self::Write(_) => advise!("see the cause, and try again"),
+            Self::Read(_) | Self::Write(_) => advise!("fix the cause above, then try again"),
         }
     }
 }
@@ -441,7 +433,7 @@ fn open_key_file(
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "it is encrypted, and damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the encrypted file is damaged")
 }
 
 /// Encrypts what is written to it, if there are recipients.

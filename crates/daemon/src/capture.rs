@@ -94,10 +94,10 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
                     continue;
                 }
                 Ok(Err(why)) => why,
-                Err(_) => "a fault in Lifeboat itself; report it, with the trace on standard error"
+                Err(_) => "internal error in Lifeboat; report it with the stack trace from stderr"
                     .to_owned(),
             };
-            let text = format!("the capture cannot begin, and is tried again: {why}");
+            let text = format!("cannot start history capture; retrying: {why}");
             if self.update_state(|state| state.record_failed_start(&text)) {
                 self.owner.report_event(&text, true);
             }
@@ -124,7 +124,7 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
             sleep(LONGEST_PAUSE).await;
             if self.owner.digest_inputs().await.is_some_and(|now| Some(now) != inputs) {
                 return self.owner.report_event(
-                    "the capture begins anew, as its way to etcd or the store has changed",
+                    "restarting history capture: the etcd or store connection settings changed",
                     false,
                 );
             }

@@ -147,7 +147,7 @@ impl Hooks {
                 tracing::warn!(
                     event = event.event,
                     cluster = event.cluster,
-                    "a hook is too slow: an event was dropped"
+                    "event dropped: a hook is too slow"
                 );
             }
         }
@@ -167,7 +167,7 @@ async fn deliver_events(
             Err(_) => HookError::Timeout,
         };
         failures.add(error.reason());
-        tracing::warn!(event = event.event, cluster = event.cluster, error = %one_line(&error), "a hook failed");
+        tracing::warn!(event = event.event, cluster = event.cluster, error = %one_line(&error), "hook failed");
     }
 }
 
@@ -176,22 +176,22 @@ async fn deliver_events(
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum HookError {
     /// It took too long, and was stopped.
-    #[error("it took longer than its timeout")]
+    #[error("timed out")]
     Timeout,
     /// The command could not be run.
-    #[error("{} cannot be run", userfile::name_of(program.as_ref()))]
+    #[error("cannot run {}", userfile::name_of(program.as_ref()))]
     Run { program: String, source: std::io::Error },
     /// The command failed.
-    #[error("{program} ended with {status}")]
+    #[error("{program} failed with {status}")]
     Status { program: String, status: std::process::ExitStatus },
     /// A file with a URL or token cannot be read.
     #[error("cannot read {}", userfile::name_of(path))]
     File { path: std::path::PathBuf, source: std::io::Error },
     /// The request could not be sent.
-    #[error("the webhook cannot be reached")]
+    #[error("cannot reach the webhook")]
     Send { source: reqwest::Error },
     /// The receiver refused.
-    #[error("the webhook answered {0}")]
+    #[error("the webhook returned {0}")]
     Answer(reqwest::StatusCode),
 }
 
@@ -360,9 +360,9 @@ mod tests {
     #[tokio::test]
     async fn a_command_that_fails_or_is_not_there_is_told_by_its_name_alone() {
         let failed = run_hook(&hook(&["/bin/false", "secret"]), &event()).await.unwrap_err();
-        assert_eq!(failed.to_string(), "/bin/false ended with exit status: 1");
+        assert_eq!(failed.to_string(), "/bin/false failed with exit status: 1");
         let missing = run_hook(&hook(&["/nowhere", "secret"]), &event()).await.unwrap_err();
-        assert_eq!(missing.to_string(), "/nowhere cannot be run");
+        assert_eq!(missing.to_string(), "cannot run /nowhere");
     }
 
     #[tokio::test]

@@ -218,7 +218,7 @@ async fn with_token(
         (
             StatusCode::UNAUTHORIZED,
             [(header::WWW_AUTHENTICATE, "Bearer")],
-            "a bearer token is needed\n",
+            "a bearer token is required\n",
         )
             .into_response()
     }

@@ -38,7 +38,7 @@ impl KnownRepositories {
         let ids = match read {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
                 let folder = folder.as_ref().map(|folder| folder.display().to_string());
-                tracing::warn!(folder, %error, "which repositories there were before cannot be read");
+                tracing::warn!(folder, %error, "cannot read the list of known repositories");
                 BTreeMap::new()
             }
             Some(Ok(ids)) => ids,
@@ -62,7 +62,7 @@ impl KnownRepositories {
         if let Err(error) = self.save(&ids) {
             tracing::warn!(
                 repository = name, %error,
-                "that this repository is there cannot be remembered beyond a restart; LIFEBOAT_STATE_DIR names a folder for it"
+                "cannot remember this repository across restarts; set LIFEBOAT_STATE_DIR to a writable directory"
             );
         }
         before.is_some()
@@ -70,7 +70,7 @@ impl KnownRepositories {
 
     fn save(&self, ids: &BTreeMap<String, String>) -> io::Result<()> {
         let Some(folder) = &self.folder else {
-            return Err(io::Error::other("there is no home folder"));
+            return Err(io::Error::other("no home directory"));
         };
         fs::create_dir_all(folder)?;
         let text = serde_json::to_string_pretty(ids)? + "\n";

@@ -109,125 +109,113 @@ impl Metrics {
     pub fn new() -> Self {
         let mut r = Registry::with_prefix("lifeboat");
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-        r.register("build", "The version that runs", build);
+        r.register("build", "Lifeboat version", build);
         Self {
             last_success: in_seconds(
                 &mut r,
                 "backup_last_success_timestamp",
-                "When the newest backup was whole",
+                "Time when the latest backup completed",
             ),
             last_revision: plain(
                 &mut r,
                 "backup_last_success_revision",
-                "The newest backup's revision",
+                "Revision of the latest backup",
             ),
-            age: in_seconds(&mut r, "backup_age", "Time since the newest backup was whole"),
-            size: in_bytes(&mut r, "backup_size", "The newest backup's snapshot"),
-            stored_size: in_bytes(
-                &mut r,
-                "backup_stored_size",
-                "What is stored of the newest backup",
-            ),
-            duration: in_seconds(&mut r, "backup_duration", "How long the newest backup took"),
-            backups: plain(&mut r, "backups", "Backups that this daemon has made"),
-            failures: plain(&mut r, "backup_failures", "Attempts that failed, by reason"),
-            stale: plain(&mut r, "backup_stale", "1 if there was no success for too long"),
+            age: in_seconds(&mut r, "backup_age", "Time since the latest backup completed"),
+            size: in_bytes(&mut r, "backup_size", "Snapshot size of the latest backup"),
+            stored_size: in_bytes(&mut r, "backup_stored_size", "Stored size of the latest backup"),
+            duration: in_seconds(&mut r, "backup_duration", "Duration of the latest backup"),
+            backups: plain(&mut r, "backups", "Backups created by this daemon"),
+            failures: plain(&mut r, "backup_failures", "Failed backup attempts, by reason"),
+            stale: plain(&mut r, "backup_stale", "1 if a successful backup is overdue"),
             differing: plain(
                 &mut r,
                 "hashkv_differing_members",
-                "Members that disagreed at the newest backup",
+                "Members with a HashKV mismatch at the latest backup",
             ),
-            verified: plain(
-                &mut r,
-                "verification_backups",
-                "Backups that were read back and are sound",
-            ),
-            damaged: plain(
-                &mut r,
-                "verification_damaged_backups",
-                "Backups that were found damaged",
-            ),
+            verified: plain(&mut r, "verification_backups", "Backups that passed verification"),
+            damaged: plain(&mut r, "verification_damaged_backups", "Backups found damaged"),
             damaged_history: plain(
                 &mut r,
                 "verification_damaged_ranges",
-                "Ranges of history that were found damaged",
+                "History ranges found damaged",
             ),
             history: HistoryMetrics::register(&mut r),
             last_verification: in_seconds(
                 &mut r,
                 "verification_last_success_timestamp",
-                "When a verification last found everything sound",
+                "Time of the last verification that found no damage",
             ),
             verification_failures: plain(
                 &mut r,
                 "verification_failures",
-                "Verifications that could not be done, by reason",
+                "Verifications that could not be completed, by reason",
             ),
             pruned: plain(
                 &mut r,
                 "prune_removed_backups",
-                "Backups that were deleted by retention",
+                "Backups deleted by the retention policy",
             ),
             last_prune: in_seconds(
                 &mut r,
                 "prune_last_success_timestamp",
-                "When pruning last went through",
+                "Time of the last successful prune",
             ),
-            prune_failures: plain(&mut r, "prune_failures", "Prunings that failed, by reason"),
+            prune_failures: plain(&mut r, "prune_failures", "Failed prunes, by reason"),
             locked: plain(
                 &mut r,
                 "prune_locked_objects",
-                "Objects that the store would not let go at the newest pruning",
+                "Locked objects that the latest prune could not delete",
             ),
-            store_up: plain(&mut r, "store_up", "1 if the store did what it was last asked"),
+            store_up: plain(&mut r, "store_up", "1 if the last store operation succeeded"),
             store_bytes: in_bytes(
                 &mut r,
                 "store",
-                "What all backups of the cluster take in the store",
+                "Total size of the cluster's backups in the store",
             ),
-            store_backups: plain(&mut r, "store_backups", "Backups of the cluster in the store"),
+            store_backups: plain(
+                &mut r,
+                "store_backups",
+                "Number of the cluster's backups in the store",
+            ),
             create_only: plain(
                 &mut r,
                 "store_create_only",
-                "1 if the store keeps two writers apart by itself",
+                "1 if the store supports conditional writes",
             ),
             revision_fell: plain(
                 &mut r,
                 "backup_revision_fell",
-                "1 while the newest backup has a lower revision than one before",
+                "1 while the latest backup has a lower revision than an earlier one",
             ),
             repositories_made: plain(
                 &mut r,
                 "repositories_created",
-                "Repositories that were made, as there was none where the settings point to",
+                "Repositories created because none existed at the configured location",
             ),
             min_backups: plain(
                 &mut r,
                 "retention_min_backups",
-                "Verified backups that retention does not go below",
+                "Minimum number of verified backups that retention keeps",
             ),
             hook_failures: plain(
                 &mut r,
                 "hook_failures",
-                "Events that a hook did not take, by reason",
+                "Events not delivered to a hook, by reason",
             ),
             next_run: in_seconds(
                 &mut r,
                 "schedule_next_run_timestamp",
-                "When the next backup starts",
+                "Start time of the next backup",
             ),
             last_run: in_seconds(
                 &mut r,
                 "schedule_last_run_timestamp",
-                "When the newest backup started",
+                "Start time of the latest backup",
             ),
-            running: plain(&mut r, "backup_running", "1 while a backup runs"),
-            reloads: plain(&mut r, "config_reloads", "Settings that were read again"),
-            reload_failures: plain(
-                &mut r,
-                "config_reload_failures",
-                "Settings that were refused when read again",
-            ),
+            running: plain(&mut r, "backup_running", "1 while a backup is running"),
+            reloads: plain(&mut r, "config_reloads", "Successful config reloads"),
+            reload_failures: plain(&mut r, "config_reload_failures", "Rejected config reloads"),
             registry: r,
         }
     }
@@ -395,13 +383,13 @@ mod tests {
         metrics.backups.get_or_create(&place).inc();
         metrics.size.get_or_create(&place).set(8);
         let wanted = format!(
-            "# HELP lifeboat_build_info The version that runs.
+            "# HELP lifeboat_build_info Lifeboat version.
 # TYPE lifeboat_build_info gauge
 lifeboat_build_info{{version=\"{}\"}} 1
-# HELP lifeboat_backup_size_bytes The newest backup's snapshot.
+# HELP lifeboat_backup_size_bytes Snapshot size of the latest backup.
 # TYPE lifeboat_backup_size_bytes gauge
 lifeboat_backup_size_bytes{{cluster=\"a # b\",repository=\"disk\"}} 8
-# HELP lifeboat_backups_total Backups that this daemon has made.
+# HELP lifeboat_backups_total Backups created by this daemon.
 # TYPE lifeboat_backups_total counter
 lifeboat_backups_total{{cluster=\"a # b\",repository=\"disk\"}} 1
 ",

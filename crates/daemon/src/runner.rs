@@ -231,7 +231,7 @@ impl ClusterRunner {
         let Some(permit) = self.unless_stopped(self.shared.backups.acquire()).await else {
             return RunnerStep::NotBegun;
         };
-        tracing::info!(%cluster, ?repositories, slot = scheduled_for.map(tracing::field::display), "backup begins");
+        tracing::info!(%cluster, ?repositories, slot = scheduled_for.map(tracing::field::display), "backup started");
         board.record_start(cluster, &repositories, clock.now());
         let order = BackupOrder { cluster, repositories: &repositories, scheduled_for };
         let work = AssertUnwindSafe(self.shared.jobs.backup(order, progress.clone()));
@@ -241,7 +241,7 @@ impl ClusterRunner {
             Either::Left((result, _)) => result,
             Either::Right(((), work)) => {
                 let awaited = progress.list_awaited();
-                tracing::warn!(%cluster, repositories = ?awaited, "waiting for stores that do not answer; others go on");
+                tracing::warn!(%cluster, repositories = ?awaited, "waiting for unresponsive stores; backups to other stores continue");
                 drop(permit);
                 self.unless_giving_way(work).await.unwrap_or(Ok(Err(Failure::of_new_settings())))
             }
@@ -275,7 +275,7 @@ impl ClusterRunner {
                 RunnerStep::OutOfSchedule(index)
             }
             Ok(BackupOutcome::AlreadyDone) => {
-                tracing::info!(%cluster, repository, "another daemon has made this backup");
+                tracing::info!(%cluster, repository, "another daemon already created this backup");
                 RunnerStep::Done(index)
             }
             Err(failure) => {
@@ -303,7 +303,7 @@ impl ClusterRunner {
 
     /// The next slot is for who is still without.
     fn give_up(&self, repository: &str, slot: Timestamp, failure: Option<&Failure>) {
-        tracing::warn!(cluster = %self.plan.cluster, %slot, repository, "given up, as the next one is due");
+        tracing::warn!(cluster = %self.plan.cluster, %slot, repository, "giving up on this backup: the next one is due");
         if let Some(failure) = failure {
             self.send_failure_event(repository, slot, failure);
         }
@@ -324,7 +324,7 @@ impl ClusterRunner {
             }
             Err(failure) => {
                 board.record_survey_failure(cluster, repository);
-                tracing::warn!(%cluster, repository, error = failure.error, "the store cannot be surveyed");
+                tracing::warn!(%cluster, repository, error = failure.error, "cannot list the backups in the store");
                 None
             }
         }
@@ -338,7 +338,7 @@ impl ClusterRunner {
         let survey = self.unless_stopped(self.survey(repository)).await.flatten();
         let ahead = survey.and_then(|s| s.last_scheduled).filter(|slot| *slot > latest);
         if let Some(slot) = ahead {
-            tracing::warn!(cluster = %self.plan.cluster, repository, %slot, "a slot in the future is marked as done: some clock was wrong");
+            tracing::warn!(cluster = %self.plan.cluster, repository, %slot, "a future scheduled backup is marked as done: a clock was wrong");
         }
         ahead.is_some()
     }
@@ -414,7 +414,7 @@ impl ClusterRunner {
             return;
         }
         if !last {
-            tracing::warn!(%cluster, repository, %slot, reason, error, "backup failed; it will be tried again");
+            tracing::warn!(%cluster, repository, %slot, reason, error, "backup failed; will retry");
             return;
         }
         tracing::error!(%cluster, repository, %slot, reason, error, help = in_settings(&failure.advice), "backup failed");
@@ -495,8 +495,8 @@ impl Failure {
     fn of_new_settings() -> Self {
         Self {
             reason: FailureReason::Stopped,
-            error: "its store did not answer when new settings came".to_owned(),
-            advice: advise!("nothing: the next backup is made by the new settings"),
+            error: "the store was not responding when the settings were reloaded".to_owned(),
+            advice: advise!("no action needed: the next backup uses the new settings"),
             retryable: true,
         }
     }
@@ -504,8 +504,8 @@ impl Failure {
     fn of_panic() -> Self {
         Self {
             reason: FailureReason::Internal,
-            error: "a fault in Lifeboat itself; its trace is on standard error".to_owned(),
-            advice: advise!("report it, with that trace"),
+            error: "internal error in Lifeboat; the stack trace is on stderr".to_owned(),
+            advice: advise!("report it with the stack trace"),
             retryable: true,
         }
     }

@@ -45,19 +45,19 @@ pub enum ServeError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// Nothing can be served.
-    #[error("the HTTP server cannot start")]
+    #[error("cannot start the HTTP server")]
     Http(#[from] HttpError),
     /// Logging cannot start.
-    #[error("logging cannot start")]
+    #[error("cannot set up logging")]
     Log(#[from] LogFilterError),
     /// A schedule is none.
-    #[error("a schedule cannot be used")]
+    #[error("invalid schedule")]
     Schedule(#[from] ScheduleError),
     /// Stores or keys cannot be used.
-    #[error("the work cannot be prepared")]
+    #[error("cannot set up the backup jobs")]
     Jobs(#[source] JobsError),
     /// Signals cannot be waited for.
-    #[error("signals cannot be waited for")]
+    #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
 }
 
@@ -78,9 +78,9 @@ impl Explain for ServeError {
             Self::Log(_) => advise!("correct log.level in the settings"),
             Self::Schedule(_) => advise!("correct the schedule in the settings"),
             Self::Jobs(_) => {
-                advise!("check the repositories in the settings, with `lifeboat config check`")
+                advise!("check the repositories in the settings with `lifeboat config check`")
             }
-            Self::Signals(_) => advise!("run it where signals can be received"),
+            Self::Signals(_) => advise!("run in an environment that allows signal handlers"),
         }
     }
 }
@@ -285,10 +285,10 @@ impl Daemon {
                             .map_or_else(|| "nothing".to_owned(), |at| at.to_string())
                     };
                     let (old, new) = (listens(&self.settings), listens(&settings));
-                    tracing::warn!(%old, %new, "another http.listen is taken only by a restart");
+                    tracing::warn!(%old, %new, "changing http.listen requires a restart");
                 }
                 if settings.log != self.settings.log {
-                    tracing::warn!("another log.format or log.level is taken only by a restart");
+                    tracing::warn!("changing log.format or log.level requires a restart");
                 }
                 if let (Some(http), Some(access)) = (&self.http, access) {
                     http.access.send_replace(access);
@@ -305,7 +305,7 @@ impl Daemon {
                     cluster.is_some_and(|cluster| cluster.repositories.contains(&place.repository))
                 });
                 self.board.metrics.reloads.inc();
-                tracing::info!(clusters = self.runners.len(), "settings were read again");
+                tracing::info!(clusters = self.runners.len(), "settings reloaded");
                 settings.find_ambiguities().iter().for_each(|note| tracing::warn!("{note}"));
             }
             Err(error) => {
@@ -313,7 +313,7 @@ impl Daemon {
                 tracing::error!(
                     error = one_line(&error),
                     help = in_settings(&error.advice()),
-                    "new settings were refused; the old ones stay"
+                    "new settings rejected; keeping the previous settings"
                 );
             }
         }
@@ -348,7 +348,7 @@ impl Daemon {
             tracing::info!(
                 ?running,
                 up_to_seconds = grace.as_secs(),
-                "stopping when these backups are done"
+                "stopping after the running backups finish"
             );
         }
         let in_time = tokio::select! {
@@ -356,7 +356,7 @@ impl Daemon {
             () = signals.stop() => false,
         };
         if !in_time {
-            tracing::warn!("what still runs is abandoned");
+            tracing::warn!("jobs that are still running are abandoned");
             self.jobs.iter().for_each(|jobs| jobs.interrupt());
             let _ = tokio::time::timeout(CLEANUP_GRACE, ended).await;
         }
@@ -365,7 +365,7 @@ impl Daemon {
         }
         let hooks = futures::future::join_all(std::mem::take(&mut self.hooks));
         if tokio::time::timeout(HOOKS_GRACE, hooks).await.is_err() {
-            tracing::warn!("a hook was still at work");
+            tracing::warn!("a hook was still running");
         }
         if let Some(http) = self.http {
             http.task.abort();

@@ -17,7 +17,7 @@ pub enum TlsError {
     #[error(transparent)]
     Pem(#[from] PemError),
     /// Certificate and key do not go together, or are damaged inside.
-    #[error("the certificate {} cannot be used with the key {}", name_of(cert), name_of(key))]
+    #[error("cannot use certificate {} with key {}", name_of(cert), name_of(key))]
     Pair { cert: PathBuf, key: PathBuf },
 }
 

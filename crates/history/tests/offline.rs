@@ -476,7 +476,7 @@ async fn objects_that_were_deleted_by_hand_are_missed() {
     std::fs::remove_file(archive.folder.path().join("prod/history/timelines/0001.json")).unwrap();
     let error =
         archive.access.verify(ProofOptions { again: false, record: false }).await.unwrap_err();
-    assert!(error.to_string().contains("0001.json beside it is missing"), "{error}");
+    assert!(error.to_string().contains("0001.json is missing"), "{error}");
 }
 
 #[tokio::test]
@@ -551,7 +551,7 @@ async fn open_history_is_not_copied_beside_encrypted_backups() {
         until: Timestamp::MAX,
         options: &options,
     };
-    assert!(copy.run().await.unwrap_err().to_string().contains("would not be"));
+    assert!(copy.run().await.unwrap_err().to_string().contains("would be unencrypted"));
     assert_eq!(to.access.read_status().await.unwrap().segments, 0);
 }
 

@@ -83,7 +83,7 @@ impl ConfigCheckArgs {
         }
         match format {
             Format::Json => output::print_result(&output::to_json_line(&summary)),
-            _ => output::print_result(&format!("{} is right\n{summary}", file.display())),
+            _ => output::print_result(&format!("{} is valid\n{summary}", file.display())),
         }
     }
 }
@@ -93,8 +93,8 @@ fn report_problems(file: &Path, problems: &[Problem]) -> Failure {
         stderr_line!("{}: {problem}", file.display());
     }
     settings_failure(match problems.len() {
-        1 => "a setting is wrong".to_owned(),
-        several => format!("{several} settings are wrong"),
+        1 => "1 setting is invalid".to_owned(),
+        several => format!("{several} settings are invalid"),
     })
 }
 
@@ -102,7 +102,7 @@ fn settings_failure(message: String) -> Failure {
     Failure::new(
         Exit::Usage,
         message,
-        "correct what is told above; `lifeboat config example` explains each setting",
+        "correct the problems above; `lifeboat config example` explains each setting",
     )
 }
 
@@ -111,8 +111,8 @@ fn find_config_file(flag: Option<PathBuf>) -> Result<PathBuf, Failure> {
     flag.or_else(|| setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from)).ok_or_else(|| {
         Failure::new(
             Exit::Usage,
-            "no config file is given",
-            "give --config FILE; `lifeboat config example` prints one to begin with",
+            "no config file specified",
+            "pass --config FILE; `lifeboat config example` prints a template",
         )
     })
 }

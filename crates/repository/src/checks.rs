@@ -84,7 +84,7 @@ impl fmt::Display for CheckShare {
 
 /// Why something names no share.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no share: write it like 3of7")]
+#[error("invalid sample {0:?}: expected a value such as 3of7")]
 pub struct ShareError(String);
 
 impl FromStr for CheckShare {

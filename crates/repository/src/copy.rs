@@ -125,16 +125,16 @@ pub enum CopyError {
     #[error("{cluster} has no backup {id} to copy")]
     NoSuchBackup { cluster: ClusterName, id: BackupId },
     /// The original is known to be no good.
-    #[error("{id} cannot be relied on: {unfit}")]
+    #[error("{id} is not usable: {unfit}")]
     Original { id: BackupId, unfit: UnfitReason },
     /// The original is not what its manifest says.
-    #[error("{path} has SHA-256 {found} and {bytes} bytes, its manifest says {} and {}", expected.sha256, expected.bytes)]
+    #[error("{path} has SHA-256 {found} and {bytes} bytes, but its manifest specifies {} and {}", expected.sha256, expected.bytes)]
     Differs { path: String, expected: ContentDigest, found: String, bytes: u64 },
     /// The destination has it, but no good one.
-    #[error("the destination has {id}, but {unfit}")]
+    #[error("{id} already exists in the destination but is not usable: {unfit}")]
     There { id: BackupId, unfit: UnfitReason },
     /// The destination has something of that name that cannot be read.
-    #[error("the destination has {id}, but its manifest cannot be read")]
+    #[error("{id} already exists in the destination, but its manifest cannot be read")]
     Unreadable { id: BackupId },
     /// An object could not be decoded or encoded.
     #[error(transparent)]
@@ -143,7 +143,7 @@ pub enum CopyError {
     #[error(transparent)]
     Lease(#[from] LeaseError),
     /// Not even a pipe could be had.
-    #[error("cannot make a pipe")]
+    #[error("cannot create a pipe")]
     Pipe(#[source] io::Error),
     /// A store failed.
     #[error(transparent)]
@@ -173,17 +173,17 @@ impl Explain for CopyError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::NoSuchBackup { .. } => advise!("see which backups there are" => ListBackups),
+            Self::NoSuchBackup { .. } => advise!("list the available backups" => ListBackups),
             Self::Original { .. } => advise!("copy another backup"),
             Self::Differs { .. } => {
-                advise!("run `lifeboat verify` on the original; copy another backup")
+                advise!("run `lifeboat verify` on the source repository, and copy another backup")
             }
             Self::There { .. } | Self::Unreadable { .. } => {
-                advise!("delete that folder in the destination, then copy again")
+                advise!("delete that backup's directory in the destination, then copy again")
             }
             Self::Codec(source) => source.advice(),
             Self::Lease(source) => source.advice(),
-            Self::Pipe(_) => advise!("raise the limit of open files, then try again"),
+            Self::Pipe(_) => advise!("raise the open file limit, then try again"),
             Self::Store(source) => source.advice(),
             Self::Repository(source) => source.advice(),
         }

@@ -349,7 +349,9 @@ impl WriterLease {
         for _ in 0..IDS_TRIED_MAX {
             let folder = folder(&self.cluster, id);
             let used = self.store.list(&folder).await;
-            if used.map_err(|source| LeaseError::store("look for a free name", source))?.is_empty()
+            if used
+                .map_err(|source| LeaseError::store("find an unused backup name", source))?
+                .is_empty()
             {
                 return Ok(id);
             }

@@ -119,11 +119,11 @@ pub struct AbandonedRun {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum ManifestError {
     /// Not what a manifest looks like.
-    #[error("{path} is no manifest")]
+    #[error("{path} is not a valid manifest")]
     Malformed { path: String, source: serde_json::Error },
     /// Of a format to come.
     #[error(
-        "{path} was written by a newer Lifeboat (format {format}); this one reads up to format {FORMAT}"
+        "{path} was written by a newer Lifeboat (format {format}); this version supports up to format {FORMAT}"
     )]
     Format { path: String, format: u32 },
 }
@@ -279,10 +279,10 @@ pub enum SourceDoubt {
 impl fmt::Display for SourceDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoLeader => "the member had no leader, and may have been cut off",
+            Self::NoLeader => "the member had no leader and may have been partitioned",
             Self::Behind => "the member was behind the others",
-            Self::Corrupt => "the cluster had called the member's data corrupt",
-            Self::Unknown => "the member was not in good health",
+            Self::Corrupt => "the member had a CORRUPT alarm",
+            Self::Unknown => "the member was unhealthy",
         })
     }
 }

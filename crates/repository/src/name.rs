@@ -26,13 +26,12 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 pub enum NameError {
     /// Not a cluster's name.
     #[error(
-        "{0:?} cannot name a cluster: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, '.', '_' or '-', beginning with a letter or digit; `lifeboat.json` is taken"
+        "invalid cluster name {0:?}: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, '.', '_' \
+         or '-', starting with a letter or digit; `lifeboat.json` is reserved"
     )]
     Cluster(String),
     /// Not a backup's name.
-    #[error(
-        "{0:?} does not name a backup: it is written REVISION-TIME, as `lifeboat list` prints it"
-    )]
+    #[error("invalid backup name {0:?}: expected REVISION-TIME, as printed by `lifeboat list`")]
     Backup(String),
 }
 

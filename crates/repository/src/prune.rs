@@ -469,10 +469,10 @@ impl fmt::Display for PrunePlan {
 impl fmt::Display for OrphanFate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Remove => "broken off",
+            Self::Remove => "unfinished",
             Self::TooYoung => "within the grace period",
-            Self::Running => "a writer is at it",
-            Self::Closed => "closed to a writer that may still wake",
+            Self::Running => "backup in progress",
+            Self::Closed => "abandoned; its marker blocks a stalled writer",
         })
     }
 }

@@ -38,10 +38,10 @@ pub enum RekeyError {
     #[error("{cluster} has no backup {id}")]
     NoBackup { cluster: ClusterName, id: BackupId },
     /// There is nobody to encrypt it to.
-    #[error("there are no recipients to encrypt to")]
+    #[error("no recipients specified")]
     NoRecipients,
     /// No further generation can be numbered.
-    #[error("backup {id} was written anew too often")]
+    #[error("backup {id} has reached the maximum number of rekeys")]
     Generations { id: BackupId },
     /// Its manifest cannot be used.
     #[error(transparent)]
@@ -65,9 +65,9 @@ impl Explain for RekeyError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::NoBackup { .. } => advise!("see which names there are" => ListBackups),
-            Self::NoRecipients => advise!("give the new public keys" => Recipients),
-            Self::Generations { .. } => advise!("make a new backup"),
+            Self::NoBackup { .. } => advise!("list the available backups" => ListBackups),
+            Self::NoRecipients => advise!("specify the new public keys" => Recipients),
+            Self::Generations { .. } => advise!("create a new backup"),
             Self::Manifest(_) => {
                 advise!("use the version of Lifeboat that wrote it, or a newer one")
             }

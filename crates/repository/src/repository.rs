@@ -72,17 +72,17 @@ pub enum ClusterRegistration {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum RepositoryError {
     /// The store is no repository.
-    #[error("{url} is no repository: it has no {MARKER}")]
+    #[error("{url} is not a repository: {MARKER} not found")]
     NotARepository { url: String },
     /// There was a repository before.
-    #[error("the repository that was at {url} is gone (its id was {id})")]
+    #[error("the repository at {url} no longer exists (its ID was {id})")]
     Gone { url: String, id: String },
     /// Something of ours that cannot be understood.
-    #[error("{path} in {url} cannot be understood")]
+    #[error("cannot parse {path} in {url}")]
     Malformed { url: String, path: String, source: serde_json::Error },
     /// Something of a format to come.
     #[error(
-        "{path} in {url} was written by a newer Lifeboat (format {format}); this one reads up to format {FORMAT}"
+        "{path} in {url} was written by a newer Lifeboat (format {format}); this version supports up to format {FORMAT}"
     )]
     Format { url: String, path: String, format: u32 },
     /// A manifest in the folder of another backup.
@@ -90,22 +90,20 @@ pub enum RepositoryError {
     Misplaced { path: String, found: String },
     /// Not the name of a pin.
     #[error(
-        "{0:?} cannot name a pin or a mark: use 1 to 63 letters, digits, '.', '_' or '-', beginning with a letter or digit"
+        "invalid pin or mark name {0:?}: use 1 to 63 letters, digits, '.', '_' or '-', starting with a letter or digit"
     )]
     PinName(String),
     /// A pin of that name holds another backup.
-    #[error("pin {name} of {cluster} holds {id} already")]
+    #[error("pin {name} of {cluster} already points to {id}")]
     PinTaken { cluster: ClusterName, name: String, id: BackupId },
     /// There is no such pin.
     #[error("{cluster} has no pin {name}")]
     NoSuchPin { cluster: ClusterName, name: String },
     /// A mark of that name is at another point.
-    #[error("the mark {name} is at revision {revision} already")]
+    #[error("mark {name} already exists at revision {revision}")]
     MarkTaken { name: String, revision: units::Revision },
     /// Segments are there without the object that says which cluster they are of.
-    #[error(
-        "the history in {folder} cannot be used: timelines/{number:04}.json beside it is missing"
-    )]
+    #[error("cannot use the history in {folder}: its timelines/{number:04}.json is missing")]
     TimelineMissing { folder: String, number: u32 },
     /// There is no such mark.
     #[error("{cluster} has no mark {name}")]
@@ -163,42 +161,44 @@ impl Explain for RepositoryError {
             Self::NotARepository { .. } => {
                 advise!(
                     "check the URL",
-                    "make a repository of an empty place" => MakeRepository,
+                    "create a repository in an empty location" => MakeRepository,
                 )
             }
             Self::Gone { .. } => {
                 advise!(
-                    "mount the disk or share, or bring the bucket back",
-                    "begin anew with an empty repository" => MakeRepository,
+                    "mount the disk or share, or restore the bucket",
+                    "start over with an empty repository" => MakeRepository,
                 )
             }
             Self::Malformed { .. } => {
                 advise!(
-                    "compare it with a copy, or remove it if it is not Lifeboat's; backups beside it are not touched"
+                    "compare the file with a copy, or remove it if Lifeboat did not write it; the backups are not affected"
                 )
             }
             Self::Format { .. } => {
                 advise!("upgrade Lifeboat to the version that wrote it, or a later one")
             }
             Self::Misplaced { .. } => {
-                advise!("move the folder back to the name that its manifest has")
+                advise!("rename the directory to match its manifest")
             }
             Self::PinName(_) => advise!("choose another name"),
             Self::PinTaken { .. } => advise!("choose another name, or remove that pin first"),
             Self::MarkTaken { .. } => advise!("choose another name, or remove that mark first"),
             Self::TimelineMissing { .. } => {
-                advise!("put it back from a copy, or delete that folder to give its history up")
+                advise!(
+                    "restore the file from a copy, or delete that directory to discard its history"
+                )
             }
             Self::NoSuchMark { .. } => {
-                advise!("see `lifeboat history status` for the marks that there are")
+                advise!("run `lifeboat history status` to list the marks")
             }
-            Self::NoSuchPin { .. } => advise!("see `lifeboat keep` for the pins that there are"),
-            Self::NoSuchBackup { .. } => advise!("see which backups there are" => ListBackups),
+            Self::NoSuchPin { .. } => advise!("run `lifeboat keep` to list the pins"),
+            Self::NoSuchBackup { .. } => advise!("list the available backups" => ListBackups),
             Self::Manifest(ManifestError::Format { .. }) => {
                 advise!("upgrade Lifeboat to the version that wrote it, or a later one")
             }
             Self::Manifest(_) => {
-                advise!("check the store; this backup's objects may still be whole")
+                advise!("check the store; this backup's objects may still be intact")
             }
             Self::Lease(source) => source.advice(),
             Self::Store(source) => source.advice(),

@@ -149,8 +149,8 @@ fn a_repository_is_an_absolute_path_or_the_url_of_a_store_with_settings_that_it_
     for (wrong, told) in [
         ("backups", "repositories.disk.url: \"backups\" is neither a URL nor an absolute path"),
         ("./backups", "neither a URL nor an absolute path"),
-        ("ftp://host/x", "no such kind of store is known; there are file"),
-        ("'nas:/srv/etcd'", "no such kind of store is known; there are file"),
+        ("ftp://host/x", "unknown store type; use file"),
+        ("'nas:/srv/etcd'", "unknown store type; use file"),
         ("s3://bucket\n  options: {regio: x}", "regio"),
     ] {
         let problems = url(wrong);
@@ -256,7 +256,7 @@ fn a_problem_of_a_file_names_its_line() {
     let key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
     std::fs::write(file.path(), yaml(|y| format!("{y}  recipients:\n  - {key}\n"))).unwrap();
     let error = Settings::load(file.path()).unwrap_err().to_string();
-    assert!(error.contains("an example's key") && error.contains("(line 10)"), "{error}");
+    assert!(error.contains("an example key") && error.contains("(line 10)"), "{error}");
 }
 
 #[test]
@@ -287,7 +287,9 @@ fn the_summary_says_when_where_what_is_kept_and_who_reads_it() {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
     assert_eq!(summary.notes.len(), 1, "{:?}", summary.notes);
-    assert!(summary.notes[0].starts_with("repositories.disk.retention.keep-within: `m` is taken"));
+    assert!(
+        summary.notes[0].starts_with("repositories.disk.retention.keep-within: `m` means months")
+    );
     let sealed = settings("");
     assert_eq!(sealed.repositories[0].readable_here, Some(false));
     assert!(sealed.notes[1].contains("`verify` of cluster prod cannot read"), "{:?}", sealed.notes);

@@ -95,7 +95,7 @@ fn build_tls_config(location: &BucketLocation) -> Result<rustls::ClientConfig, S
         for certificate in given {
             let unusable = |_| {
                 let file = userfile::name_of(Path::new(file));
-                location.bad_setting("ca", format!("{file}: an authority in it cannot be used"))
+                location.bad_setting("ca", format!("{file}: contains an invalid CA certificate"))
             };
             roots.add(certificate).map_err(unusable)?;
         }
@@ -174,7 +174,8 @@ impl StoreTransport {
         request: http::Request<Buffer>,
     ) -> opendal::Result<http::Response<HttpBody>> {
         let failed = || self.metadata_failed.lock().unwrap_or_else(PoisonError::into_inner);
-        let absent = || Error::new(ErrorKind::Unexpected, "no metadata service answers here");
+        let absent =
+            || Error::new(ErrorKind::Unexpected, "no response from the instance metadata service");
         if failed().is_some_and(|at| at.elapsed() < METADATA_PAUSE) {
             return Err(absent());
         }
@@ -205,7 +206,7 @@ fn root_cause(error: &Error) -> String {
         cause = inner;
     }
     if cause.is::<Error>() || cause.is::<reqwest::Error>() {
-        return "no answer".to_owned();
+        return "no response".to_owned();
     }
     cause.to_string()
 }

@@ -42,8 +42,8 @@ impl fmt::Display for WaitingForStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "waiting for {}: ", self.place)?;
         match &self.why {
-            Some(why) => write!(f, "{why}; trying again")?,
-            None => write!(f, "no answer yet")?,
+            Some(why) => write!(f, "{why}; retrying")?,
+            None => write!(f, "no response yet")?,
         }
         match self.left {
             Some(left) => write!(f, " for up to {} s", left.as_secs().max(1)),
@@ -244,9 +244,6 @@ mod tests {
         }
         let said = said.lock().unwrap();
         assert_eq!(said.len(), 3);
-        assert_eq!(
-            said[0].to_string(),
-            "waiting for http://host: connection refused; trying again"
-        );
+        assert_eq!(said[0].to_string(), "waiting for http://host: connection refused; retrying");
     }
 }

@@ -54,43 +54,45 @@ pub enum StoreOperation {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum StoreError {
     /// It is there already, and stays as it is.
-    #[error("{at}: it is there already")]
+    #[error("{at}: already exists")]
     Exists { at: StoreRequest },
     /// It is not there.
-    #[error("{at}: it is not there")]
+    #[error("{at}: not found")]
     NotFound { at: StoreRequest },
     /// The store keeps it for now: object lock, a legal hold, an immutability policy.
-    #[error("{at}: it is locked{}", until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default())]
+    #[error("{at}: locked{}", until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default())]
     Locked { at: StoreRequest, until: Option<String> },
     /// The credentials are wrong, or do not allow it.
     #[error("{at}: access denied")]
     Denied { at: StoreRequest, source: ErrorSource },
     /// There is nothing to sign a request with, so none was sent.
-    #[error("{at}: no credentials were found")]
+    #[error("{at}: no credentials found")]
     NoCredentials { at: StoreRequest, source: ErrorSource },
     /// The store takes no signature that was made at this machine's time.
-    #[error("{at}: the clocks of this machine and of the store differ too much")]
+    #[error("{at}: too much clock skew between this machine and the store")]
     ClockSkew { at: StoreRequest, source: ErrorSource },
     /// The store does not take the request as it is, and would say so again.
-    #[error("{at}: the store refuses the request")]
+    #[error("{at}: the store rejected the request")]
     Refused { at: StoreRequest, source: ErrorSource },
     /// The store answers, but through all retries only that it has failed or is busy.
-    #[error("{at}: the store answers with an error")]
+    #[error("{at}: the store returned an error")]
     Failing { at: StoreRequest, source: ErrorSource },
     /// No answer: no connection, no trusted certificate, or no answer in time.
     #[error("{at}: the store cannot be reached")]
     Unreachable { at: StoreRequest, source: ErrorSource },
     /// The disk or share that should be there is not.
-    #[error("{at}: nothing is mounted on {mount_point}, though /etc/fstab or a mount unit says so")]
+    #[error(
+        "{at}: nothing is mounted on {mount_point}, which is a mount point in /etc/fstab or a mount unit"
+    )]
     NotMounted { at: StoreRequest, mount_point: String },
     /// The bucket or container is not there.
-    #[error("{at}: there is no such bucket")]
+    #[error("{at}: no such bucket")]
     NoSuchBucket { at: StoreRequest, source: ErrorSource },
     /// The disk or the quota is full.
     #[error("{at}: no space left")]
     NoSpace { at: StoreRequest, source: ErrorSource },
     /// It has more bytes than the caller can take.
-    #[error("{at}: it has {bytes} bytes, more than {bytes_max}")]
+    #[error("{at}: its size of {bytes} bytes exceeds the limit of {bytes_max}")]
     TooLarge { at: StoreRequest, bytes: u64, bytes_max: u64 },
     /// The store cannot do this at all.
     #[error("{at}: {what}")]
@@ -99,13 +101,13 @@ pub enum StoreError {
     #[error("{at} failed")]
     Io { at: StoreRequest, source: ErrorSource },
     /// A path that no object can have.
-    #[error("{path:?} is not the path of an object: {reason}")]
+    #[error("invalid object path {path:?}: {reason}")]
     BadPath { path: String, reason: &'static str },
     /// The URL of the store cannot be understood.
-    #[error("{url:?} is not the URL of a store: {reason}")]
+    #[error("invalid store URL {url:?}: {reason}")]
     BadUrl { url: String, reason: String },
     /// An option of the store cannot be understood.
-    #[error("option {option:?} of the store {url}: {reason}")]
+    #[error("option {option:?} of store {url}: {reason}")]
     BadOption { url: String, option: String, reason: String },
 }
 
@@ -160,60 +162,65 @@ impl Explain for StoreError {
     fn advice(&self) -> Advice {
         match self {
             Self::Exists { .. } => {
-                advise!("check whether another Lifeboat writes to this repository")
+                advise!("check whether another Lifeboat process writes to this repository")
             }
-            Self::NotFound { .. } => advise!("check the name, or list what is there"),
+            Self::NotFound { .. } => advise!("check the name, or list the repository's contents"),
             Self::Locked { .. } => {
-                advise!("wait until the lock ends, or have it lifted by who may")
+                advise!("wait until the lock expires, or ask an administrator to remove it")
             }
             // A signature without the right region is refused, which looks like wrong credentials.
             Self::Denied { at, .. } if at.url.starts_with("oss://") => {
                 advise!(
-                    "check the credentials and what they allow; if the endpoint does not name the bucket's region, give that too (docs/backup/storage-backends.md)"
+                    "check the credentials and their permissions; if the endpoint does not \
+                     include the bucket's region, set the region too \
+                     (docs/backup/storage-backends.md)"
                 )
             }
             Self::Denied { .. } => {
                 advise!(
-                    "check the credentials (or the owner and mode of the folder) and what they allow"
+                    "check the credentials and their permissions (for a directory, its owner and mode)"
                 )
             }
             Self::NoCredentials { .. } => advise!(
-                "give credentials as the provider's own tools take them (docs/backup/storage-backends.md); of a role, check that it may be assumed"
+                "configure credentials as for the provider's own tools \
+                 (docs/backup/storage-backends.md); for a role, check that it can be assumed"
             ),
-            Self::ClockSkew { .. } => advise!("set the clock that is wrong, best by NTP"),
+            Self::ClockSkew { .. } => advise!("synchronise the clocks, preferably with NTP"),
             Self::Refused { .. } => {
                 advise!(
-                    "read what the store said, and check the region, the options and the bucket's own settings"
+                    "see the store's error, and check the region, the options and the bucket settings"
                 )
             }
             // Some stores answer with an internal error for a bucket that is not there.
             Self::Failing { .. } => {
-                advise!("check that there is such a bucket, then look at the store itself")
+                advise!("check that the bucket exists, then check the health of the store")
             }
             Self::Unreachable { .. } => {
                 advise!("check the endpoint, the network and the CA certificate, then try again")
             }
             Self::NotMounted { .. } => {
                 advise!(
-                    "mount it, then try again; if a plain folder is meant, take it out of /etc/fstab, or disable the mount unit"
+                    "mount it and try again; to use a plain directory, remove it from /etc/fstab or disable the mount unit"
                 )
             }
             Self::NoSuchBucket { .. } => {
                 advise!("create the bucket, or correct its name, region or endpoint")
             }
             Self::NoSpace { .. } => {
-                advise!("free space or raise the quota", "remove old backups" => PruneBackups)
+                advise!("free up space or raise the quota", "remove old backups" => PruneBackups)
             }
             Self::TooLarge { .. } => advise!("check that this object was written by Lifeboat"),
             Self::Unsupported { .. } => {
                 advise!("use another store or file system for the repository")
             }
-            Self::Io { .. } => advise!("read what the store said; if it may pass, try again"),
-            Self::BadPath { .. } => advise!("use a path of plain parts with one `/` between them"),
-            Self::BadUrl { .. } => {
-                advise!("write it in full" => StoreUrl)
+            Self::Io { .. } => advise!("see the store's error; if it is temporary, try again"),
+            Self::BadPath { .. } => {
+                advise!("use a relative path with components separated by a single `/`")
             }
-            Self::BadOption { .. } => advise!("correct or leave out the option"),
+            Self::BadUrl { .. } => {
+                advise!("specify the full URL" => StoreUrl)
+            }
+            Self::BadOption { .. } => advise!("correct or omit the option"),
         }
     }
 }
@@ -243,7 +250,7 @@ impl fmt::Display for StoreOperation {
             Self::Create => "create",
             Self::Write => "write to",
             Self::Finish => "complete",
-            Self::Abort => "give up",
+            Self::Abort => "abort the upload of",
             Self::Read => "read",
             Self::List => "list",
             Self::Size => "get the size of",

@@ -213,7 +213,7 @@ impl Store {
             #[cfg(not(feature = "buckets"))]
             options::StoreLocation::Remote(_) => Err(StoreError::BadUrl {
                 url: url.to_owned(),
-                reason: "this program was built for folders only".to_owned(),
+                reason: "this build supports only local directories".to_owned(),
             }),
             #[cfg(feature = "buckets")]
             options::StoreLocation::Remote(location) => {

@@ -369,7 +369,7 @@ impl FolderWriter {
         match self.is_broken {
             false => Ok(()),
             true => {
-                let source = io::Error::other("an earlier write to it failed or was given up");
+                let source = io::Error::other("an earlier write failed or was aborted");
                 Err(StoreError::Io {
                     at: self.root.at(operation, &self.path),
                     source: source.into(),

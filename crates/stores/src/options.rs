@@ -101,8 +101,8 @@ impl BucketKind {
 const COMMON_SETTINGS: [&str; 5] = ["endpoint", "ca", "timeout", "retries", "anonymous"];
 
 /// What is known here, for who means something else.
-const UNKNOWN_SCHEME: &str = "no such kind of store is known; there are file:///PATH, s3://BUCKET/PREFIX, gcs://, azblob:// and \
-     oss://, and a folder may be given as /PATH or ./PATH";
+const UNKNOWN_SCHEME: &str = "unknown store type; use file:///PATH, s3://BUCKET/PREFIX, gcs://, azblob:// or oss://, or a \
+ directory as /PATH or ./PATH";
 
 /// Why a text without `://` is most likely not the path of a folder. A new repository would otherwise be made in a folder
 /// of that name, here, and every backup go there.
@@ -118,16 +118,16 @@ fn explain_bad_path(text: &str) -> Option<&'static str> {
         return Some("a colon is missing before //");
     }
     if first.starts_with(['"', '\'']) {
-        return Some("it begins with a quotation mark: leave it out");
+        return Some("it starts with a quotation mark; remove the quotes");
     }
     if first.starts_with('$') || first.starts_with('%') {
-        return Some("only a shell replaces variables: write the folder out, or begin with ./");
+        return Some("variables are not expanded: write the full path, or start it with ./");
     }
     if first.starts_with('~') {
-        return Some("only a shell knows ~, and not inside of a word: write the folder out");
+        return Some("~ is not expanded here: write the full path");
     }
     text.starts_with("\\\\")
-        .then_some("a share has to be mounted first: give the folder where it is")
+        .then_some("mount the network share first, then specify its mount point")
 }
 
 /// A store's URL, taken apart.
@@ -163,9 +163,8 @@ impl StoreLocation {
                         url.query().is_none() && url.fragment().is_none() && rest.starts_with('/');
                     is_plain.then(|| url.to_file_path().ok()).flatten()
                 });
-                let path = path.ok_or_else(|| {
-                    bad_url(url, "file:// takes an absolute path and nothing else")
-                })?;
+                let path =
+                    path.ok_or_else(|| bad_url(url, "file:// accepts only an absolute path"))?;
                 return Self::parse_folder(url, path, options);
             }
             "s3" => BucketKind::S3,
@@ -177,15 +176,15 @@ impl StoreLocation {
         let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         if bucket.contains(['@', ':']) {
-            return Err(bad_url(url, "credentials and ports do not belong into it"));
+            return Err(bad_url(url, "it must not contain credentials or a port"));
         }
         let is_bucket = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '$');
         if bucket.is_empty() || !bucket.chars().all(is_bucket) {
-            return Err(bad_url(url, "it names no bucket"));
+            return Err(bad_url(url, "the bucket name is missing"));
         }
         let prefix = prefix.trim_matches('/');
         if !prefix.is_empty() && check_path(prefix).is_err() || prefix.contains('#') {
-            return Err(bad_url(url, "that is no prefix"));
+            return Err(bad_url(url, "the prefix is invalid"));
         }
         let mut settings = options.settings.clone();
         for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
@@ -202,17 +201,14 @@ impl StoreLocation {
             return Err(bad_url(url, "it is empty"));
         }
         if path.iter().any(|part| part == "~") {
-            return Err(bad_url(
-                url,
-                "only a shell knows ~, and not inside of a word: write the folder out",
-            ));
+            return Err(bad_url(url, "~ is not expanded here: write the full path"));
         }
         match options.settings.keys().next() {
             None => Ok(Self::Folder(path)),
             Some(option) => Err(StoreError::BadOption {
                 url: url.to_owned(),
                 option: option.clone(),
-                reason: "a folder has no settings".to_owned(),
+                reason: "a local directory takes no options".to_owned(),
             }),
         }
     }
@@ -243,7 +239,7 @@ impl BucketLocation {
             None => Ok(None),
             Some("true") => Ok(Some(true)),
             Some("false") => Ok(Some(false)),
-            Some(_) => Err(self.bad_setting(name, "it is true or false")),
+            Some(_) => Err(self.bad_setting(name, "must be true or false")),
         }
     }
 
@@ -258,7 +254,7 @@ impl BucketLocation {
         match self.setting(name).map(str::parse) {
             None => Ok(default),
             Some(Ok(number)) if number <= max => Ok(number),
-            Some(_) => Err(self.bad_setting(name, format!("it is a number up to {max}"))),
+            Some(_) => Err(self.bad_setting(name, format!("must be a number up to {max}"))),
         }
     }
 
@@ -273,7 +269,7 @@ impl BucketLocation {
                 && !self.kind.settings().contains(&name.as_str())
             {
                 return Err(
-                    self.bad_setting(name, format!("{} has no such setting", self.kind.scheme()))
+                    self.bad_setting(name, format!("{} has no such option", self.kind.scheme()))
                 );
             }
         }
@@ -289,14 +285,14 @@ impl BucketLocation {
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
         let Some(url) = url else {
             return Err(
-                self.bad_setting(name, "it begins with https:// or http://, and names a host")
+                self.bad_setting(name, "must start with https:// or http:// and include a host")
             );
         };
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(self.bad_setting(name, "credentials do not belong into it"));
+            return Err(self.bad_setting(name, "must not contain credentials"));
         }
         match url.query().is_some() || url.fragment().is_some() {
-            true => Err(self.bad_setting(name, "it has a query or a fragment")),
+            true => Err(self.bad_setting(name, "must not contain a query or a fragment")),
             false => Ok(()),
         }
     }

@@ -18,18 +18,18 @@ pub(super) fn check_path(path: &str) -> Result<(), StoreError> {
         return bad("it is too long");
     }
     if path.contains(|c: char| c.is_control() || c == '\\') {
-        return bad("it has a control character or a backslash");
+        return bad("it contains a control character or a backslash");
     }
     for part in path.split('/') {
         match part {
-            "" => return bad("it has an empty part"),
-            "." | ".." => return bad("it has a part that is . or .."),
-            _ if part.len() > 255 => return bad("it has a part of more than 255 bytes"),
+            "" => return bad("it has an empty component"),
+            "." | ".." => return bad("it has a . or .. component"),
+            _ if part.len() > 255 => return bad("it has a component longer than 255 bytes"),
             _ => {}
         }
     }
     if path.split('/').next().is_some_and(|first| first == HIDDEN || first == PROBE) {
-        return bad("that name is the store's own");
+        return bad("the name is reserved");
     }
     Ok(())
 }
@@ -41,7 +41,7 @@ pub(super) fn check_prefix(prefix: &str) -> Result<(), StoreError> {
         None if prefix.is_empty() => Ok(()),
         None => Err(StoreError::BadPath {
             path: prefix.to_owned(),
-            reason: "a prefix ends with a slash",
+            reason: "a prefix must end with a slash",
         }),
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn classify_error(at: StoreRequest, error: &opendal::Error) -> StoreE
     match (answer.code, error.kind()) {
         _ if is_full(&answer) => StoreError::NoSpace { at, source },
         _ if is_clock_skew(&answer) => StoreError::ClockSkew { at, source },
-        _ if is_held(&answer) => locked_until(at, "its hold is lifted"),
+        _ if is_held(&answer) => locked_until(at, "its hold is released"),
         ("SnapshotsPresent", _) => locked_until(at, "its snapshots are deleted"),
         ("retentionPolicyNotMet" | "BlobImmutableDueToPolicy" | "FileImmutable", _) => {
             StoreError::Locked { at, until: None }

@@ -80,7 +80,7 @@ impl BucketStore {
             {
                 Either::Left((done, _)) => done,
                 Either::Right(_) => {
-                    let source = ProviderError::new("it does not answer").into();
+                    let source = ProviderError::new("no response").into();
                     Err(StoreError::Unreachable { at, source })
                 }
             }
@@ -96,7 +96,7 @@ impl BucketStore {
     ) -> BoxFuture<'a, Result<T, StoreError>> {
         async move {
             let late = |_| {
-                let source = ProviderError::new("no answer in time, with all retries").into();
+                let source = ProviderError::new("timed out after all retries").into();
                 Err(StoreError::Unreachable { at: at.clone(), source })
             };
             let work = self.unless_silent(at.clone(), work);

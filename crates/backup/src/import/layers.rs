@@ -82,44 +82,46 @@ impl fmt::Display for Layer {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum LayerError {
     /// The input could not be read.
-    #[error("cannot read it")]
+    #[error("cannot read the file")]
     Read(#[source] io::Error),
     /// The output could not be written.
-    #[error("cannot write what was unpacked")]
+    #[error("cannot write the extracted data")]
     Write(#[source] io::Error),
     /// What it is wrapped in is damaged, or cut short.
-    #[error("the {layer} data are damaged or cut short")]
+    #[error("the {layer} data is damaged or truncated")]
     Damaged { layer: Layer, source: io::Error },
     /// The zip archive is damaged, or of a kind that is not known.
-    #[error("the zip archive cannot be read")]
+    #[error("cannot read the zip archive")]
     Zip(#[source] zip::result::ZipError),
     /// Not the one entry that a snapshot is.
-    #[error("the zip archive has {files} files, but a snapshot is one: {}", names.join(", "))]
+    #[error("the zip archive contains {files} files, expected one snapshot: {}", names.join(", "))]
     Entries { files: usize, names: Vec<String> },
     /// Nothing of what is known here.
-    #[error("it is no snapshot, nor one wrapped in zip, tar, gzip, zlib, LZW, zstd or age")]
+    #[error(
+        "not an etcd snapshot, either plain or wrapped in zip, tar, gzip, zlib, LZW, zstd or age"
+    )]
     Unknown,
     /// A format that is recognised, and not read.
-    #[error("it is compressed by {format}, which is not read here")]
+    #[error("unsupported compression format: {format}")]
     Unsupported { format: &'static str },
     /// No file of a tar archive is a database.
-    #[error("it is a tar archive without an uncompressed snapshot; it begins with: {}", names.join(", "))]
+    #[error("the tar archive contains no uncompressed snapshot; its first entries are: {}", names.join(", "))]
     NoneInTar { names: Vec<String> },
     /// It cannot be told which file of a tar archive is meant.
-    #[error("it is a tar archive with several snapshots: {first}, {second}")]
+    #[error("the tar archive contains multiple snapshots: {first}, {second}")]
     SeveralInTar { first: String, second: String },
     /// Sound, perhaps, but made with a window that would take too much memory.
     #[error(
-        "it is compressed by zstd with a window of {} MiB, and at most {} MiB are read here",
+        "the zstd window of {} MiB exceeds the supported maximum of {} MiB",
         bytes >> 20,
         (1_u64 << ZSTD_WINDOW_LOG_MAX) >> 20
     )]
     ZstdWindow { bytes: u64 },
     /// Encrypted.
-    #[error("it is encrypted by age within another wrapping")]
+    #[error("age encryption inside another archive or compression format is not supported")]
     EncryptedWithin,
     /// More comes out than there is room for.
-    #[error("more than {max} bytes come out of it, which is all the room there is")]
+    #[error("not enough disk space: the decompressed snapshot exceeds the {max} bytes available")]
     TooLarge { max: u64 },
 }
 
@@ -127,29 +129,31 @@ impl LayerError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         match self {
-            Self::Read(_) => advise!("check the file and the disk that it is on"),
+            Self::Read(_) => advise!("check the file and its disk"),
             Self::Write(_) | Self::TooLarge { .. } => {
                 advise!(
-                    "free space there",
+                    "free up disk space",
                     "put temporary files on another file system" => SpoolDir,
                 )
             }
             Self::Damaged { .. } | Self::Zip(_) => {
-                advise!("copy it again from its source, or take another backup")
+                advise!("copy the file again from its source, or use another backup")
             }
-            Self::Entries { .. } => advise!("unpack it, and give the snapshot that is in it"),
-            Self::Unknown => advise!("check that this is the backup, and that it was copied whole"),
+            Self::Entries { .. } => advise!("extract the archive and specify the snapshot file"),
+            Self::Unknown => {
+                advise!("check that this is the right file and that it was copied completely")
+            }
             Self::Unsupported { .. } => {
-                advise!("decompress it with that tool, and give the result")
+                advise!("decompress the file with the matching tool and use the result")
             }
             Self::NoneInTar { .. } | Self::SeveralInTar { .. } => {
-                advise!("unpack it by `tar -xf`, and give the snapshot that is meant")
+                advise!("extract the archive with `tar -xf` and specify the snapshot file")
             }
             Self::ZstdWindow { .. } => {
-                advise!("decompress it by `zstd -d --long=31`, and give the result")
+                advise!("decompress the file with `zstd -d --long=31` and use the result")
             }
             Self::EncryptedWithin => {
-                advise!("unpack it, decrypt it by `age -d`, and give the result")
+                advise!("extract the file, decrypt it with `age -d` and use the result")
             }
         }
     }
@@ -331,7 +335,9 @@ impl Unwrapping<'_> {
                 HeadKind::Unsupported(format) => return Err(LayerError::Unsupported { format }),
                 HeadKind::Wrapped(Layer::Age) => return Err(LayerError::EncryptedWithin),
                 HeadKind::Wrapped(Layer::Zip) => {
-                    return Err(LayerError::Unsupported { format: "zip within another wrapping" });
+                    return Err(LayerError::Unsupported {
+                        format: "zip inside another archive or compression format",
+                    });
                 }
                 HeadKind::Unknown => {
                     return Err(LayerError::Unknown);

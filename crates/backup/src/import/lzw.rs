@@ -40,7 +40,7 @@ impl<R: BufRead> Read for LzwReader<R> {
             match result.status {
                 Ok(LzwStatus::Done) => self.done = true,
                 Ok(LzwStatus::NoProgress) if at_end && result.consumed_out == 0 => {
-                    let why = "the LZW stream is cut short";
+                    let why = "the LZW stream is truncated";
                     return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
                 }
                 Ok(_) => {}

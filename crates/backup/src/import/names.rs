@@ -74,23 +74,27 @@ impl fmt::Display for LeftOut {
             Self::Resources { name } => {
                 write!(
                     f,
-                    "{name} has the control plane's own files; unpack it by hand if they are lost"
+                    "{name} contains the control plane's files; extract it manually if they are lost"
                 )
             }
             Self::Incremental { files, last_revision } => write!(
                 f,
-                "{files} incremental snapshots after it, up to revision {last_revision}, are not applied; `lifeboat export FILE --from FOLDER` makes one snapshot of all"
+                "{files} later incremental snapshots, up to revision {last_revision}, are not \
+                 applied; `lifeboat export FILE --from DIR` merges them into one snapshot"
             ),
             Self::Excluded { name } => {
                 write!(
                     f,
-                    "{name} is marked {ETCDBR_EXCLUDE} and passed over; name the file to take it"
+                    "skipped {name}, which is tagged {ETCDBR_EXCLUDE}; specify the file explicitly to use it"
                 )
             }
             Self::Tags { name } => {
-                write!(f, "the tags of {name} may not be read, so {ETCDBR_EXCLUDE} is not heeded")
+                write!(
+                    f,
+                    "no permission to read the tags of {name}, so {ETCDBR_EXCLUDE} is ignored"
+                )
             }
-            Self::Older { files } => write!(f, "{files} older snapshots are left alone"),
+            Self::Older { files } => write!(f, "ignored {files} older snapshots"),
         }
     }
 }

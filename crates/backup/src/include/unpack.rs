@@ -40,7 +40,7 @@ pub enum UnpackError {
     #[error("the archive of included files is damaged")]
     Read(#[source] io::Error),
     /// An entry that leads out of the folder, or is no file, folder or link.
-    #[error("the archive of included files has {}, which is not unpacked", path.display())]
+    #[error("refusing to extract {} from the archive of included files", path.display())]
     Hostile { path: PathBuf },
 }
 
@@ -48,13 +48,13 @@ impl UnpackError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         match self {
-            Self::NotEmpty { .. } => advise!("give a folder that is empty, or not there"),
+            Self::NotEmpty { .. } => advise!("specify an empty or new directory"),
             Self::Write { .. } => {
-                advise!("check that it can be written there, and the space that is left")
+                advise!("check the directory's permissions and free disk space")
             }
-            Self::Read(_) => advise!("check the backup by `lifeboat verify`"),
+            Self::Read(_) => advise!("check the backup with `lifeboat verify`"),
             Self::Hostile { .. } => {
-                advise!("do not trust this backup: no Lifeboat has written that")
+                advise!("do not trust this backup: Lifeboat never writes such an entry")
             }
         }
     }

@@ -401,7 +401,7 @@ fn a_new_name_beside_other_clusters_is_doubted_at_its_first_backup() {
     };
     assert_eq!(doubts("prod"), [""; 0], "there is no other cluster");
     let [doubt] = <[String; 1]>::try_from(doubts("prdo")).unwrap();
-    assert!(doubt.contains("no backup of prdo") && doubt.ends_with(": prod"), "{doubt}");
+    assert!(doubt.contains("no earlier backup of prdo") && doubt.ends_with(": prod"), "{doubt}");
     assert_eq!(doubts("prdo"), [""; 0], "it was told");
     assert_eq!(doubts("prod"), [""; 0], "the name is old");
 }
@@ -542,7 +542,7 @@ fn a_full_store_is_pruned_by_the_policy_and_tried_once_more() {
     assert!(is_full(&made_nothing), "the policy keeps all");
     let told = std::mem::take(&mut *told.lock().unwrap());
     assert!(
-        matches!(&told[..], [Event::NoRoomMade { why, .. }] if why.contains("keeps all")),
+        matches!(&told[..], [Event::NoRoomMade { why, .. }] if why.contains("keeps every backup")),
         "nothing is said to be tried again: {told:?}"
     );
     assert_eq!(block_on(claimed(&good)).len(), 3);

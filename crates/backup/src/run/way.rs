@@ -227,9 +227,9 @@ impl<'j> TargetRun<'_, 'j> {
                     (Some(error), _) => describe_error(error),
                     (None, Some(error)) => describe_error(error),
                     (None, None) if bytes_hidden > 0 => {
-                        "the store keeps old versions of what was deleted".to_owned()
+                        "the store retains old versions of deleted objects".to_owned()
                     }
-                    (None, None) => "the policy keeps all that is there".to_owned(),
+                    (None, None) => "the retention policy keeps every backup".to_owned(),
                 }
             }
             Err(error) => describe_error(&error),

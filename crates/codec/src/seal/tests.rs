@@ -138,7 +138,7 @@ fn a_bad_key_is_named_by_its_place_and_a_secret_never_shown() {
     assert!(!format!("{identities:?}").contains(SECRET));
 
     let error = "xyz".parse::<Recipients>().unwrap_err();
-    assert_eq!(error.to_string(), "a key is no age recipient: one begins with age1");
+    assert_eq!(error.to_string(), "a key is not an age recipient: a recipient starts with age1");
     fs::write(&path, "# nothing\n").unwrap();
     assert!(matches!(identities.add_file(&path, no_passphrase), Err(SealError::NoKeys { .. })));
     fs::write(&path, vec![b'#'; 2 << 20]).unwrap();

@@ -257,14 +257,14 @@ impl LiveJobs {
         let tell = |backup: &ListedBackup, verdict: CheckVerdict| match verdict {
             CheckVerdict::Sound | CheckVerdict::Gone => {}
             CheckVerdict::Damaged(findings) => {
-                tracing::error!(%cluster, backup = %backup.id(), ?findings, "a backup is damaged");
+                tracing::error!(%cluster, backup = %backup.id(), ?findings, "backup is damaged");
             }
             CheckVerdict::Unknown(error) => unknown = Some(Failure::from(&error)),
         };
         let checked = checking.run(&backups, share, begun, |_| Watcher::none(), tell).await;
         // Even where it cannot be noted, what was found is told.
         for error in &checked.unrecorded {
-            tracing::warn!(%cluster, repository = name, error = one_line(error), "a check cannot be noted");
+            tracing::warn!(%cluster, repository = name, error = one_line(error), "cannot record a verification result");
         }
         let damaged_history =
             self.verify_history(repository, cluster, name).await.unwrap_or_else(|failure| {
@@ -412,7 +412,7 @@ impl OpenedRepository {
             self.overwrite_warning.call_once(|| {
                 tracing::warn!(
                     repository = name,
-                    "this store cannot refuse to overwrite: do not let two daemons back up one cluster into it"
+                    "this store does not support conditional writes: do not let two daemons back up the same cluster to it"
                 );
             });
         }
@@ -453,7 +453,7 @@ fn stored_bytes(manifest: &Manifest) -> u64 {
 fn unknown_name(name: &str) -> Failure {
     Failure {
         reason: FailureReason::Settings,
-        error: format!("the settings do not name {name:?}"),
+        error: format!("{name:?} not found in the settings"),
         advice: advise!("check the settings"),
         retryable: false,
     }

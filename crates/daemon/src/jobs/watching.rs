@@ -51,7 +51,7 @@ impl EventRecorder {
             Event::Committed { repository, manifest } => {
                 if let Some(doubt) = &manifest.etcd.doubt {
                     tracing::warn!(
-                        %cluster, repository = name(repository), %doubt, "there may be newer data than were backed up"
+                        %cluster, repository = name(repository), %doubt, "newer data may exist than was backed up"
                     );
                 }
             }
@@ -63,18 +63,19 @@ impl EventRecorder {
                 repository = name(repository),
                 first,
                 found,
-                "backups of that name were of another cluster: was it restored, or do two clusters have one name?"
+                "earlier backups under this name have a different cluster ID: the cluster was \
+                 restored, or two clusters share a name"
             ),
             Event::NameDoubted { repository, doubt } => tracing::warn!(
                 %cluster, repository = name(repository), help = in_settings(&doubt.advice()), "{doubt}"
             ),
             Event::MadeRoom { repository, removed, bytes_freed } => tracing::warn!(
                 %cluster, repository = name(repository), removed, freed_bytes = bytes_freed,
-                "the store is full: what the policy does not keep was deleted, and the backup is tried again"
+                "store is full: pruned by retention policy, retrying the backup"
             ),
             Event::NoRoomMade { repository, why } => tracing::error!(
                 %cluster, repository = name(repository), error = why,
-                "the store is full, and no room could be made by the policy"
+                "store is full, and pruning freed no space"
             ),
             _ => {}
         }
@@ -104,12 +105,13 @@ pub(super) fn remember_repository(
     if is_new {
         tracing::warn!(
             %cluster, repository = name, address,
-            "a NEW repository was made, as there was none: if there should be one, check the settings and what is mounted"
+            "no repository found, so a NEW one was created: if you expected an existing \
+             repository, check the settings and mounts"
         );
     } else if was_another {
         tracing::warn!(
             %cluster, repository = name, address,
-            "this is another repository than the one that was here before"
+            "the repository at this location was replaced by a different one"
         );
     }
 }

@@ -15,29 +15,31 @@ type ReadValue = fn(&CaptureSummary) -> Option<i64>;
 const GAUGES: [(&str, &str, ReadValue); 9] = [
     (
         "history_recoverable_until_timestamp_seconds",
-        "The latest moment that history can restore; 0 if none is known",
+        "Latest time restorable from history; 0 if unknown",
         |of| Some(of.recorded.unwrap_or_default().latest.map_or(0, |at| at.time.as_second())),
     ),
-    ("history_earliest_timestamp_seconds", "The earliest moment that history can restore", |of| {
+    ("history_earliest_timestamp_seconds", "Earliest time restorable from history", |of| {
         Some(of.recorded?.earliest?.time.as_second())
     }),
-    ("history_revision", "The latest revision that history can restore", |of| {
+    ("history_revision", "Latest revision restorable from history", |of| {
         Some(of.recorded?.latest?.revision.0)
     }),
-    ("history_timeline", "The timeline of the latest revision", |of| {
+    ("history_timeline", "Timeline of the latest revision", |of| {
         of.recorded?.timeline.map(i64::from)
     }),
-    ("history_holes", "Ranges of revisions that were never recorded", |of| {
+    ("history_holes", "Gaps in history (revision ranges that were never recorded)", |of| {
         of.recorded?.holes.try_into().ok()
     }),
-    ("history_damaged_ranges", "Ranges of revisions that are noted as damaged", |of| {
+    ("history_damaged_ranges", "Revision ranges marked as damaged", |of| {
         of.recorded?.damaged_ranges.try_into().ok()
     }),
-    ("history_unproved_revisions", "Revisions that no verification has proved", |of| {
+    ("history_unproved_revisions", "Revisions not yet verified", |of| {
         of.recorded?.unproved_revisions.try_into().ok()
     }),
-    ("history_spool_bytes", "What waits for the store", |of| of.spool_bytes.try_into().ok()),
-    ("history_segment_age_seconds", "How long changes are meant to wait at most", |of| {
+    ("history_spool_bytes", "Size of spooled history waiting for upload", |of| {
+        of.spool_bytes.try_into().ok()
+    }),
+    ("history_segment_age_seconds", "Configured maximum delay before changes are uploaded", |of| {
         of.segment_age.as_secs().try_into().ok()
     }),
 ];

@@ -37,7 +37,7 @@ impl ClusterRunner {
         let cluster = &self.plan.cluster;
         for repository in &self.plan.repositories {
             if self.shared.board.record_staleness(cluster, repository, (now, self.started), after) {
-                tracing::error!(%cluster, repository, longer_than = %after, "no backup has succeeded for too long");
+                tracing::error!(%cluster, repository, longer_than = %after, "backup overdue: no recent backup succeeded");
                 let event = HookMessage {
                     repository: Some(repository.clone()),
                     ..HookMessage::new(HookEvent::Stale, cluster.as_str(), now)
@@ -51,7 +51,7 @@ impl ClusterRunner {
         let (cluster, now) = (&self.plan.cluster, self.shared.clock.now());
         for repository in &self.plan.repositories {
             if self.shared.board.record_history_lag(cluster, repository, now) {
-                tracing::error!(%cluster, repository, "history is behind: the newest changes cannot be restored");
+                tracing::error!(%cluster, repository, "history is lagging: the latest changes cannot be restored");
                 let event = HookMessage {
                     repository: Some(repository.clone()),
                     reason: Some("history"),

@@ -62,7 +62,7 @@ impl ClusterRunner {
                 }
                 if found.damaged.is_empty() {
                     match found.sound {
-                        0 => tracing::warn!(%cluster, repository, "there is no backup to verify"),
+                        0 => tracing::warn!(%cluster, repository, "no backup to verify"),
                         sound => tracing::info!(%cluster, repository, sound, "verified"),
                     }
                     return;

@@ -168,8 +168,8 @@ impl BackupArgs {
             [] | [_] => require_cluster_name(self.clusters.first())?,
             _ => {
                 return Err(usage(
-                    "several clusters need a config file",
-                    "run once for each, or give --config FILE",
+                    "backing up multiple clusters requires a config file",
+                    "run the command once per cluster, or pass --config FILE",
                 ));
             }
         };
@@ -199,8 +199,8 @@ impl BackupArgs {
     ) -> Result<Vec<Job>, Failure> {
         if self.encoding.is_given() || context.connection.names_endpoints() {
             return Err(usage(
-                "with a config file, it says where clusters are and how backups are stored",
-                "leave out --endpoints, --recipient, --level and --bandwidth-limit, or --config (LIFEBOAT_CONFIG)",
+                "endpoint and storage flags cannot be combined with a config file",
+                "omit --endpoints, --recipient, --level and --bandwidth-limit, or omit --config (LIFEBOAT_CONFIG)",
             ));
         }
         for name in &self.clusters {
@@ -230,7 +230,10 @@ impl BackupArgs {
         if targets.is_empty() {
             let message =
                 format!("cluster {} has no such repository in the config file", cluster.name);
-            return Err(usage(message, "name one of its repositories with --repo, or none"));
+            return Err(usage(
+                message,
+                "pass one of the cluster's repositories with --repo, or omit --repo",
+            ));
         }
         let (connector, endpoints) = connect_as_configured(cluster)?;
         let source = Source::Live { connector, endpoints };
@@ -309,8 +312,8 @@ impl BackupArgs {
         }
         if repos.is_empty() {
             return Err(usage(
-                "no repository is given",
-                "give --repo URL or set LIFEBOAT_REPO; a folder will do",
+                "no repository specified",
+                "pass --repo URL or set LIFEBOAT_REPO; a local directory also works",
             ));
         }
         if !is_configured {
@@ -340,7 +343,10 @@ pub(super) fn find_configured_cluster<'c>(
     name: &ClusterName,
 ) -> Result<&'c ClusterSettings, Failure> {
     config.cluster(name).ok_or_else(|| {
-        usage(format!("the config file has no cluster {name}"), "correct --cluster, or the file")
+        usage(
+            format!("the config file has no cluster {name}"),
+            "correct --cluster, or add the cluster to the config file",
+        )
     })
 }
 
@@ -348,8 +354,10 @@ pub(super) fn connect_as_configured(
     cluster: &ClusterSettings,
 ) -> Result<(Connector, Vec<Endpoint>), Failure> {
     settings::connect_to_cluster(cluster).map_err(|error| {
-        let message =
-            format!("cluster {} of the config file cannot be reached as it says", cluster.name);
-        Failure::caused(Exit::Usage, message, &error, "correct its settings")
+        let message = format!(
+            "cannot connect to cluster {} with the settings in the config file",
+            cluster.name
+        );
+        Failure::caused(Exit::Usage, message, &error, "correct the cluster's connection settings")
     })
 }

@@ -90,8 +90,8 @@ impl CopyArgs {
             let from = Repository::open(place.store).await?;
             if to.store.url() == from.store().url() {
                 return Err(usage(
-                    "a repository is not copied into itself",
-                    "give another one with --to",
+                    "the source and destination are the same repository",
+                    "pass a different repository with --to",
                 ));
             }
             let to = Repository::open_or_create(to.store, Timestamp::now()).await?;
@@ -183,8 +183,8 @@ async fn unless_interrupted<T>(
     tokio::select! {
         biased;
         () = interrupt.wait() => {
-            let message = "interrupted; the backups that were copied whole stay";
-            Err(Failure::new(Exit::Interrupted, message, "run again to copy the rest"))
+            let message = "interrupted; completed copies are kept";
+            Err(Failure::new(Exit::Interrupted, message, "run the command again to copy the rest"))
         }
         done = work => Ok(done),
     }
@@ -228,8 +228,8 @@ impl<'a> OutcomeJson<'a> {
             "copied" => {
                 format!("copied {name} of {cluster}, {}\n", humanize_bytes(bytes.unwrap_or(0)))
             }
-            "present" => format!("{name} of {cluster} is there already\n"),
-            "pruned" => format!("{name} of {cluster} was pruned meanwhile\n"),
+            "present" => format!("{name} of {cluster} already exists in the destination\n"),
+            "pruned" => format!("{name} of {cluster} was pruned during the copy\n"),
             _ => String::new(),
         }
     }
@@ -279,7 +279,7 @@ fn tell(
         stderr_line!("warning: pin {name} was not copied: {error}");
     }
     if !report.untried.is_empty() {
-        stderr_line!("warning: {} backups of {cluster} were not tried", report.untried.len());
+        stderr_line!("warning: {} backups of {cluster} were not attempted", report.untried.len());
     }
     Ok(failure)
 }

@@ -88,8 +88,8 @@ impl EncodingArgs {
 pub(crate) fn warn_unencrypted(encoding: &Encoding, place: &str) {
     if encoding.recipients.is_empty() {
         info_line!(
-            "note: what is stored in {place} now is not encrypted; a snapshot of a Kubernetes cluster holds all its \
-             Secrets (--recipient)"
+            "note: data written to {place} is not encrypted, and a Kubernetes snapshot contains \
+             all Secrets; pass --recipient to encrypt it"
         );
     }
 }

@@ -48,12 +48,12 @@ impl PrinterState {
             _ => *bar = None,
         }
         match event {
-            Event::PassedOver { endpoint, why } => info_line!("passed over {endpoint}: {why}"),
+            Event::PassedOver { endpoint, why } => info_line!("skipped {endpoint}: {why}"),
             Event::Chosen { endpoint, why } => {
                 info_line!("taking the snapshot from {endpoint} ({why})");
             }
             Event::FailedOver { why, next } => {
-                stderr_line!("warning: {why}; beginning again from {next}");
+                stderr_line!("warning: {why}; restarting the snapshot from {next}");
             }
             Event::LeftOut(left) => info_line!("note: {left}"),
             Event::Opened { repository, is_new: true, .. } => {
@@ -61,7 +61,7 @@ impl PrinterState {
             }
             Event::Committed { manifest, .. } => {
                 if let Some(doubt) = &manifest.etcd.doubt {
-                    stderr_line!("warning: there may be newer data: {doubt}");
+                    stderr_line!("warning: newer data may exist: {doubt}");
                 }
             }
             Event::RevisionFell { repository, fallen } => {
@@ -73,21 +73,22 @@ impl PrinterState {
                 stderr_line!("help: {}", in_flags(&doubt.advice()));
             }
             Event::MayOverwrite { repository } => info_line!(
-                "note: {} cannot refuse to overwrite: have one writer at a time there",
+                "note: {} does not support conditional writes: run only one writer at a time",
                 self.repositories[repository]
             ),
             Event::MadeRoom { repository, removed, bytes_freed } => stderr_line!(
-                "warning: {} is full; {removed} that the policy does not keep went, which freed {}: trying again",
+                "warning: {} is full; the retention policy removed {removed} of the backups and freed {}; retrying",
                 self.repositories[repository],
                 humanize_bytes(bytes_freed)
             ),
             Event::NoRoomMade { repository, why } => stderr_line!(
-                "warning: {} is full, and no room could be made by the policy: {why}",
+                "warning: {} is full, and pruning freed no space: {why}",
                 self.repositories[repository]
             ),
             Event::OtherCluster { repository, first, found } => stderr_line!(
-                "WARNING: the first backup of that name in {} is of cluster {first}, and this is {found}: if it was not \
-                 restored from it, two clusters share a name, and each counts against the other's policy",
+                "WARNING: the first backup under this name in {} has cluster ID {first}, but \
+                 this cluster has ID {found}: unless it was restored from that cluster, two \
+                 clusters share one name and one retention policy",
                 self.repositories[repository]
             ),
             Event::Replayed(report) => crate::member_data::report_state(&report),
@@ -101,12 +102,12 @@ impl PrinterState {
                 tell_hash_kv(check, revision, &agreed, &differed, &unasked);
             }
             Event::UploadFailed { repository, why, again_in } => stderr_line!(
-                "warning: the upload to {} failed: {why}; trying again in {} s",
+                "warning: upload to {} failed: {why}; retrying in {} s",
                 self.repositories[repository],
                 again_in.as_secs()
             ),
             Event::RepositoryFailed { repository, why } => {
-                stderr_line!("warning: failed in {}: {why}", self.repositories[repository]);
+                stderr_line!("warning: backup to {} failed: {why}", self.repositories[repository]);
             }
             _ => {}
         }
@@ -116,8 +117,8 @@ impl PrinterState {
 /// A repository is made wherever a name leads, and a folder where a disk is not mounted looks like a new one.
 pub(crate) fn tell_new_repository(name: &str) {
     stderr_line!(
-        "WARNING: there was no repository in {name}, so a NEW one was made: if there should be one already, check the name, \
-         and whether its disk is mounted"
+        "WARNING: no repository found in {name}, so a NEW one was created: if you expected an \
+         existing repository, check the URL and that its disk is mounted"
     );
 }
 
@@ -131,14 +132,14 @@ fn tell_hash_kv(
     let is_full = check == HashKvCheck::Full;
     if !differed.is_empty() {
         stderr_line!(
-            "WARNING: at revision {revision} the data of member{} {} DIFFER from {}: the members of \
-             this cluster do not hold the same data",
+            "WARNING: at revision {revision} the data on member{} {} DIFFERS from {}: the \
+             cluster members are inconsistent",
             if differed.len() == 1 { "" } else { "s" },
             differed.join(", "),
             if is_full {
-                "the snapshot's".to_owned()
+                "the snapshot".to_owned()
             } else {
-                format!("those of {}", agreed.join(", "))
+                format!("the data on {}", agreed.join(", "))
             }
         );
     }
@@ -149,7 +150,7 @@ fn tell_hash_kv(
         );
     } else if is_full && !agreed.is_empty() {
         info_line!(
-            "the data of {} member{} equal the snapshot's (full HashKV)",
+            "the snapshot matches {} member{} (full HashKV)",
             agreed.len(),
             if agreed.len() == 1 { "" } else { "s" }
         );

@@ -89,10 +89,7 @@ impl KeepArgs {
                 (_, _, Some(name)) => {
                     repository.remove_pin(&cluster, name).await?;
                     let done = Done { cluster: &cluster, pin: name.to_string(), backup: None };
-                    done.tell(
-                        context.format,
-                        &format!("{name} of {cluster} is no longer kept for good"),
-                    )
+                    done.tell(context.format, &format!("removed pin {name} of {cluster}"))
                 }
                 _ => list(context.format, &repository, &cluster).await,
             }
@@ -115,7 +112,7 @@ impl KeepArgs {
         let pin = Pin::new(backup.id(), self.note.clone(), by, Timestamp::now());
         repository.pin(cluster, name, &pin).await?;
         let done = Done { cluster, pin: name.to_string(), backup: Some(backup.id()) };
-        done.tell(format, &format!("{} of {cluster} is kept as {name}", backup.id()))
+        done.tell(format, &format!("{} of {cluster} is pinned as {name}", backup.id()))
     }
 }
 

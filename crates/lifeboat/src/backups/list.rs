@@ -136,8 +136,9 @@ impl ListArgs {
                     true => Exit::Damaged,
                     false => Exit::Failed,
                 },
-                format!("{bad} of the backups cannot be relied on"),
-                "see the column STATE, the warnings, and `lifeboat show NAME`; `prune` removes damaged ones once a newer one is verified",
+                format!("damaged, incomplete or unreadable backups: {bad}"),
+                "see the STATE column, the warnings and `lifeboat show NAME`; `lifeboat prune` \
+                 removes a damaged backup once a newer one is verified",
             )),
         }
     }
@@ -149,7 +150,7 @@ async fn show_in_kubernetes(store: &str, backups: &BackupsInStore<'_>) -> Result
     let (namespace, synced) =
         show_once(store, backups).await.map_err(crate::operator::to_failure)?;
     stderr_line!(
-        "in namespace {namespace}: {} EtcdBackups made, {} removed because their backup is gone",
+        "namespace {namespace}: created {} EtcdBackups, removed {} whose backup no longer exists",
         synced.made,
         synced.removed
     );
@@ -172,10 +173,10 @@ async fn note_history(repository: &Repository, listing: &Listing) {
     let status = HistoryStatus::new(&catalog, listing);
     match status.earliest.zip(status.latest) {
         Some((earliest, latest)) => info_line!(
-            "note: the history of {cluster} reaches from {earliest} to {latest}; see `lifeboat history status`"
+            "note: the history of {cluster} covers {earliest} to {latest}; see `lifeboat history status`"
         ),
         None if status.segments > 0 => {
-            stderr_line!("warning: the history of {cluster} has no sound backup to go on from");
+            stderr_line!("warning: the history of {cluster} has no valid base backup");
         }
         None => {}
     }
@@ -189,7 +190,7 @@ fn tell_rest(listing: &Listing) {
     let (count, bytes) = (unfinished().count(), unfinished().map(OrphanFolder::stored_bytes).sum());
     if count > 0 {
         info_line!(
-            "note: {count} folder{} of {}, {}, unfinished or given up; `prune` clears them when they are a day old",
+            "note: {count} unfinished or abandoned backup{} of {} ({}); `lifeboat prune` removes them after 24 hours",
             if count == 1 { "" } else { "s" },
             listing.cluster,
             humanize_bytes(bytes)
@@ -204,7 +205,7 @@ pub(super) fn unreadable_failure(listing: &Listing) -> Option<Failure> {
     let worst = unreadable.iter().find(|u| u.error.is_damage()).or(unreadable.first())?;
     let exit = if worst.error.is_damage() { Exit::Damaged } else { Exit::Failed };
     let message =
-        format!("{} of the manifests of {} cannot be read", unreadable.len(), listing.cluster);
+        format!("cannot read {} of the manifests of {}", unreadable.len(), listing.cluster);
     Some(Failure::new(exit, message, help(&worst.error)))
 }
 

@@ -179,7 +179,7 @@ impl PruneArgs {
             }))?;
         } else {
             output::print_result(&explain(context.format, cluster, &decisions))?;
-            let gives_up = if self.dry_run { "would give up" } else { "gave up" };
+            let gives_up = if self.dry_run { "would remove" } else { "removed" };
             for (timeline, revisions) in old_revisions {
                 output::print_result(&format!(
                     "{cluster}: {gives_up} {revisions} of timeline {timeline}\n"
@@ -190,14 +190,16 @@ impl PruneArgs {
         }
         if bytes_hidden > 0 {
             info_line!(
-                "note: {} of {cluster} are deleted but not free: the store keeps old versions, or deleted objects for a while; a lifecycle rule of the bucket removes them for good",
+                "note: {} of {cluster} was deleted but not freed: the store retains old versions \
+                 or soft-deleted objects; add a bucket lifecycle rule to expire them",
                 humanize_bytes(bytes_hidden)
             );
         }
         warn_fallen(fallen.as_ref());
         if let Some(over) = over_size {
             stderr_line!(
-                "warning: {cluster} has {} more than --max-total-size, but the floor, pins and the newest stay",
+                "warning: {cluster} exceeds --max-total-size by {}, because --min-backups, pins \
+                 and the latest backup take precedence",
                 humanize_bytes(over)
             );
         }
@@ -228,15 +230,15 @@ async fn begin_anew(
         return Err(Failure::new(
             Exit::Usage,
             format!(
-                "{cluster} did not begin anew with {id}: no backup from before has a higher revision"
+                "{cluster} was not reinitialised at {id}: no earlier backup has a higher revision"
             ),
-            "name the first backup since the cluster was set up anew; `lifeboat list` has them all",
+            "specify the first backup taken after the cluster was reinitialised; see `lifeboat list`",
         ));
     }
     let by = std::env::var("USER").ok();
     repository.note_began_anew(&cluster, id, by, now).await?;
     output::print_result(&format!(
-        "{cluster} began anew with {id}; backups from before are old, whatever their revision\n"
+        "recorded that {cluster} was reinitialised at {id}; earlier backups now count as older, regardless of revision\n"
     ))
 }
 
@@ -273,7 +275,7 @@ fn decisions(plan: &PrunePlan) -> Vec<DecisionJson> {
     let unreadable = plan.unreadable.iter().map(|(id, error)| DecisionJson {
         name: id.to_string(),
         keep: true,
-        reasons: vec![format!("it cannot be read: {error}")],
+        reasons: vec![format!("unreadable: {error}")],
         stored_bytes: 0,
         outcome: PruneOutcome::Kept,
     });
@@ -284,8 +286,8 @@ fn why(fate: OrphanFate) -> &'static str {
     match fate {
         OrphanFate::Remove => "unfinished, and older than the grace period",
         OrphanFate::TooYoung => "unfinished, but younger than the grace period",
-        OrphanFate::Running => "it is being written",
-        OrphanFate::Closed => "given up; only what keeps it so is left",
+        OrphanFate::Running => "backup in progress",
+        OrphanFate::Closed => "abandoned; only its marker remains",
     }
 }
 
@@ -321,7 +323,7 @@ fn explain(format: Format, cluster: &ClusterName, decisions: &[DecisionJson]) ->
 
 fn check(cluster: &ClusterName, report: &PruneReport) -> Result<(), Failure> {
     for locked in &report.locked {
-        info_line!("note: {locked}; it stays");
+        info_line!("note: {locked}; skipped");
     }
     for error in &report.failed {
         stderr_line!("warning: {error}");
@@ -331,13 +333,13 @@ fn check(cluster: &ClusterName, report: &PruneReport) -> Result<(), Failure> {
         _ if undone == 0 => Ok(()),
         Some(error) if error.is_unreachable() => Err(Failure::new(
             Exit::Unreachable,
-            format!("{undone} folders of {cluster} are left"),
+            format!("cannot remove {undone} of the backups of {cluster}"),
             help(error),
         )),
         last => Err(Failure::new(
             Exit::Failed,
-            format!("{undone} folders of {cluster} are left"),
-            last.map_or_else(|| "run again".to_owned(), help),
+            format!("cannot remove {undone} of the backups of {cluster}"),
+            last.map_or_else(|| "run `lifeboat prune` again".to_owned(), help),
         )),
     }
 }

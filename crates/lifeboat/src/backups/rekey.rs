@@ -66,8 +66,8 @@ impl DoneJson<'_> {
     fn line(&self) -> String {
         let Self { cluster, name, result, .. } = self;
         let done = match *result {
-            "rekeyed" => "encrypted anew",
-            _ => "encrypted to these keys already",
+            "rekeyed" => "re-encrypted",
+            _ => "already encrypted to these keys",
         };
         format!("{name} of {cluster}: {done}\n")
     }
@@ -83,8 +83,8 @@ impl RekeyArgs {
         let encoding = self.encoding.read()?;
         if !encoding.is_encrypted() {
             return Err(usage(
-                "there are no recipients to encrypt to",
-                "give the new public keys with --recipient",
+                "no recipients specified",
+                "pass the new public keys with --recipient",
             ));
         }
         let place = self.repository.place()?;
@@ -103,7 +103,7 @@ impl RekeyArgs {
             let has_history = repository.history(&cluster).await?.next_number > 1;
             if !(has_history && self.all) {
                 if has_history {
-                    info_line!("note: the history of {cluster} keeps its keys; --all encrypts that anew too");
+                    info_line!("note: the history of {cluster} keeps its current keys; pass --all to re-encrypt it too");
                 }
                 let identities = place.identities_of(&self.identities, manifests)?;
                 return rekey_backups(context, &repository, &cluster, ids, &identities, &encoding).await;
@@ -148,7 +148,7 @@ async fn rekey_backups(
         }
         for locked in rekeyed.locked {
             stderr_line!(
-                "warning: {locked} is locked by the store and stays: the old keys still open it"
+                "warning: {locked} is locked by the store and was not deleted: the old keys can still decrypt it"
             );
         }
     }

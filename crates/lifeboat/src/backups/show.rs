@@ -96,15 +96,13 @@ fn text(url: &str, backup: &ListedBackup) -> String {
         ("hashkv", hash_kv(&etcd.hash_kv)),
         (
             "last check",
-            backup
-                .last_check
-                .map_or_else(|| "when it was made".to_owned(), |at| format!("{at:.0}")),
+            backup.last_check.map_or_else(|| "at creation".to_owned(), |at| format!("{at:.0}")),
         ),
     ];
     let mut text: String =
         lines.iter().map(|(name, value)| format!("{name:<11} {value}\n")).collect();
     if let Some(doubt) = etcd.doubt {
-        text += &format!("warning     there may be newer data: {doubt}\n");
+        text += &format!("warning     newer data may exist: {doubt}\n");
     }
     for recipient in manifest.encryption.iter().flat_map(|encryption| &encryption.recipients) {
         text += &format!("recipient   {recipient}\n");
@@ -138,13 +136,13 @@ fn source(source: &Source) -> String {
 fn how(backup: &ListedBackup) -> String {
     let compression = &backup.manifest.compression;
     let encryption =
-        backup.manifest.encryption.as_ref().map_or("not encrypted", |_| "encrypted by age");
+        backup.manifest.encryption.as_ref().map_or("not encrypted", |_| "encrypted with age");
     format!("{} level {}, {encryption}", compression.format, compression.level)
 }
 
 fn hash_kv(hash: &HashKvComparison) -> String {
     let mut text = match hash.agreed.len() {
-        0 => format!("{}, compared with no member", hash.hash),
+        0 => format!("{}, not compared with any member", hash.hash),
         agreed if hash.check == Some(HashKvCheck::Compaction) => format!(
             "{}; the compaction hash at revision {} is equal on {agreed} member{}",
             hash.hash,
@@ -157,7 +155,7 @@ fn hash_kv(hash: &HashKvComparison) -> String {
         text += &format!(", DIFFERENT on {}", hash.differed.join(", "));
     }
     if !hash.unasked.is_empty() {
-        text += &format!(", not known of {}", hash.unasked.join(", "));
+        text += &format!(", not checked on {}", hash.unasked.join(", "));
     }
     text
 }

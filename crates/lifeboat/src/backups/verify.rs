@@ -89,7 +89,7 @@ impl FromStr for Sample {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let of = text.strip_prefix("1/").and_then(|of| of.parse().ok());
-        of.map(Self).ok_or("write 1/7 for a seventh")
+        of.map(Self).ok_or("expected a fraction such as 1/7")
     }
 }
 
@@ -176,11 +176,11 @@ impl VerifyArgs {
         });
         let name = names.next().filter(|_| !clusters.is_empty())?;
         let clusters: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
-        let message = format!("no backup of {} is called {name}", clusters.join(", "));
+        let message = format!("no backup of {} is named {name}", clusters.join(", "));
         Some(Failure::new(
             Exit::Failed,
             message,
-            "see `lifeboat list` for the names that there are",
+            "run `lifeboat list` to see the available backups",
         ))
     }
 
@@ -191,19 +191,19 @@ impl VerifyArgs {
         let is_filtered = self.filter.since.is_some() || self.filter.until.is_some();
         let (message, help) = match (names.is_empty(), is_filtered) {
             (true, _) => (
-                format!("nothing was read: {url} has no backups"),
-                "make one with `lifeboat backup`",
+                format!("nothing to verify: {url} has no backups"),
+                "create one with `lifeboat backup`",
             ),
             (false, true) => (
                 format!(
-                    "nothing was read: no backup of {} in {url} was begun in that time",
+                    "nothing to verify: no backup of {} in {url} started in that time range",
                     names.join(", ")
                 ),
                 "see `lifeboat list`, and change --since or --until",
             ),
             (false, false) => (
-                format!("nothing was read: {url} has no backup of {}", names.join(", ")),
-                "see `lifeboat list`; make a backup with `lifeboat backup`",
+                format!("nothing to verify: {url} has no backup of {}", names.join(", ")),
+                "see `lifeboat list`, or create a backup with `lifeboat backup`",
             ),
         };
         Failure::new(Exit::Failed, message, help)
@@ -228,7 +228,7 @@ impl VerifyArgs {
         let SelectedBackups { share, backups } = self.choose(repository, &listing, sought).await?;
         if let Some(share) = share.filter(|_| self.sample.is_some()) {
             let all = listing.backups.len();
-            info_line!("{cluster}: share {share}, {} of {all} backups", backups.len());
+            info_line!("{cluster}: sample {share}, {} of {all} backups", backups.len());
         }
         let identities = match self.quick {
             true => Identities::none(),
@@ -251,7 +251,9 @@ impl VerifyArgs {
         };
         let checked = checking.run(&backups, share, begun, watch, tell).await;
         for error in &checked.unrecorded {
-            stderr_line!("warning: what was found could not be noted in the repository: {error}");
+            stderr_line!(
+                "warning: cannot record the verification result in the repository: {error}"
+            );
         }
         let looked_at = checked.sound.len() + checked.damaged.len() + checked.unknown.len();
         if self.covers_history() {
@@ -317,10 +319,10 @@ fn failure_of(backup: &ListedBackup, verdict: &CheckVerdict) -> Option<Failure> 
         CheckVerdict::Sound | CheckVerdict::Gone => None,
         CheckVerdict::Damaged(_) => Some(Failure::damaged(
             format!("backup {} is damaged", backup.id()),
-            "restore from another; `prune` removes it when a newer one is verified",
+            "restore from another backup; `lifeboat prune` removes this one once a newer one is verified",
         )),
         CheckVerdict::Unknown(error) => {
-            let message = format!("it is not known whether {} is sound", backup.id());
+            let message = format!("cannot verify backup {}", backup.id());
             Some(Failure::caused(error.kind().into(), message, error, help(error)))
         }
     }

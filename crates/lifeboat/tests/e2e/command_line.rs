@@ -42,7 +42,7 @@ fn quiet_commands_print_only_warnings_failures_and_what_is_asked_for() {
     let dir = Workdir::new();
     let quietly =
         |line: &str| dir.lifeboat(&format!("-q --endpoints {} {line}", cluster.client_url(0)));
-    quietly("backup --repo repo --cluster prod").ok().stderr_has(&["a NEW one was made"]);
+    quietly("backup --repo repo --cluster prod").ok().stderr_has(&["a NEW one was created"]);
     cluster.put("a", "1");
     for line in [
         "backup --repo repo --cluster prod",

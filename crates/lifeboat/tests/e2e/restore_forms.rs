@@ -96,7 +96,7 @@ fn every_command_for_files_reads_compressed_ones_and_archives() {
         for file in ["s.db.gz", "s.tar", "s.tar.zst"] {
             assert_eq!(run(file).ok().stdout, plain, "{command} {file}");
         }
-        run("s.db.xz").code_is(1).stderr_has(&["compressed by xz"]);
+        run("s.db.xz").code_is(1).stderr_has(&["compression format: xz"]);
     }
     dir.lifeboat("snapshot restore s.tar.zst --data-dir data").ok();
     testbed::bolt_check(&dir.path("data/member/snap/db"));

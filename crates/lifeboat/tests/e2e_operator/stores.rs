@@ -53,14 +53,14 @@ async fn a_command_shows_the_backups_of_a_repository_once_and_no_operator_takes_
         .code_is(1)
         .stderr_has(&["s3://backups/elsewhere", "--repo"]);
 
-    let made = format!("in namespace {namespace}: 2 EtcdBackups made, 0 removed");
+    let made = format!("namespace {namespace}: created 2 EtcdBackups, removed 0");
     list("s3").ok().stderr_has(&[&made]);
     let before = shown(&world).await;
     assert_eq!(before.len(), 2);
     let status = before[0].status.clone().unwrap();
     assert_eq!(status.phase, Some(BackupPhase::Succeeded));
     assert!(status.uri.unwrap().starts_with("s3://backups/lost/prod/snapshots/"));
-    list("s3").ok().stderr_has(&["0 EtcdBackups made, 0 removed"]);
+    list("s3").ok().stderr_has(&["created 0 EtcdBackups, removed 0"]);
 
     let operator = world.start_operator("a");
     let patch = json!({ "spec": { "compressionLevel": 3 } });
@@ -78,7 +78,7 @@ async fn a_command_shows_the_backups_of_a_repository_once_and_no_operator_takes_
     for path in world.s3.list(&format!("lost/prod/snapshots/{gone}/")) {
         world.s3.delete(&path);
     }
-    list("s3").ok().stderr_has(&["0 EtcdBackups made, 1 removed because their backup is gone"]);
+    list("s3").ok().stderr_has(&["created 0 EtcdBackups, removed 1 whose backup no longer exists"]);
     let left: Vec<_> = shown(&world).await.iter().map(ResourceExt::name_any).collect();
     assert_eq!(left, [before[1].name_any()]);
 }

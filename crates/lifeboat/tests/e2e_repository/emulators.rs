@@ -61,7 +61,10 @@ fn assert_excluded_is_passed_over(emulator: &Emulator) {
     let folder = tempfile::tempdir().unwrap();
     let mut restore = lifeboat().command(["restore", &emulator.url("backups/v2"), "--data-dir"]);
     let run = observed(restore.arg(folder.path().join("data")).envs(emulator.env())).ok();
-    let run = run.stderr_has(&[&format!("{} is marked x-etcd-snapshot-exclude", OF_ETCDBR[1].0)]);
+    let run = run.stderr_has(&[&format!(
+        "skipped {}, which is tagged x-etcd-snapshot-exclude",
+        OF_ETCDBR[1].0
+    )]);
     assert!(run.stdout.contains("revision 1000000360"), "{run}");
 }
 
@@ -115,11 +118,11 @@ fn a_backup_lives_in_fake_gcs_server() {
     export("revision:400").code_is(3).stderr_has(&["reaches revision 360"]);
     export("latest").ok().stderr_has(&["warning: ", "reaches revision 360", "taking revision 360"]);
     gcs.send("PATCH", &format!("storage/v1/b/backups/o/{delta}"), &[], excluded);
-    export("latest").ok().stderr_has(&["Incr-361-400-1 is marked", "taking revision 360"]);
+    export("latest").ok().stderr_has(&["Incr-361-400-1, which is tagged", "taking revision 360"]);
 }
 
 #[test]
 fn a_backup_lives_in_moto_under_object_lock() {
     let moto = Emulator::start_moto();
-    prune_and_expect(&back_up_and_restore(&moto), 2).stderr_has(&["it is locked until"]);
+    prune_and_expect(&back_up_and_restore(&moto), 2).stderr_has(&[": locked until"]);
 }

@@ -88,11 +88,8 @@ fn whoever_may_not_is_told_so_by_every_command() {
 
     let mut missing = repo.clone();
     missing.env.retain(|(name, _)| !name.contains("KEY"));
-    let case = Case {
-        repo: missing,
-        code: 1,
-        words: vec!["s3://backups/etcd", "no credentials were found"],
-    };
+    let case =
+        Case { repo: missing, code: 1, words: vec!["s3://backups/etcd", "no credentials found"] };
     assert_all_refused(&case, false);
 
     // Whoever may read can do all that only reads.
@@ -139,7 +136,7 @@ fn a_store_that_never_answered_is_waited_for_aloud_and_then_given_up() {
             scope.spawn(move || {
                 let run = repo.run(arguments).code_is(4);
                 let waiting = format!("waiting for {NOBODY}: Connection refused");
-                run.stderr_has(&[&waiting, "trying again for up to", "error: ", "help: "]);
+                run.stderr_has(&[&waiting, "retrying for up to", "error: ", "help: "]);
             });
         }
     });

@@ -86,7 +86,7 @@ fn run_all_with_faults(s3: &S3, seed: u64, keys: Option<&Keys>) {
 fn copied(run: &Run) -> impl Iterator<Item = String> {
     let name = |line: &str| {
         line.strip_prefix("copied ")
-            .or(line.contains("there already").then_some(line))
+            .or(line.contains("already exists").then_some(line))
             .and_then(|rest| rest.split_whitespace().next().map(str::to_owned))
     };
     run.stdout.lines().filter_map(name).collect::<Vec<_>>().into_iter()

@@ -52,7 +52,7 @@ fn a_mistyped_cluster_is_told_with_the_names_that_are_there() {
     assert!(!backup("prod").ok().stderr.contains("NEW cluster"));
     backup("prdo").ok().stderr_has(&[
         "WARNING: ",
-        "no backup of prdo",
+        "no earlier backup of prdo",
         "NEW cluster",
         ": prod",
         "help: ",
@@ -216,7 +216,7 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     };
     backup(&["--cluster", "prod", "--wait", "1d"]).ok();
     backup(&["--cluster", "prod", "--wait=-5m"]).code_is(2).stderr_has(&["1h30m or 2d"]);
-    backup(&["--cluster", "lifeboat.json"]).code_is(2).stderr_has(&["is taken"]);
+    backup(&["--cluster", "lifeboat.json"]).code_is(2).stderr_has(&["is reserved"]);
     for point in ["revision:-1", "revision:0", "mark:a"] {
         repo.run(["show", point]).code_is(2).stderr_has(&["revision:N", "time:2026-11-22T"]);
     }
@@ -227,7 +227,7 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     }
     repo.run(["prune", "--grace", "2d"]).ok();
     let shown = repo.run(["show"]).ok().stdout;
-    assert!(shown.contains("compared with no member"), "{shown}");
+    assert!(shown.contains("not compared with any member"), "{shown}");
     let home = Repo::folder(std::path::Path::new("~/backups"));
-    home.run(["list"]).code_is(2).stderr_has(&["~", "write the folder out"]);
+    home.run(["list"]).code_is(2).stderr_has(&["~", "write the full path"]);
 }

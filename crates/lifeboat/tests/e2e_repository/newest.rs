@@ -21,14 +21,14 @@ fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_
     let named = repo.run(restore.iter().chain(&["--at", &older])).ok();
     assert!(named.stdout.contains(&format!("restoring {older}")), "{named}");
     assert!(named.stdout.contains("WARNING") && named.stdout.contains(&newer), "{named}");
-    repo.run(["list"]).ok().stderr_has(&["warning: the revision has fallen", "--began-anew"]);
-    repo.run(["show"]).ok().stderr_has(&["warning: the revision has fallen"]);
+    repo.run(["list"]).ok().stderr_has(&["warning: the revision went backwards", "--began-anew"]);
+    repo.run(["show"]).ok().stderr_has(&["warning: the revision went backwards"]);
 
     repo.run(["prune", "--keep-last", "1", "--min-backups", "1"]).ok();
     assert_eq!(repo.names(), [newer.clone(), older.clone()], "nobody knows which one is needed");
     // The newest is still the one from before.
     let wrong = repo.run(["prune", "--began-anew", "newest"]).code_is(2);
-    wrong.stderr_has(&["no backup from before has a higher revision", "the first backup since"]);
+    wrong.stderr_has(&["no earlier backup has a higher revision", "the first backup taken after"]);
     repo.run(["prune", "--began-anew", &older]).ok();
     repo.run(["prune", "--began-anew", &older]).ok();
     assert_eq!(repo.names(), [older.clone(), newer]);
@@ -51,7 +51,7 @@ fn to_have_read_nothing_is_no_success_and_a_quick_look_proves_nothing() {
         assert!(share.stdout.starts_with("verified: "), "{share}");
     }
     let none = repo.run(["verify", "--until", "2001-01-01"]).code_is(1);
-    none.stderr_has(&["nothing was read", "--until"]);
+    none.stderr_has(&["nothing to verify", "--until"]);
 }
 
 #[test]
@@ -69,6 +69,6 @@ fn a_backup_is_verified_by_its_name_whichever_cluster_it_is_of() {
     let run = repo
         .run(["verify", &name, "0123"])
         .code_is(1)
-        .stderr_has(&["no backup of dev, prod is called 0123"]);
+        .stderr_has(&["no backup of dev, prod is named 0123"]);
     assert!(run.stdout.contains(&name), "the other one is read all the same: {run}");
 }

@@ -20,7 +20,7 @@ fn a_file_system_without_renames_links_or_locks_takes_backups() {
         traced.args(["-f", "-o", "/dev/null", &format!("--inject={lacking}:error=EOPNOTSUPP")]);
         let run =
             observed(traced.arg(backup.get_program()).args(backup.get_args()).arg(snapshot())).ok();
-        assert_eq!(run.stderr.contains("cannot refuse to overwrite"), is_unsafe, "{run}");
+        assert_eq!(run.stderr.contains("does not support conditional writes"), is_unsafe, "{run}");
         assert_eq!(repo.verify_all().len(), 1);
     }
 }
@@ -53,5 +53,5 @@ fn a_backup_whose_manifest_is_not_confirmed_is_not_denied() {
     let mock = MockStore::start(json!({"refuse": refusal}));
     let run = Repo::s3(mock.url("s3") + "&retries=0").backup(&snapshot()).code_is(4);
     assert!(!run.stderr.contains("no backup"), "{run}");
-    run.stderr_has(&["no confirmed backup", "answers with an error", "lifeboat list"]);
+    run.stderr_has(&["no confirmed backup", "returned an error", "lifeboat list"]);
 }

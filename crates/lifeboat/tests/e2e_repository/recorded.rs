@@ -190,6 +190,6 @@ fn pruned_revisions_are_named_and_an_export_says_that_it_takes_an_earlier_one() 
     observed(&mut make_history_command(&repo, &["mark", "half", "--remove"])).ok();
     observed(repo.command(["backup", "--cluster=prod"]).args(cluster.connection_flags())).ok();
     let pruned = repo.run(["prune", "--keep-last=1", "--min-backups=1"]).ok();
-    assert!(pruned.stdout.contains("gave up revisions 3 to 5 of timeline 1"), "{pruned}");
+    assert!(pruned.stdout.contains("removed revisions 3 to 5 of timeline 1"), "{pruned}");
     repo.run(["export", "-", "--at=revision:5"]).ok().stderr_has(&["the nearest before"]);
 }

@@ -47,7 +47,7 @@ fn a_name_that_goes_to_another_cluster_is_told_once() {
     // By their ports, the two have different ids.
     let start = || Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     let (first, second) = (start(), start());
-    let warning = "the first backup of that name";
+    let warning = "the first backup under this name";
     for (cluster, warned) in [(&first, 0), (&first, 0), (&second, 1), (&second, 0), (&first, 0)] {
         cluster.put("key", "value");
         let run = backup(cluster, &[&repo]);
@@ -147,7 +147,7 @@ fn backups_that_are_copied_restore_from_their_new_place() {
         observed(from.command(["copy", "--all", "--to", &to.url]).envs(to.env.iter().cloned())).ok()
     };
     assert_eq!(copy().stdout.matches("copied ").count(), 2);
-    assert_eq!(copy().stdout.matches("is there already").count(), 2);
+    assert_eq!(copy().stdout.matches("already exists").count(), 2);
     assert_eq!(to.verify_all(), from.names());
     let data = folder.path().join("data");
     to.run(["restore", "--data-dir", text(&data)]).ok();

@@ -41,7 +41,7 @@ fn with_tls_and_a_token_only_who_has_it_sees_metrics_and_a_new_token_is_taken_wi
 
     settings.secret("token", "another-token");
     daemon.signal("HUP");
-    daemon.wait_for_log("settings were read again");
+    daemon.wait_for_log("settings reloaded");
     assert_eq!((status(TOKEN), status("another-token")), (401, 200));
     daemon.stop();
 }

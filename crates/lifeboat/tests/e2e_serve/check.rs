@@ -29,7 +29,7 @@ repositories:
         let line = format!("{}: {place}", file.display());
         assert!(run.stderr.lines().any(|l| l.starts_with(&line)), "{line}\n{run}");
     }
-    run.stderr_has(&["5 settings are wrong", "help: "]);
+    run.stderr_has(&["5 settings are invalid", "help: "]);
     // The daemon does not start with them either.
     let serve = lifeboat().run(["serve", "--config", text(&file)]).code_is(2);
     serve.stderr_has(&["clusters.prod.schedule", "help: "]);
@@ -59,7 +59,7 @@ log: {level: loud}
         "repositories.bucket: ",
         "hooks[0].command: cannot run /nowhere/alert",
         "log.level: ",
-        "5 settings are wrong",
+        "5 settings are invalid",
     ]);
 }
 

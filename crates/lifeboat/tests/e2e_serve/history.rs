@@ -59,7 +59,7 @@ fn history_outlasts_reloads_and_restarts_and_its_damage_and_absence_are_told() {
     cluster.stop(0);
     settings.write(&yaml(&cluster, &cron, HISTORY));
     let mut daemon = Daemon::start(&settings);
-    daemon.wait_for_log("the capture cannot begin");
+    daemon.wait_for_log("cannot start history capture");
     wait_for_value(&daemon, "history_revision", stored_by_stop);
     cluster.start(0);
     wait_for_value(&daemon, "history_revision", write_key(&cluster, "third"));
@@ -89,7 +89,7 @@ fn history_outlasts_reloads_and_restarts_and_its_damage_and_absence_are_told() {
     std::fs::rename(settings.path("disk"), settings.path("elsewhere")).unwrap();
     settings.write(&yaml(&cluster, &cron, HISTORY));
     let mut daemon = Daemon::start(&settings);
-    daemon.wait_for_log("the capture cannot begin");
+    daemon.wait_for_log("cannot start history capture");
     wait_for_value(&daemon, "history_recoverable_until_timestamp_seconds", 0);
     daemon.stop();
     assert!(!settings.path("disk").exists(), "{}", daemon.said());

@@ -144,13 +144,13 @@ fn wrong_settings_are_refused_and_right_ones_taken_and_what_is_left_out_is_forgo
     daemon.wait_for_metric("lifeboat_config_reload_failures_total 1");
     daemon.reload(&settings, "clusters: [\n");
     daemon.wait_for_metric("lifeboat_config_reload_failures_total 2");
-    daemon.wait_for_log("new settings were refused; the old ones stay");
+    daemon.wait_for_log("new settings rejected; keeping the previous settings");
     assert!(daemon.ask("/status", &[]).1.contains(r#""cluster":"two""#));
     assert_eq!(daemon.ask("/readyz", &[]).0, 200);
 
     daemon.reload(&settings, &(yaml("one three") + "log: {level: debug}\n"));
     failed("three");
-    daemon.wait_for_log("another log.format or log.level is taken only by a restart");
+    daemon.wait_for_log("changing log.format or log.level requires a restart");
     let (metrics, status) = (daemon.metrics(), daemon.ask("/status", &[]).1);
     assert!(!status.contains(r#""two""#) && status.contains(r#""three""#), "{status}");
     let gauge = r#"lifeboat_store_up{cluster="two""#;

@@ -70,7 +70,7 @@ http: {{listen: '127.0.0.1:0'}}
 fn stop_beyond_grace(place: StopCase) {
     let (settings, _proxy, mut daemon) = place.begun(Fault::Stall, "1s");
     daemon.stop();
-    for words in ["backup begins", "stopping when these backups are done", "abandoned"] {
+    for words in ["backup started", "stopping after the running backups finish", "abandoned"] {
         assert!(daemon.said().contains(words), "{words}: {}", daemon.said());
     }
     place.assert_no_backup_and_no_claim(&settings);

@@ -48,7 +48,7 @@ fn a_silent_store_holds_up_no_other_and_what_vanished_is_not_made_anew() {
     std::fs::rename(&well, settings.path("elsewhere")).unwrap();
     settings.write(&yaml(&cluster, &silent.0, &minutes_ago(300)));
     let mut daemon = Daemon::start_as(&settings, "http", "log-2");
-    daemon.wait_for_log("is gone");
+    daemon.wait_for_log("no longer exists");
     daemon.stop();
     assert!(!well.exists(), "{}", daemon.said());
 }

@@ -188,7 +188,7 @@ fn a_policy_is_taken_as_it_stands_and_what_is_none_names_its_field() {
     let bad = retention(json!({ "keepWithin": "5parsecs" }));
     let failure = retention::to_policy(&bad, "UTC").unwrap_err();
     assert!(failure.message.contains("spec.retention.keepWithin"), "{failure:?}");
-    assert_eq!(failure.text().matches("write it").count(), 1, "{}", failure.text());
+    assert_eq!(failure.text().matches("expected a value such as").count(), 1, "{}", failure.text());
 }
 
 #[test]

@@ -82,17 +82,17 @@ pub struct Block {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockError {
     /// The segment ends inside a block.
-    #[error("the block at byte {0} is cut short")]
+    #[error("the block at byte {0} is truncated")]
     CutShort(usize),
     /// A checksum is wrong, or a field is impossible.
     #[error("the block at byte {0} is damaged")]
     Damaged(usize),
     /// Whole blocks are missing, or are of another segment.
-    #[error("its blocks are not those that its name stands for")]
+    #[error("the segment's blocks do not match its name")]
     Misnamed,
     /// It has a format to come.
     #[error(
-        "it was written by a newer Lifeboat (format {0}); this one reads up to format {FORMAT}"
+        "written by a newer Lifeboat (format {0}); this version supports up to format {FORMAT}"
     )]
     Format(u32),
 }
@@ -111,7 +111,7 @@ impl Block {
             let narrowed = u32::try_from(number).ok().filter(|_| number <= BLOCK_BYTES_MAX);
             narrowed.ok_or_else(|| CodecError::Compress {
                 object: object.clone(),
-                reason: "it has more than 1 GiB",
+                reason: "the segment exceeds 1 GiB",
             })
         };
         let mut head = Vec::new();

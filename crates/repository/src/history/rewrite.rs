@@ -15,14 +15,14 @@ pub(super) const LISTINGS_MAX: usize = 10;
 #[expect(missing_docs, reason = "the message of each variant says what it and its fields are")]
 pub enum RewriteError {
     #[error(
-        "the backups of {cluster} in the destination are encrypted, and its history would not be"
+        "the backups of {cluster} in the destination are encrypted, but the copied history would be unencrypted"
     )]
     Exposed { cluster: ClusterName },
     #[error(
-        "the destination has another history of {cluster}: its timeline {number} is not this one"
+        "the destination has a different history of {cluster}: timeline {number} does not match"
     )]
     OtherHistory { cluster: ClusterName, number: u32 },
-    #[error("segment {0} does not read back as it was written")]
+    #[error("segment {0} failed read-back verification")]
     NotStored(SegmentName),
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -60,9 +60,9 @@ impl Explain for RewriteError {
         match self {
             Self::Exposed { .. } => advise!("encrypt the copies" => Recipients),
             Self::OtherHistory { .. } => advise!(
-                "copy into another repository, or the backups alone by `lifeboat copy --no-history`"
+                "copy to another repository, or copy only the backups with `lifeboat copy --no-history`"
             ),
-            Self::NotStored(_) => advise!("check the store, then run it again"),
+            Self::NotStored(_) => advise!("check the store, then run the command again"),
             Self::Codec(error) => error.advice(),
             Self::Lease(error) => error.advice(),
             Self::Repository(error) => error.advice(),

@@ -177,7 +177,11 @@ impl fmt::Display for Hole {
         match self.before {
             Some(before) => write!(f, "history {what} between {} and {before}", self.after),
             None => {
-                write!(f, "history {what} after {}, and no later base on this timeline", self.after)
+                write!(
+                    f,
+                    "history {what} after {}, and this timeline has no later base backup",
+                    self.after
+                )
             }
         }
     }

@@ -103,7 +103,7 @@ pub(super) async fn read_head_claim(
     let path = claim_path(cluster, highest.unwrap_or(0));
     let at = StoreRequest::new(store.url(), StoreOperation::Read, &path);
     let source = StoreError::NotFound { at };
-    Err(LeaseError::store("see who writes", source))
+    Err(LeaseError::store("read the writer lease", source))
 }
 
 /// Creates a claim, and makes sure that it is the head.
@@ -124,7 +124,7 @@ pub(super) async fn append_claim(
                 return Ok(AppendResult::Overtaken);
             }
             Ok(Some(_)) => return Ok(AppendResult::Overtaken),
-            Ok(None) | Err(_) => return Err(LeaseError::store("say who writes", error)),
+            Ok(None) | Err(_) => return Err(LeaseError::store("write the writer lease", error)),
         }
     }
     // Where claims cannot be deleted there are thousands. All of them are listed only when the work is done.
@@ -175,7 +175,7 @@ async fn list_numbers(
         0 => store.list(&prefix).await,
         _ => store.list_after(&prefix, &claim_path(cluster, after)).await,
     };
-    let entries = entries.map_err(|source| LeaseError::store("see who writes", source))?;
+    let entries = entries.map_err(|source| LeaseError::store("read the writer lease", source))?;
     let number = |path: &str| {
         let digits = path.strip_prefix(&prefix)?.strip_suffix(".json")?;
         digits.parse::<u64>().ok().filter(|n| format!("{n:020}") == digits)
@@ -194,7 +194,7 @@ async fn read_claim(
     let json = match store.read(&path, CLAIM_BYTES_MAX).await {
         Ok(json) => json,
         Err(StoreError::NotFound { .. }) => return Ok(None),
-        Err(source) => return Err(LeaseError::store("see who writes", source)),
+        Err(source) => return Err(LeaseError::store("read the writer lease", source)),
     };
     #[derive(Deserialize)]
     struct Head {

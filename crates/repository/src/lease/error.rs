@@ -12,27 +12,27 @@ use stores::StoreError;
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum LeaseError {
     /// Another writer is at work.
-    #[error("{by} is writing a backup of {cluster}; its lease holds until {until}")]
+    #[error("{by} is writing a backup of {cluster}; its lease expires at {until}")]
     Held { cluster: ClusterName, by: String, until: Timestamp },
     /// Another writer has taken over, because this one was silent for too long.
-    #[error(
-        "{by} has taken over the backups of {cluster}: this writer was silent for longer than its lease"
-    )]
+    #[error("{by} took over the backups of {cluster}: this writer's lease expired")]
     Lost { cluster: ClusterName, by: String },
     /// Another writer has closed the run that was to be committed.
-    #[error("backup {id} of {cluster} was abandoned by writer {by}, which had taken over")]
+    #[error("backup {id} of {cluster} was aborted by writer {by}, which took over the lease")]
     Fenced { cluster: ClusterName, id: BackupId, by: u64 },
     /// The slot is done.
-    #[error("the backup of {cluster} that was due at {slot} is done: the newest is of {last}")]
+    #[error(
+        "the backup of {cluster} scheduled for {slot} is already done: the latest is for {last}"
+    )]
     Done { cluster: ClusterName, slot: Timestamp, last: Timestamp },
     /// Something else has the name.
-    #[error("another backup of {cluster} has the name {id}")]
+    #[error("another backup of {cluster} is already named {id}")]
     Taken { cluster: ClusterName, id: BackupId },
     /// Not what a claim looks like.
-    #[error("{path} is no writer's claim")]
+    #[error("{path} is not a valid writer lease")]
     Malformed { path: String, source: serde_json::Error },
     /// Of a format to come.
-    #[error("{path} has format {format}, which this version does not know")]
+    #[error("{path} has format {format}, which this version does not support")]
     Format { path: String, format: u32 },
     /// What lies in a manifest's place cannot be read.
     #[error(transparent)]
@@ -75,22 +75,23 @@ impl Explain for LeaseError {
         match self {
             Self::Held { .. } => {
                 advise!(
-                    "stop the other writer, or try again when it is done (one that died is replaced when its lease ends)",
+                    "stop the other writer, or try again when it finishes (a crashed writer is \
+                     replaced when its lease expires)",
                     "wait for it" => Wait,
                 )
             }
             Self::Lost { .. } | Self::Fenced { .. } => {
                 advise!(
-                    "run the backup again; if this happens often, the writer is paused or the store too slow"
+                    "run the backup again; if this happens often, check for a paused process or a slow store"
                 )
             }
-            Self::Done { .. } => advise!("nothing: the other writer has made this backup"),
+            Self::Done { .. } => advise!("no action needed: the other writer created this backup"),
             Self::Taken { .. } => advise!("check this machine's clock, then run the backup again"),
             Self::Malformed { .. } => {
                 advise!("delete that object if no backup is running, then try again")
             }
             Self::Format { .. } | Self::Manifest(_) => {
-                advise!("use the newest version of Lifeboat that writes to this repository")
+                advise!("upgrade to the latest Lifeboat version that writes to this repository")
             }
             Self::Store { source, .. } => source.advice(),
         }

@@ -66,22 +66,22 @@ pub enum UnfitReason {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum FindError {
     /// The cluster has no backup at all.
-    #[error("there is no backup of {cluster}")]
+    #[error("no backup of {cluster} found")]
     Empty { cluster: ClusterName },
     /// The cluster has backups, but none whose manifest can be read.
     #[error("none of the backups of {cluster} can be read: {}", format_items(ids))]
     Unreadable { cluster: ClusterName, ids: Vec<BackupId> },
     /// None that would do can be relied on.
-    #[error("no backup of {cluster} can be relied on: {}", format_items(skipped))]
+    #[error("no usable backup of {cluster}: {}", format_items(skipped))]
     NoneFit { cluster: ClusterName, skipped: Vec<(BackupId, UnfitReason)> },
     /// None has that name.
-    #[error("no backup of {cluster} is called {name}")]
+    #[error("no backup of {cluster} is named {name}")]
     NoSuchName { cluster: ClusterName, name: String },
     /// Several have names that begin so.
-    #[error("{name} may be any of {} backups of {cluster}: {}", ids.len(), format_items(ids))]
+    #[error("{name} is ambiguous; it matches {} backups of {cluster}: {}", ids.len(), format_items(ids))]
     Ambiguous { cluster: ClusterName, name: String, ids: Vec<BackupId> },
     /// All are newer than what was asked for.
-    #[error("every backup of {cluster} is newer; the oldest is {oldest}")]
+    #[error("every backup of {cluster} is newer than the requested point; the oldest is {oldest}")]
     AllNewer { cluster: ClusterName, oldest: BackupId },
 }
 
@@ -92,21 +92,21 @@ impl Explain for FindError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::Empty { .. } => advise!("check the names of the cluster and of the repository"),
+            Self::Empty { .. } => advise!("check the cluster name and the repository URL"),
             Self::Unreadable { .. } => {
                 advise!(
-                    "see the warnings, as their objects may still be whole, and which backups there are" => ListBackups,
+                    "see the warnings (the snapshots may still be intact) and list the backups" => ListBackups,
                 )
             }
             Self::NoneFit { .. } => {
                 advise!(
-                    "give a backup by its name, as that is taken whatever is known against it; see which there are" => ListBackups,
+                    "select a backup by name to use it regardless of its state; list the backups" => ListBackups,
                 )
             }
-            Self::NoSuchName { .. } => advise!("see which names there are" => ListBackups),
-            Self::Ambiguous { .. } => advise!("give more of the name"),
+            Self::NoSuchName { .. } => advise!("list the available backups" => ListBackups),
+            Self::Ambiguous { .. } => advise!("specify more of the name"),
             Self::AllNewer { .. } => {
-                advise!("ask for a later revision or time, or look in another repository")
+                advise!("specify a later revision or time, or use another repository")
             }
         }
     }

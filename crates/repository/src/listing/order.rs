@@ -76,7 +76,9 @@ impl FallenRevision {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         advise!(
-            "find out whether etcd has lost data, and restore the earlier backup if it has; if the cluster was set up anew or rolled back on purpose, name its first backup since: `lifeboat prune --began-anew BACKUP`"
+            "check whether etcd lost data, and restore the earlier backup if so; if the cluster \
+             was reinitialised or rolled back on purpose, record its first backup since then: \
+             `lifeboat prune --began-anew BACKUP`"
         )
     }
 
@@ -96,7 +98,7 @@ impl fmt::Display for FallenRevision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the revision has fallen: {} of {:.0} has revision {}, but {} of {:.0} had revision {} already",
+            "the revision went backwards: {} ({:.0}) has revision {}, but the earlier {} ({:.0}) has revision {}",
             self.newest,
             self.newest_started,
             self.newest_revision,

@@ -9,10 +9,10 @@ use advice::{Advice, Explain, FailureKind, advise};
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum PruneError {
     /// A backup that the plan relied on has changed.
-    #[error("{id}, which was to stay ({reason}), is not there or not sound any more")]
+    #[error("{id} was to be kept ({reason}), but is now missing or damaged")]
     Changed { id: BackupId, reason: RetentionReason },
     /// A pin cannot be read.
-    #[error("a pin of {cluster} cannot be read, so it is not known what it holds")]
+    #[error("cannot read a pin of {cluster}, so the pinned backup is unknown")]
     Pin { cluster: ClusterName, source: RepositoryError },
     /// What was to be removed is pinned.
     #[error("{id} is pinned as {}", pins.join(", "))]
@@ -45,12 +45,14 @@ impl Explain for PruneError {
         match self {
             Self::Changed { .. } => {
                 advise!(
-                    "find out who deletes there, then prune again; see what is left" => ListBackups,
+                    "check what else deletes from this repository, then prune again; list the remaining backups" => ListBackups,
                 )
             }
             Self::Pin { .. } => advise!("repair or remove that pin, then prune again"),
             Self::Pinned { .. } => {
-                advise!("remove its pins with `lifeboat keep --remove` if it is to go")
+                advise!(
+                    "to delete the backup, first remove its pins with `lifeboat keep --remove PIN`"
+                )
             }
             Self::Repository(source) => source.advice(),
         }

@@ -127,7 +127,7 @@ impl<'a> Sweep<'a> {
         }
         let path = backup_folder(self.cluster, id) + &manifest_name(generation);
         let door = AbandonedRun { format: manifest::FORMAT, id, abandoned_by: 0, at: self.now };
-        let failed = |source| LeaseError::Store { attempted: "close a broken backup", source };
+        let failed = |source| LeaseError::Store { attempted: "close an unfinished backup", source };
         match create_json(store, &path, &door).await {
             Ok(()) => return Ok(RunFate::Abandoned),
             Err(StoreError::Exists { .. }) => {}

@@ -16,10 +16,10 @@ const MONTHS_MAX: i64 = 9_999 * 12;
 #[non_exhaustive]
 pub enum AmountError {
     /// Not a stretch of time.
-    #[error("{0:?} is no stretch of time: write it like 15d, 36h, 4w or 1y")]
+    #[error("invalid duration {0:?}: expected a value such as 15d, 36h, 4w or 1y")]
     Within(String),
     /// Not a number of bytes.
-    #[error("{0:?} is no size: write it like 50GiB, 500MB or 1073741824")]
+    #[error("invalid size {0:?}: expected a value such as 50GiB, 500MB or 1073741824")]
     Size(String),
 }
 
@@ -41,7 +41,9 @@ impl Within {
     /// What to tell a person who wrote it in a way that has two meanings.
     pub fn ambiguity(self) -> Option<String> {
         self.is_ambiguous.then(|| {
-            format!("`m` is taken for months, so this is {self}; write `mo` for months or `min` for minutes")
+            format!(
+                "`m` means months, so this is {self}; write `mo` for months or `min` for minutes"
+            )
         })
     }
 }
@@ -189,8 +191,8 @@ macro_rules! as_text {
     };
 }
 
-as_text!(Within, "a stretch of time like 15d");
-as_text!(Size, "a size like 50GiB");
+as_text!(Within, "a duration such as 15d");
+as_text!(Size, "a size such as 50GiB");
 
 #[cfg(test)]
 mod tests {

@@ -62,7 +62,9 @@ fn configure_container(parts: &OperatorParts<'_>) -> Result<Azblob, StoreError> 
     let endpoint = match (parts.endpoint, find_account(parts)) {
         (Some(endpoint), _) => endpoint.to_owned(),
         (None, Some(account)) => format!("https://{account}.blob.core.windows.net"),
-        (None, None) => return Err(location.bad_setting("account", "give it, or an endpoint")),
+        (None, None) => {
+            return Err(location.bad_setting("account", "required unless an endpoint is set"));
+        }
     };
     Ok(Azblob::default().container(&location.bucket).root(&parts.root()).endpoint(&endpoint))
 }
@@ -96,7 +98,9 @@ fn build_credential_chain(
     }
     if let Some((account, key)) = find_account(parts).zip(key) {
         if base64_decode(key.reveal()).is_err() {
-            return Err(parts.location.bad_setting("account", "its key is not base64"));
+            return Err(parts
+                .location
+                .bad_setting("account", "the account key is not valid base64"));
         }
         chain = chain.push(StaticCredentialProvider::new_shared_key(&account, key.reveal()));
     }

@@ -23,7 +23,7 @@ pub(super) fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, Stor
     let region = location.setting("region").map(|region| region.trim_start_matches("oss-"));
     let public = region.map(|region| format!("https://oss-{region}.aliyuncs.com"));
     let Some(endpoint) = parts.endpoint.or(public.as_deref()) else {
-        let reason = "give it, as https://oss-REGION.aliyuncs.com, or give the region";
+        let reason = "required (https://oss-REGION.aliyuncs.com) unless the region is set";
         return Err(location.bad_setting("endpoint", reason));
     };
     let mut oss = Oss::default().bucket(&location.bucket).root(&parts.root()).endpoint(endpoint);
@@ -97,6 +97,6 @@ fn set_encryption(oss: Oss, location: &BucketLocation) -> Result<Oss, StoreError
         (Some("kms"), Some(key)) => {
             oss.server_side_encryption("KMS").server_side_encryption_key_id(key)
         }
-        (Some(_), _) => return Err(location.bad_setting("sse", "it is aes256 or kms")),
+        (Some(_), _) => return Err(location.bad_setting("sse", "must be aes256 or kms")),
     })
 }

@@ -32,15 +32,15 @@ pub(super) fn build_operator(
     let needs_path = endpoint.is_some() || location.bucket.contains('.');
     if !location.bool_setting("path-style")?.unwrap_or(needs_path) {
         if location.bucket.contains('.') {
-            return Err(
-                location.bad_setting("path-style", "a bucket with a dot in its name needs it")
-            );
+            return Err(location
+                .bad_setting("path-style", "required for a bucket name that contains a dot"));
         }
         s3 = s3.enable_virtual_host_style();
     }
     if let Some(class) = location.setting("storage-class") {
         if ["GLACIER", "DEEP_ARCHIVE"].iter().any(|cold| class.eq_ignore_ascii_case(cold)) {
-            let reason = "what lies there cannot be read before it is restored, which takes hours: use GLACIER_IR";
+            let reason =
+                "archived objects take hours to restore before they can be read: use GLACIER_IR";
             return Err(location.bad_setting("storage-class", reason));
         }
         s3 = s3.default_storage_class(class);
@@ -71,7 +71,7 @@ fn choose_region(location: &BucketLocation, endpoint: Option<&str>) -> Result<St
         .or_else(|| read_variable("AWS_REGION"))
         .or_else(|| read_variable("AWS_DEFAULT_REGION"))
         .or_else(|| endpoint.map(|_| "us-east-1".to_owned()))
-        .ok_or_else(|| location.bad_setting("region", "give it, or set AWS_REGION"))
+        .ok_or_else(|| location.bad_setting("region", "required unless AWS_REGION is set"))
 }
 
 /// Amazon's own endpoint. China and the European Sovereign Cloud have domains of their own.
@@ -135,14 +135,14 @@ fn amend_request(request: &mut Parts) {
 fn set_encryption(s3: S3, location: &BucketLocation) -> Result<S3, StoreError> {
     Ok(match (location.setting("sse"), location.setting("sse-kms-key")) {
         (Some("kms"), Some(key)) => s3.server_side_encryption_with_customer_managed_kms_key(key),
-        (_, Some(_)) => return Err(location.bad_setting("sse-kms-key", "it goes with sse=kms")),
+        (_, Some(_)) => return Err(location.bad_setting("sse-kms-key", "requires sse=kms")),
         (Some("kms"), None) => s3.server_side_encryption_with_aws_managed_kms_key(),
         (Some("aes256"), None) => s3.server_side_encryption_with_s3_key(),
         (Some("customer"), None) => {
             s3.server_side_encryption_with_customer_key("AES256", &read_customer_key(location)?)
         }
         (None, None) => s3,
-        _ => return Err(location.bad_setting("sse", "it is aes256, kms or customer")),
+        _ => return Err(location.bad_setting("sse", "must be aes256, kms or customer")),
     })
 }
 
@@ -164,8 +164,10 @@ fn read_customer_key(location: &BucketLocation) -> Result<Vec<u8>, StoreError> {
             ("sse-key-env", value.into_bytes())
         }
         _ => {
-            return Err(location
-                .bad_setting("sse", "customer needs sse-key-file or sse-key-env, one of them"));
+            return Err(location.bad_setting(
+                "sse",
+                "customer requires exactly one of sse-key-file and sse-key-env",
+            ));
         }
     };
     if given.len() == 32 {
@@ -176,6 +178,6 @@ fn read_customer_key(location: &BucketLocation) -> Result<Vec<u8>, StoreError> {
     let padded = format!("{}=", text.trim_start_matches('\u{feff}').trim().trim_end_matches('='));
     let key = base64_decode(&padded).ok().filter(|key| key.len() == 32);
     key.ok_or_else(|| {
-        location.bad_setting(setting, "that is not a key of 32 bytes, nor the base64 of one")
+        location.bad_setting(setting, "the key must be 32 bytes, raw or base64-encoded")
     })
 }

@@ -30,7 +30,7 @@ impl<K: SigningCredential> HttpTransport for SigningTransport<K> {
         (self.amend)(&mut head);
         if let Some(signer) = &self.signer {
             signer.sign(&mut head, None).await.map_err(|error| {
-                Error::new(ErrorKind::Unexpected, "the request cannot be signed").set_source(error)
+                Error::new(ErrorKind::Unexpected, "cannot sign the request").set_source(error)
             })?;
         }
         self.inner.fetch(http::Request::from_parts(head, body)).await

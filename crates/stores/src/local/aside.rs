@@ -147,7 +147,7 @@ impl NameClaim {
         }
         // A rename takes a moment: whoever made this claim is gone.
         let _ = fs::remove_file(&path);
-        Err(io::Error::other("another process was about to create it, and did not"))
+        Err(io::Error::other("another process started to create the file but did not finish"))
     }
 }
 

@@ -36,7 +36,7 @@ impl BucketState {
             let until = match lock.until {
                 Some(until) => Some(until.to_string()),
                 None => {
-                    (lock.mode == Lock::LEGAL_HOLD).then(|| "its legal hold is lifted".to_owned())
+                    (lock.mode == Lock::LEGAL_HOLD).then(|| "its legal hold is released".to_owned())
                 }
             };
             return Err(StoreError::Locked { at, until });

@@ -70,7 +70,7 @@ impl BucketState {
                     return Ok(read.to_bytes());
                 }
                 Ok(_) => {
-                    let source = ProviderError::new("the answer ended too early").into();
+                    let source = ProviderError::new("the response was truncated").into();
                     StoreError::Unreachable { at: at.clone(), source }
                 }
                 Err(e) => classify_error(at.clone(), &e),

@@ -74,7 +74,7 @@ impl BucketWriter {
     fn writer(&mut self, operation: StoreOperation) -> Result<&mut opendal::Writer, StoreError> {
         let broken = StoreError::Io {
             at: self.at(operation),
-            source: ProviderError::new("an earlier write to it failed or was given up").into(),
+            source: ProviderError::new("an earlier write failed or was aborted").into(),
         };
         self.writer.as_mut().filter(|_| !self.is_broken).ok_or(broken)
     }

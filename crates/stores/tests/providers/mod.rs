@@ -51,23 +51,23 @@ async fn a_store_without_conditions_is_found_out_and_nothing_is_overwritten() {
 async fn the_cause_of_a_failure_is_named() {
     let mock = MockStore::start(json!({}));
     for (scheme, status, code, named, is_retryable) in [
-        ("s3", 400, "KMS.DisabledException", "refuses the request", false),
-        ("s3", 301, "PermanentRedirect", "refuses the request", false),
-        ("s3", 403, "InvalidObjectState", "refuses the request", false),
+        ("s3", 400, "KMS.DisabledException", "rejected the request", false),
+        ("s3", 301, "PermanentRedirect", "rejected the request", false),
+        ("s3", 403, "InvalidObjectState", "rejected the request", false),
         ("s3", 400, "BadDigest", "failed", true),
         ("s3", 403, "QuotaExceeded", "no space left", true),
         ("s3", 400, "XMinioAdminBucketQuotaExceeded", "no space left", true),
-        ("s3", 403, "RequestTimeTooSkewed", "clocks", false),
+        ("s3", 403, "RequestTimeTooSkewed", "clock skew", false),
         ("s3", 400, "ExpiredToken", "access denied", false),
-        ("s3", 503, "SlowDown", "answers with an error", true),
-        ("s3", 502, "", "answers with an error", true),
+        ("s3", 503, "SlowDown", "returned an error", true),
+        ("s3", 502, "", "returned an error", true),
         ("oss", 404, "NoSuchBucket", "no such bucket", false),
-        ("oss", 403, "RequestTimeTooSkewed", "clocks", false),
-        ("gcs", 429, "rateLimitExceeded", "answers with an error", true),
-        ("gcs", 400, "invalid", "refuses the request", false),
+        ("oss", 403, "RequestTimeTooSkewed", "clock skew", false),
+        ("gcs", 429, "rateLimitExceeded", "returned an error", true),
+        ("gcs", 400, "invalid", "rejected the request", false),
         ("azblob", 403, "AuthenticationFailed", "access denied", false),
-        ("azblob", 409, "BlobArchived", "refuses the request", false),
-        ("azblob", 503, "ServerBusy", "answers with an error", true),
+        ("azblob", 409, "BlobArchived", "rejected the request", false),
+        ("azblob", 503, "ServerBusy", "returned an error", true),
     ] {
         mock.set_rules(json!({"refuse": {"status": status, "code": code}}));
         let store = open(&mock.url(scheme), Identity::Admin);
@@ -85,7 +85,7 @@ async fn a_wrong_clock_is_told_by_the_date_where_no_code_tells_it() {
     let mock = MockStore::start(json!({"refuse": refusal}));
     for scheme in ["s3", "azblob"] {
         let error = open(&mock.url(scheme), Identity::Admin).size("x").await.unwrap_err();
-        assert!(error.to_string().contains("clocks"), "{scheme}: {}", text(&error));
+        assert!(error.to_string().contains("clock skew"), "{scheme}: {}", text(&error));
     }
 }
 
@@ -101,7 +101,7 @@ async fn locks_and_holds_of_all_providers_are_known() {
     ] {
         mock.set_rules(json!({"refuse": {"status": status, "code": code}}));
         let error = open(&mock.url(scheme), Identity::Admin).delete("x").await.unwrap_err();
-        assert!(error.to_string().contains("it is locked"), "{code}: {}", text(&error));
+        assert!(error.to_string().contains(": locked"), "{code}: {}", text(&error));
     }
 }
 

@@ -114,7 +114,7 @@ fn a_backup_compares_cached_hashes_and_computes_one_only_on_request() {
     assert_eq!(count_computed_hashes(&cluster), [0, 0, 0]);
 
     let (log, hash_kv) = back_up(&cluster, " --hash-kv full");
-    assert!(log.contains("3 members equal the snapshot's (full HashKV)"), "{log}");
+    assert!(log.contains("the snapshot matches 3 members (full HashKV)"), "{log}");
     assert_eq!(hash_kv["check"], "full");
     assert!(!count_computed_hashes(&cluster).contains(&0));
 }
