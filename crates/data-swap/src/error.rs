@@ -10,19 +10,19 @@ use std::{
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum SwapError {
     /// The names in the data directory fit no state of the run: somebody else has renamed something.
-    #[error("{} has {}, which no step of run {run} leaves behind", data_dir.display(), found.join(", "))]
+    #[error("{} contains {}, which matches no state of run {run}", data_dir.display(), found.join(", "))]
     UnexpectedNames { data_dir: PathBuf, run: String, found: Vec<String> },
     /// The step does not follow on what the run has done before.
-    #[error("cannot {action}: the data in {} are {state}", data_dir.display())]
+    #[error("cannot {action}: the data in {} is {state}", data_dir.display())]
     OutOfOrder { data_dir: PathBuf, action: &'static str, state: SwapState },
     /// Another process has the lock of the data directory.
-    #[error("another step works in {}", .0.display())]
+    #[error("{} is locked by another step", .0.display())]
     Locked(PathBuf),
     /// A rename would have replaced something.
-    #[error("{} exists", .0.display())]
+    #[error("{} already exists", .0.display())]
     Exists(PathBuf),
     /// New files would be mixed with files that no step of the run has put there.
-    #[error("{} has files of somebody else", .0.display())]
+    #[error("{} contains unexpected files", .0.display())]
     ForeignFiles(PathBuf),
     /// The file system refused.
     #[error("cannot {action} {}", path.display())]

@@ -67,7 +67,7 @@ pub enum ConfigFileError {
         path: String,
     },
     /// The file is no YAML, or a setting in it is of the wrong type.
-    #[error("etcd's config file {path} cannot be understood")]
+    #[error("cannot parse etcd's config file {path}")]
     Invalid {
         /// The file's path, as etcd has it.
         path: String,

@@ -7,7 +7,7 @@ use serde_saphyr::options::DuplicateKeyPolicy;
 
 /// Where a file is not what it should be. It quotes nothing of the file, which may hold passwords.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}, column {column} is not what is expected there")]
+#[error("unexpected content at line {line}, column {column}")]
 pub struct LenientYamlError {
     line: u64,
     column: u64,

@@ -107,7 +107,7 @@ fn clients_are_found_from_a_live_member_and_what_contradicts_is_told() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let yaml = found(&output, &file);
     assert!(yaml.contains("# CONTRADICTION: "), "{yaml}");
-    assert!(yaml.contains("have the same member \"m1\""), "{yaml}");
+    assert!(yaml.contains("have the same member name \"m1\""), "{yaml}");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn a_host_that_does_not_answer_leaves_the_others_found() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let yaml = found(&output, &file);
     assert_has(&yaml, &["name: m1"]);
-    assert!(yaml.contains("did not answer"), "{yaml}");
-    assert!(yaml.contains("knows a member \"m2\""), "{yaml}");
+    assert!(yaml.contains("did not respond"), "{yaml}");
+    assert!(yaml.contains("lists member \"m2\""), "{yaml}");
 }
 
 #[test]
@@ -268,7 +268,10 @@ fn a_cluster_that_began_anew_is_recovered_and_none_is_replaced_from_it() {
         .expect("lifeboat is built");
     let said = String::from_utf8_lossy(&run.stderr);
     assert_eq!(run.status.code(), Some(0), "{said}");
-    assert!(said.contains("m1 serves, but it began anew in an empty directory"), "{said}");
+    assert!(
+        said.contains("m1 is serving, but it was reinitialised with an empty data directory"),
+        "{said}"
+    );
     let client = cluster.client();
     assert_eq!(client.etcdctl(["get", "kept", "--print-value-only"]).stdout, "19\n");
     assert_eq!(client.etcdctl(["get", "since", "--print-value-only"]).stdout, "");

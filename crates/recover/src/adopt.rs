@@ -48,7 +48,7 @@ impl Fleet {
             async move { remote.run_script(&text).await }
         });
         let mut failed = None;
-        for text in run_all_or_fail("look for the run's plan", parts.collect()).await? {
+        for text in run_all_or_fail("fetch the run's plan", parts.collect()).await? {
             match RecoveryPlan::parse(&text) {
                 Ok(plan) if plan.run == run => return Ok(Some(plan)),
                 Err(source) if !text.is_empty() => {
@@ -75,7 +75,7 @@ impl Fleet {
             let remote = remote.clone();
             async move { Ok((remote.label().to_owned(), remote.run_script(&text).await?)) }
         });
-        let answers = run_all_or_fail("ask what was done", parts.collect()).await?;
+        let answers = run_all_or_fail("read the hosts' journals", parts.collect()).await?;
         let (mut lines, mut has_finished) = (Vec::new(), true);
         for (label, answer) in &answers {
             let says = |what: &str| answer.lines().any(|line| line == what);

@@ -183,37 +183,37 @@ pub fn find_cluster_faults(
     for (label, answer) in answers {
         let mut fault = |text: String| faults.push(format!("{label}: {text}"));
         if !answer.healthy {
-            let why = answer.error.as_deref().unwrap_or("no answer");
-            fault(format!("it is not healthy: {why}"));
+            let why = answer.error.as_deref().unwrap_or("no response");
+            fault(format!("not healthy: {why}"));
             continue;
         }
         if answer.cluster_id != built.cluster_id {
-            fault(format!("it is in cluster {}, not {}", answer.cluster_id, built.cluster_id));
+            fault(format!("cluster ID is {}, expected {}", answer.cluster_id, built.cluster_id));
         }
         if Some(&answer.member_id) != built.member_ids.get(label) {
-            fault(format!("it is member {}, which is another", answer.member_id));
+            fault(format!("unexpected member ID {}", answer.member_id));
         }
         let mut found: Vec<_> = answer.members.iter().map(|(id, ..)| *id).collect();
         let mut planned: Vec<_> = built.member_ids.values().copied().collect();
         found.sort_unstable();
         planned.sort_unstable();
         if found != planned {
-            fault(format!("it knows the members {}, not {}", list_ids(&found), list_ids(&planned)));
+            fault(format!("member list is {}, expected {}", list_ids(&found), list_ids(&planned)));
         }
         if let Some((_, name, _)) = answer.members.iter().find(|(.., is_learner)| *is_learner) {
             fault(format!("{name} is a learner"));
         }
         if !answer.alarms.is_empty() {
-            fault(format!("alarms are raised: {}", answer.alarms.join(", ")));
+            fault(format!("active alarms: {}", answer.alarms.join(", ")));
         }
         let Some(expected) = expected else { continue };
         match answer.hash {
             None => fault(format!(
-                "its data could not be hashed: {}",
-                answer.error.as_deref().unwrap_or("no answer")
+                "cannot compute HashKV: {}",
+                answer.error.as_deref().unwrap_or("no response")
             )),
             Some(hash) if hash != expected.hash_kv => fault(format!(
-                "HashKV at revision {} is {hash}, but {} was expected",
+                "HashKV at revision {} is {hash}, expected {}",
                 expected.revision, expected.hash_kv
             )),
             Some(_) => {}
@@ -275,13 +275,15 @@ mod tests {
             change(&mut answers[1].1);
             find_cluster_faults(&built, expected(&built), &answers).join("\n")
         };
-        assert!(with(&|a| a.healthy = false).contains("m2: it is not healthy"));
-        assert!(with(&|a| a.cluster_id = ClusterId(1)).contains("m2: it is in cluster 1, not 63"));
-        assert!(with(&|a| a.member_id = MemberId(1)).contains("m2: it is member 1"));
+        assert!(with(&|a| a.healthy = false).contains("m2: not healthy"));
+        assert!(
+            with(&|a| a.cluster_id = ClusterId(1)).contains("m2: cluster ID is 1, expected 63")
+        );
+        assert!(with(&|a| a.member_id = MemberId(1)).contains("m2: unexpected member ID 1"));
         assert!(with(&|a| a.members[0].2 = true).contains("m2: m1 is a learner"));
-        assert!(with(&|a| a.members.truncate(2)).contains("m2: it knows the members"));
-        assert!(with(&|a| a.alarms.push("NOSPACE".to_owned())).contains("m2: alarms are raised"));
+        assert!(with(&|a| a.members.truncate(2)).contains("m2: member list is"));
+        assert!(with(&|a| a.alarms.push("NOSPACE".to_owned())).contains("m2: active alarms"));
         assert!(with(&|a| a.hash = Some(8)).contains("m2: HashKV at revision 1150 is 8"));
-        assert!(with(&|a| a.hash = None).contains("m2: its data could not be hashed"));
+        assert!(with(&|a| a.hash = None).contains("m2: cannot compute HashKV"));
     }
 }

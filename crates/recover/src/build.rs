@@ -98,13 +98,13 @@ pub enum BuildError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// The backup has another revision than the planned one.
-    #[error("the backup has revision {found}, but the plan says {planned}")]
+    #[error("the backup has revision {found}, but the plan expects {planned}")]
     OtherRevision { found: Revision, planned: Revision },
     /// The data cannot be built for this version of etcd.
-    #[error("etcd {found} is not known here")]
+    #[error("etcd {found} is not supported")]
     Version { found: String },
     /// Hashing the built data was interrupted.
-    #[error("hashing what was built broke off")]
+    #[error("hashing of the new data was interrupted")]
     HashingStopped,
     /// A file cannot be written.
     #[error("cannot write {}", path.display())]
@@ -128,13 +128,13 @@ impl Explain for BuildError {
             Self::Snapshot(error) => error.advice(),
             Self::Restore(error) => error.advice(),
             Self::Version { .. } => advise!(
-                "say in the cluster's file for which etcd the data shall be: etcd.version, 3.4, 3.5 or 3.6"
+                "set etcd.version in the cluster file to the target version: 3.4, 3.5 or 3.6"
             ),
             Self::OtherRevision { .. } => {
-                advise!("choose another backup, or correct the cluster's file")
+                advise!("choose another backup, or correct the cluster file")
             }
             Self::HashingStopped => advise!("run the same command again"),
-            Self::Io { .. } => advise!("check the folder's permissions and free space"),
+            Self::Io { .. } => advise!("check the directory's permissions and free disk space"),
         }
     }
 }

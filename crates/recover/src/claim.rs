@@ -293,9 +293,8 @@ pub(crate) fn claim_host(plan: &RecoveryPlan, host: &ResolvedHost, take_over: bo
     let (lock, new) = (frame.lock_path(), format!("{}/lock", frame.run_dir()));
     let data = quote_path(plan.host_dirs(host).data_dir());
     let locks = quote_path(&host.state_dir.join("recover"));
-    let tell = |lock: &str| {
-        format!("echo \"held by the run $(sed -n 1p {lock}) $(sed -n 2p {lock})\" >&2")
-    };
+    let tell =
+        |lock: &str| format!("echo \"locked by run $(sed -n 1p {lock}) $(sed -n 2p {lock})\" >&2");
     format!(
         "printf '%s\\n' {} {} {} {} {} >{new}\n\
          if {} && {}; then mv {new} {lock}\n\
@@ -450,7 +449,7 @@ mod tests {
         assert!(place.step(&first, "lock").0);
         let description = "r1 of cluster prod, begun 2026-11-22T16:00:00Z by ops@laptop, pid 1";
         let (ok, said) = place.step(&second, "lock");
-        assert!(!ok && said.contains(&format!("held by the run {description}")), "{said}");
+        assert!(!ok && said.contains(&format!("locked by run {description}")), "{said}");
         let mut over = place.plan("r1", 3);
         over.begun_by = first.by.clone();
         let adopted = "begun 2026-11-22T16:00:00Z by ops@laptop, taken over by ops@laptop, pid 3";
@@ -461,7 +460,7 @@ mod tests {
         renamed.spec.hosts[0].member = None;
         assert_eq!(place.facts(&renamed).lock.unwrap().to_string(), description);
         let (ok, said) = place.step(&renamed, "lock");
-        assert!(!ok && said.contains(&format!("held by the run {description}")), "{said}");
+        assert!(!ok && said.contains(&format!("locked by run {description}")), "{said}");
         assert!(sh(&take_back(&first, &first.hosts()[0])).0);
         assert!(place.step(&renamed, "lock").0, "what it made in vain is gone");
     }
@@ -523,7 +522,7 @@ mod tests {
         assert!(place.step(&place.plan("r1", 3), "lock").0);
         assert_eq!(elsewhere(&here), None);
         let (ok, said) = place.step(&there, "lock");
-        assert!(!ok && said.contains("held by the run r1"), "{said}");
+        assert!(!ok && said.contains("locked by run r1"), "{said}");
 
         assert!(sh(&format!("take() {{\n{}\n}}\ntake", claim_host(&there, host, true))).0);
         assert_eq!(elsewhere(&there), None);

@@ -44,13 +44,13 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
     let of_best = best
         .map(|best| ComparedSource { name: best.label.as_str(), contents: best.held.lineage() });
     let newest = of_best.iter().chain(&of_backup).max_by_key(|side| side.contents.revision);
-    let title = ["", "revision", "last change", "age", "what is lost with it"];
+    let title = ["", "revision", "last change", "age", "data loss"];
     let mut rows = vec![title.map(str::to_owned)];
     if let (Some(backup), Some(side)) = (backup, &of_backup) {
         let history = if backup.replay.is_some() { " with history" } else { "" };
         let name = format!("{} the backup{history}", choice_mark(plan.rescue.is_none()));
         let lost =
-            describe_lost_writes(side, newest).unwrap_or_else(|| "all writes since".to_owned());
+            describe_lost_writes(side, newest).unwrap_or_else(|| "all later writes".to_owned());
         let mut row = table_row(name, backup.revision, backup.taken, now, lost);
         if let (None, Some(dated)) = (backup.taken, backup.dated) {
             row[2] = format!("file dated {dated:.0}");
@@ -70,15 +70,15 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
         let name = format!("{} {}'s data{runs}", choice_mark(chosen), survivor.label);
         let side = ComparedSource { name: &survivor.label, contents: held.lineage() };
         let lost = match held.trouble {
-            Some(_) => "cannot be taken as they are".to_owned(),
+            Some(_) => "unusable as is".to_owned(),
             None => describe_lost_writes(&side, newest)
-                .unwrap_or_else(|| "what only other members had".to_owned()),
+                .unwrap_or_else(|| "writes that only other members had".to_owned()),
         };
         let mut row = table_row(name, held.revision, held.written, now, lost);
         row[1] += if held.counted_only { "+" } else { "" };
         rows.push(row);
     }
-    let mut text = "\nWhat there is to bring it back from (*: what this plan takes)\n\n".to_owned();
+    let mut text = "\nWhat there is to restore from (*: used by this plan)\n\n".to_owned();
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
     let widths = [0, 1, 2, 3].map(|column| width(column).unwrap_or(0));
     for row in &rows {
@@ -123,10 +123,10 @@ fn describe_lost_writes(
     let (of, with_backup) = (newest.name, side.name == BACKUP || newest.name == BACKUP);
     match side.contents.relation_to(&newest.contents) {
         LineageRelation::Recovered => {
-            Some(format!("how much is not known: {of} is from after a recovery"))
+            Some(format!("amount not known: {of} is from after a recovery"))
         }
         LineageRelation::OtherCluster => {
-            Some(format!("not known: it is not of the cluster of {of}"))
+            Some(format!("not known: not from the same cluster as {of}"))
         }
         // All hosts in the cluster's file belong to one cluster, but a backup may come from anywhere.
         LineageRelation::Unknown if with_backup => Some("not known".to_owned()),
@@ -154,12 +154,12 @@ fn advice_lines(
     let wants_latest = plan.requested_point().is_none() && member_point.is_none();
     if wants_latest && sound >= plan.quorum() {
         lines.push(
-            "A majority of the members has its data. If these members can be started, do that instead: nothing is lost then.".to_owned(),
+            "A majority of the members still have their data. If you can start them, do that instead: no data is lost.".to_owned(),
         );
     }
     for survivor in plan.survivors.iter().filter(|survivor| survivor.held.counted_only) {
         lines.push(format!(
-            "{}'s revision is that of its database; {} entries that are only in its log come on top of it.",
+            "{}'s revision is that of its database; its WAL has {} more entries to apply.",
             survivor.label,
             survivor.held.log.map_or(0, |log| log.entries)
         ));
@@ -181,7 +181,7 @@ fn advice_lines(
 /// Recommends the backup or the data of a member, where the backup is planned.
 fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> String {
     let (label, backup) = (&best.label, &plan.backup);
-    let flag = format!("to take them instead of the backup: --from-member {label}");
+    let flag = format!("to use {label}'s data instead of the backup: --from-member {label}");
     let (Some(held), Some(of_backup)) = (best.held.greatest_revision(), backup.revision) else {
         return compare_times(best, backup, &flag);
     };
@@ -192,7 +192,7 @@ fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> String {
             format!("Recommended: {label}'s data, newer than the backup by {by}{more}; {flag}")
         }
         LineageRelation::SameCluster => {
-            format!("Recommended: the backup; {label}'s data are not newer")
+            format!("Recommended: the backup; {label}'s data is not newer")
         }
         LineageRelation::Recovered => match compare_across_recovery(plan, best, backup) {
             (ServedLast::Backup, text) => text,
@@ -217,27 +217,31 @@ fn compare_times(best: &SurvivingData, backup: &ChosenBackup, flag: &str) -> Str
             let when = match written.duration_since(taken) {
                 after if after > CLOCKS => "after",
                 before if before < -CLOCKS => "before",
-                _ => "at about the time at which",
+                _ => "at about the time",
             };
-            format!("{label}'s data were written {when} the backup was begun.")
+            format!("{label}'s data was written {when} the backup started.")
         }
         (_, None) => format!(
-            "Whether {label}'s data are newer than the backup is not known: the date of a snapshot file may be that of a copy."
+            "Whether {label}'s data is newer than the backup is not known: the date of a snapshot file may be that of a copy."
         ),
-        (None, _) => format!("Whether {label}'s data are newer than the backup is not known."),
+        (None, _) => format!("Whether {label}'s data is newer than the backup is not known."),
     };
-    format!("{order} How far they go: --ask tells (it puts lifeboat's binary on the hosts); {flag}")
+    format!(
+        "{order} To read its revision, pass --ask (copies the lifeboat binary to the hosts); {flag}"
+    )
 }
 
 fn describe_strangers(label: &str) -> String {
     format!(
-        "Whether {label}'s data are newer than the backup is not known: they have no member in common, so the backup is of another cluster, or this one was made anew since"
+        "Whether {label}'s data is newer than the backup is not known: they have no member in \
+         common, so the backup is from another cluster, or this cluster was reinitialised"
     )
 }
 
 fn describe_unknown_relation(label: &str) -> String {
     format!(
-        "Whether {label}'s data are newer than the backup is not known: nothing tells whether both are of one cluster, and only then can their revisions be compared"
+        "Whether {label}'s data is newer than the backup is not known: they may be from \
+         different clusters, whose revisions are not comparable"
     )
 }
 
@@ -259,10 +263,10 @@ fn describe_chosen_member(
         chosen.held.greatest_revision().is_some()
             && backup.revision >= chosen.held.greatest_revision()
     });
-    let instead = "To take it: leave out --from-member";
+    let instead = "To restore the backup, omit --from-member";
     match kinship {
         Some(LineageRelation::SameCluster) if is_older => {
-            lines.push(format!("Recommended: the backup; {label}'s data are not newer. {instead}"));
+            lines.push(format!("Recommended: the backup; {label}'s data is not newer. {instead}"));
         }
         Some(LineageRelation::Recovered) => {
             let compared = backup.map(|backup| compare_across_recovery(plan, chosen, backup));
@@ -280,22 +284,26 @@ fn describe_chosen_member(
     }
     if lines.is_empty() && best.compare_recency(chosen).is_gt() {
         lines.push(format!(
-            "Recommended: {0}'s data, which are more recent than {label}'s: --from-member {0}",
+            "Recommended: {0}'s data, which is more recent than {label}'s: --from-member {0}",
             best.label
         ));
     } else if lines.is_empty() {
-        lines.push(format!("{label}'s data are the most recent that are left."));
+        lines.push(format!("{label} has the most recent surviving data."));
     }
     match chosen.held.log {
-        _ if rescue.db_only => lines.push(format!("{label}'s log is left out, as --db-only says.")),
+        _ if rescue.db_only => lines.push(format!("{label}'s WAL is skipped (--db-only).")),
         Some(log) if log.beyond_commit == 1 => lines.push(format!(
-            "The last entry of {label}'s log lies beyond the commit that it tells. It is kept: a client may have been told that it is done.",
+            "The last entry of {label}'s WAL is past the recorded commit index. It is kept, \
+             because it may have been acknowledged to a client.",
         )),
         Some(log) if log.beyond_commit > 0 => lines.push(format!(
-            "{} of the last entries of {label}'s log lie beyond the commit that it tells. They are kept: clients may have been told that they are done.",
+            "The last {} entries of {label}'s WAL are past the recorded commit index. They are \
+             kept, because they may have been acknowledged to clients.",
             log.beyond_commit
         )),
-        Some(_) => lines.push(format!("No entry of {label}'s log lies beyond the commit that it tells.")),
+        Some(_) => {
+            lines.push(format!("{label}'s WAL has no entries past the recorded commit index."))
+        }
         None => {}
     }
     lines
@@ -330,13 +338,13 @@ mod tests {
         assert_eq!(
             render_comparison(&plan, now()),
             "
-What there is to bring it back from (*: what this plan takes)
+What there is to restore from (*: used by this plan)
 
-                          revision  last change           age  what is lost with it
+                          revision  last change           age  data loss
   * the backup            100       2026-11-22T15:00:00Z  60m  50 revisions that m2 has
-    m2's data, etcd runs  150       2026-11-22T15:58:00Z  2m   what only other members had
+    m2's data, etcd runs  150       2026-11-22T15:58:00Z  2m   writes that only other members had
 
-  Recommended: m2's data, newer than the backup by 50 revisions; to take them instead of the backup: --from-member m2
+  Recommended: m2's data, newer than the backup by 50 revisions; to use m2's data instead of the backup: --from-member m2
 "
         );
         plan.survivors[0].held.revision = Some(Revision(90));
@@ -344,7 +352,7 @@ What there is to bring it back from (*: what this plan takes)
             &plan,
             &[
                 "10 revisions that the backup has",
-                "Recommended: the backup; m2's data are not newer",
+                "Recommended: the backup; m2's data is not newer",
             ],
         );
     }
@@ -367,29 +375,29 @@ What there is to bring it back from (*: what this plan takes)
                 "* m2's data",
                 "    the backup",
                 "10 revisions that m2 has",
-                "m2's data are the most recent that are left.",
-                "2 of the last entries of m2's log lie beyond the commit that it tells. They are kept",
-                "A majority of the members has its data.",
+                "m2 has the most recent surviving data.",
+                "The last 2 entries of m2's WAL are past the recorded commit index. They are kept",
+                "A majority of the members still have their data.",
             ],
         );
         assert!(
             render_summary(&plan, now())
-                .contains("lost      what only other members had, and m2 had not yet")
+                .contains("lost      writes that had not yet reached m2 from other members")
         );
         let text = render_runbook(&plan, now());
         let steps = [
-            "Claim the hosts for this run",
+            "Lock the hosts for this run",
             "Stop etcd on m2",
-            "Prove m2's data",
+            "Verify m2's data",
             "Fetch the snapshot of m2's data",
-            "Prove the snapshot, and build",
-            "Put the new data directory beside the old one",
-            "From here on the cluster is down",
+            "Verify the snapshot, and build",
+            "Stage the new data next to the old data",
+            "Downtime starts here",
         ];
         let places: Vec<_> = steps.iter().map(|step| text.find(step).expect(step)).collect();
         assert!(places.is_sorted(), "{places:?}\n{text}");
         plan.rescue.as_mut().unwrap().member = "m3".to_owned();
-        says(&plan, &["Recommended: m2's data, which are more recent than m3's: --from-member m2"]);
+        says(&plan, &["Recommended: m2's data, which is more recent than m3's: --from-member m2"]);
     }
 
     #[test]
@@ -397,7 +405,7 @@ What there is to bring it back from (*: what this plan takes)
         let mut plan = example_plan();
         plan.survivors = vec![example_survivor("m2", 150, 3, 200)];
         (plan.survivors[0].held.revision, plan.survivors[0].held.log) = (None, None);
-        says(&plan, &["not known", "m2's data were written after the backup was begun", "--ask"]);
+        says(&plan, &["not known", "m2's data was written after the backup started", "--ask"]);
     }
 
     #[test]
@@ -406,13 +414,13 @@ What there is to bring it back from (*: what this plan takes)
         plan.survivors = vec![example_survivor("m2", 150, 3, 200)];
         (plan.survivors[0].held.revision, plan.survivors[0].held.log) = (None, None);
         for (at, told) in [
-            ("2026-11-22T15:00:00Z", "at about the time at which"),
-            ("2026-11-22T14:59:58Z", "at about the time at which"),
+            ("2026-11-22T15:00:00Z", "at about the time"),
+            ("2026-11-22T14:59:58Z", "at about the time"),
             ("2026-11-22T14:59:50Z", "before"),
             ("2026-11-22T15:00:06Z", "after"),
         ] {
             plan.survivors[0].held.written = Some(at.parse().unwrap());
-            says(&plan, &[&format!("m2's data were written {told} the backup was begun.")]);
+            says(&plan, &[&format!("m2's data was written {told} the backup started.")]);
         }
     }
 
@@ -423,7 +431,7 @@ What there is to bring it back from (*: what this plan takes)
         plan.survivors = vec![example_survivor("m2", 150, 3, 200)];
         says(&plan, &["file dated 2026-11-22T15:00:00Z  not known  50 revisions that m2 has"]);
         let text = render_summary(&plan, now());
-        assert!(text.contains("dated     2026-11-22T15:00:00Z, its file: a copy has"), "{text}");
+        assert!(text.contains("file date 2026-11-22T15:00:00Z (if the file is a copy"), "{text}");
         assert!(text.contains("lost      all writes since the backup: 50 revisions"), "{text}");
         (plan.survivors[0].held.revision, plan.survivors[0].held.log) = (None, None);
         says(
@@ -440,7 +448,7 @@ What there is to bring it back from (*: what this plan takes)
         let mut plan = example_plan();
         plan.survivors = vec![example_survivor("m2", 150, 3, 200)];
         plan.survivors[0].held.members = [MemberId(7)].into();
-        says(&plan, &["not known: it is not of the cluster of m2", "no member in common"]);
+        says(&plan, &["not known: not from the same cluster as m2", "no member in common"]);
         plan.bump.members = [MemberId(7)].into();
         let text = render_summary(&plan, now());
         assert!(
@@ -448,7 +456,7 @@ What there is to bring it back from (*: what this plan takes)
             "{text}"
         );
         plan.backup.members.clear();
-        says(&plan, &["nothing tells whether both are of one cluster"]);
+        says(&plan, &["they may be from different clusters"]);
     }
 
     #[test]
@@ -460,9 +468,9 @@ What there is to bring it back from (*: what this plan takes)
             (Some(Revision(1_000_000_103)), [MemberId(7)].into());
         let text = render_summary(&plan, now());
         for part in [
-            "the cluster was recovered since the backup, which raised its revisions",
-            "how much is not known: m2 is from after a recovery",
-            "Recommended: m2's data, which the cluster has served last.",
+            "a recovery after the backup bumped the revision",
+            "amount not known: m2 is from after a recovery",
+            "Recommended: m2's data, which the cluster served last.",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
@@ -470,10 +478,7 @@ What there is to bring it back from (*: what this plan takes)
         plan.survivors[0].held.revision = Some(Revision(90));
         plan.backup.revision = Some(Revision(1_000_000_103));
         plan.backup.taken = Some(now());
-        says(
-            &plan,
-            &["Recommended: the backup; m2's data are from before the cluster was recovered"],
-        );
+        says(&plan, &["Recommended: the backup; m2's data predates a recovery"]);
     }
 
     #[test]
@@ -482,6 +487,6 @@ What there is to bring it back from (*: what this plan takes)
         plan.survivors = vec![example_survivor("m2", 100, 3, 200)];
         plan.survivors[0].held.counted_only = true;
         plan.survivors[0].held.log.as_mut().unwrap().entries = 12;
-        says(&plan, &["100+", "12 entries that are only in its log", "by up to 12 revisions"]);
+        says(&plan, &["100+", "its WAL has 12 more entries", "by up to 12 revisions"]);
     }
 }

@@ -7,7 +7,7 @@ use crate::{agent::AgentAnswer, plan::ChosenBackup, survey::healthy_members};
 #[non_exhaustive]
 pub enum ClusterInUse {
     /// The cluster serves.
-    #[error("the cluster is healthy: {} can write to it", healthy.join(", "))]
+    #[error("the cluster is healthy: {} can accept writes", healthy.join(", "))]
     Healthy {
         /// The members that can write.
         healthy: Vec<String>,
@@ -15,7 +15,7 @@ pub enum ClusterInUse {
         lost: Vec<String>,
     },
     /// The cluster serves, but it may have begun anew in an empty directory.
-    #[error("the cluster is healthy: {} can write to it; but {doubt}", healthy.join(", "))]
+    #[error("the cluster is healthy: {} can accept writes; but {doubt}", healthy.join(", "))]
     Doubtful {
         /// The members that can write.
         healthy: Vec<String>,
@@ -23,7 +23,7 @@ pub enum ClusterInUse {
         doubt: String,
     },
     /// A member refuses the user that asks, so nobody knows whether the cluster serves.
-    #[error("whether the cluster is healthy is not known, as {member} refuses to be asked: {why}")]
+    #[error("cannot check whether the cluster is healthy: {member} denied access: {why}")]
     Unknown {
         /// The member that refuses.
         member: String,
@@ -42,7 +42,7 @@ pub fn refuse_cluster_in_use(
         let Some((member, answer)) = answers.iter().find(|(_, answer)| answer.denied) else {
             return Ok(());
         };
-        let why = answer.error.clone().unwrap_or_else(|| "no answer".to_owned());
+        let why = answer.error.clone().unwrap_or_else(|| "no response".to_owned());
         return Err(ClusterInUse::Unknown { member: member.clone(), why });
     }
     if let Some(doubt) = answers.iter().find_map(|(_, answer)| answer.doubt_same_cluster(backup)) {
@@ -78,8 +78,8 @@ mod tests {
             |members: &[_]| refuse_cluster_in_use(&answers(members), &ChosenBackup::default());
         assert_eq!(check(&[gone, gone, gone]), Ok(()));
         let text = |members: &[_]| check(members).unwrap_err().to_string();
-        assert!(text(&[gone, refuses]).contains("m2 refuses to be asked: no answer"));
-        assert_eq!(text(&[serves, gone]), "the cluster is healthy: m1 can write to it");
+        assert!(text(&[gone, refuses]).contains("m2 denied access: no response"));
+        assert_eq!(text(&[serves, gone]), "the cluster is healthy: m1 can accept writes");
         let Err(ClusterInUse::Healthy { lost, .. }) = check(&[serves, gone]) else { panic!() };
         assert_eq!(lost, ["m2"]);
     }
@@ -91,6 +91,9 @@ mod tests {
         let backup = ChosenBackup { revision: Some(Revision(600)), ..ChosenBackup::default() };
         let error = refuse_cluster_in_use(&answers, &backup).unwrap_err();
         assert!(matches!(error, ClusterInUse::Doubtful { .. }), "{error}");
-        assert!(error.to_string().contains("but it began anew in an empty directory"), "{error}");
+        assert!(
+            error.to_string().contains("but it was reinitialised with an empty data directory"),
+            "{error}"
+        );
     }
 }

@@ -40,17 +40,17 @@ pub enum JournalError {
     #[error("cannot {action} {}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Another process works on a run of the same cluster.
-    #[error("another run for {cluster} goes on here{holder}")]
+    #[error("another run for {cluster} is in progress on this machine{holder}")]
     Busy {
         cluster: String,
         /// The run, the process and its start, as `: run …`. Empty if unknown.
         holder: String,
     },
     /// The plan of a run cannot be read.
-    #[error("{} is no plan", path.display())]
+    #[error("{} is not a valid recovery plan", path.display())]
     Plan { path: PathBuf, source: userfile::YamlError },
     /// No run has this id.
-    #[error("there is no run {wanted} in {}", folder.display())]
+    #[error("run {wanted} was not found in {}", folder.display())]
     Unknown { wanted: String, folder: PathBuf },
 }
 
@@ -65,14 +65,14 @@ impl Explain for JournalError {
     fn advice(&self) -> Advice {
         match self {
             Self::Io { .. } => advise!(
-                "check the folder's permissions and free space",
-                "name another folder" => StateDir,
+                "check the directory's permissions and free disk space",
+                "use another directory" => StateDir,
             ),
             Self::Busy { .. } => advise!(
-                "wait for it to end, or end it: Ctrl-C where it runs, or `kill` with that pid; `lifeboat recover status` shows where the hosts are"
+                "wait for it to finish, or stop it with Ctrl-C or `kill PID`; `lifeboat recover status` shows each host's progress"
             ),
-            Self::Plan { .. } => advise!("move that folder away if it is of no use"),
-            Self::Unknown { .. } => advise!("see which there are with `lifeboat recover status`"),
+            Self::Plan { .. } => advise!("move that run's directory away if you no longer need it"),
+            Self::Unknown { .. } => advise!("check the run ID with `lifeboat recover status`"),
         }
     }
 }
@@ -373,8 +373,8 @@ impl Journal {
     pub fn describe_ending(&self) -> Result<Option<String>, JournalError> {
         let lines = self.lines()?;
         let last = lines.iter().rev().find_map(|line| match line.what {
-            JournalLineKind::RolledBack => Some(("was taken back", line)),
-            JournalLineKind::Committed => Some(("is final", line)),
+            JournalLineKind::RolledBack => Some(("was rolled back", line)),
+            JournalLineKind::Committed => Some(("was committed", line)),
             _ => None,
         });
         Ok(last.and_then(|(what, line)| Some(format!("{what}: {}", line.note.as_ref()?))))
@@ -441,7 +441,7 @@ fn read_plan(folder: &Path) -> Result<RecoveryPlan, JournalError> {
 
 fn make_folder(path: &Path) -> Result<(), JournalError> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-    made.map_err(io_error("make", path))
+    made.map_err(io_error("create", path))
 }
 
 /// Writes a file under another name and renames it, so that it is either complete or missing.
@@ -525,7 +525,8 @@ mod tests {
         let first = runs.lock_cluster("prod").unwrap();
         first.name_run("r1");
         let refused = runs.lock_cluster("prod").unwrap_err().to_string();
-        let told = format!("goes on here: run r1, pid {}, since ", std::process::id());
+        let told =
+            format!("is in progress on this machine: run r1, pid {}, since ", std::process::id());
         assert!(refused.contains(&told), "{refused}");
         runs.lock_cluster("other").unwrap();
         drop(first);

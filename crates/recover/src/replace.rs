@@ -37,9 +37,12 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io, ops::RangeInclusive, path::Path};
 
 /// What to do if the members refuse the user that asks.
-pub const DENIED: &str = "name a user with the role root, and the file on the hosts with its password: etcd.user and etcd.password-file";
+pub const DENIED: &str = "in the cluster file, set etcd.user to a user with the root role, and \
+                          etcd.password-file to its password file on the hosts";
 /// What an operator should know about members that such a release has promoted.
-pub const LEARNER_ON_DISK: &str = "etcd 3.5.1 to 3.5.19 keeps a promoted member as a learner in its database, and etcd 3.6 does not start with two of them: before that upgrade run 3.5.30 or newer once, or start 3.6 once with --max-learners 3";
+pub const LEARNER_ON_DISK: &str = "etcd 3.5.1 to 3.5.19 still records a promoted member as a \
+    learner in its database, and etcd 3.6 does not start with two learners: before upgrading, \
+    run 3.5.30 or later once, or start 3.6 once with --max-learners 3";
 /// The journal's step id for a rollback that could not reach the host of the replaced member.
 pub(crate) const LEFT_ALONE: &str = "left-alone";
 /// The first release that has learners.
@@ -89,42 +92,42 @@ pub struct MemberReplacement {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum ReplaceError {
     /// The cluster's file has no such member.
-    #[error("the cluster's file has no member {wanted}; it has {}", known.join(", "))]
+    #[error("the cluster file has no member {wanted}; it has {}", known.join(", "))]
     Unknown { wanted: String, known: Vec<String> },
     /// Without a quorum, no member can be removed.
     #[error(
-        "the cluster has no quorum: none of the other members can write to it{}",
+        "the cluster has no quorum: none of the other members can accept writes{}",
         indent_lines(why)
     )]
     NoQuorum { why: Vec<String> },
     /// The members refuse the user that asks.
-    #[error("the members refuse who asks{}", indent_lines(why))]
+    #[error("the members denied access{}", indent_lines(why))]
     Denied { why: Vec<String> },
     /// The member does not have to be replaced.
     #[error("{member} is healthy{at}")]
     Healthy { member: String, at: String },
     /// Too few healthy members would be left.
     #[error(
-        "without {member}, {voters} members would have a vote, of which {healthy} are healthy: too few to agree"
+        "without {member}, the cluster would have no quorum: {healthy} of {voters} voting members are healthy"
     )]
     TooFew { member: String, voters: usize, healthy: usize },
     /// etcd would refuse the new member after the lost one was removed.
     #[error(
-        "{} cannot be reached either, and etcd {version} adds no member while another one is down",
+        "{} cannot be reached either, and etcd {version} does not add a member while another is down",
         others.join(", ")
     )]
     OthersLost { others: Vec<String>, version: String },
     /// Two members disagree about the membership.
-    #[error("{one} and {other} do not know the same cluster")]
+    #[error("{one} and {other} report different cluster IDs or member lists")]
     Differ { one: String, other: String },
     /// etcd accepts only one learner at a time.
-    #[error("{name} is a learner, which is to be promoted or removed first")]
+    #[error("{name} is a learner and must be promoted or removed first")]
     Learner { name: String },
     /// The cluster has a problem that a new member does not solve.
-    #[error("alarms are raised: {}", alarms.join(", "))]
+    #[error("the cluster has active alarms: {}", alarms.join(", "))]
     Alarms { alarms: Vec<String> },
     /// Another member has this peer URL.
-    #[error("the peer URL {url} is that of the member {name}")]
+    #[error("peer URL {url} is already used by member {name}")]
     UrlTaken { url: String, name: String },
     /// The host has another version of etcd than the cluster.
     #[error("{member}'s host has etcd {found}, but the cluster runs {wanted}")]
@@ -142,32 +145,34 @@ impl Explain for ReplaceError {
     fn advice(&self) -> Advice {
         match self {
             Self::Unknown { .. } => {
-                advise!("name a member as the file does; a new host is written into the file first")
+                advise!("use a member name from the cluster file; add a new host to the file first")
             }
             Self::NoQuorum { .. } => advise!(
-                "bring the whole cluster back from a backup: `lifeboat recover run`",
-                "bring it back from the data of a member that is left" => FromMember,
+                "recover the whole cluster from a backup: `lifeboat recover run`",
+                "recover it from a surviving member's data" => FromMember,
             ),
             Self::Denied { .. } => advise!(DENIED),
             Self::Healthy { .. } => advise!(
-                "leave it, as it need not be replaced",
-                "replace it all the same" => EvenThoughHealthy,
+                "keep the member, which needs no replacement",
+                "replace it anyway" => EvenThoughHealthy,
             ),
-            Self::TooFew { .. } => advise!("bring another member up first"),
+            Self::TooFew { .. } => advise!("start another member first"),
             Self::OthersLost { .. } => advise!(
-                "start it; or, if it is lost as well, remove it first (`etcdctl member remove ID`), and then replace both, one after the other"
+                "start that member; if it is also lost, remove it (`etcdctl member remove ID`), then replace both members, one at a time"
             ),
             Self::Differ { .. } => {
-                advise!("see `etcdctl member list` on both; in a minute they may know the same")
+                advise!(
+                    "compare `etcdctl member list` on both members; if the membership changed recently, retry in a minute"
+                )
             }
             Self::Learner { .. } => {
-                advise!("`etcdctl member promote ID`, or `etcdctl member remove ID`")
+                advise!("run `etcdctl member promote ID` or `etcdctl member remove ID`")
             }
             Self::Alarms { .. } => advise!(
-                "mend that first: NOSPACE with compaction and `etcdctl defrag`, then `etcdctl alarm disarm`"
+                "resolve the alarms first; for NOSPACE, compact, run `etcdctl defrag`, then `etcdctl alarm disarm`"
             ),
-            Self::UrlTaken { .. } => advise!("correct member.peer-urls in the cluster's file"),
-            Self::OtherVersion { .. } => advise!("install the cluster's version there"),
+            Self::UrlTaken { .. } => advise!("correct member.peer-urls in the cluster file"),
+            Self::OtherVersion { .. } => advise!("install the cluster's etcd version on that host"),
         }
     }
 }
@@ -201,7 +206,7 @@ impl MemberReplacement {
             return Err(ReplaceError::Healthy { member: member.to_owned(), at: String::new() });
         }
         if let Some((label, _)) = healthy.iter().find(|(_, answer)| answer.denied) {
-            let why = format!("{label}: who asks has not the role root");
+            let why = format!("{label}: the user does not have the root role");
             return Err(ReplaceError::Denied { why: vec![why] });
         }
         for (other, answer) in &healthy {
@@ -331,7 +336,8 @@ pub(crate) fn warn_too_many_learners(
         answers.iter().filter(is_kept_down).map(|(label, _)| label.as_str()).collect();
     let labels = (!labels.is_empty()).then(|| labels.join(", "))?;
     Some(format!(
-        "{labels}: this etcd does not start, as its database lists more than one learner. Nothing is lost, and nothing need be restored: {LEARNER_ON_DISK}"
+        "{labels}: etcd does not start because its database lists more than one learner. No \
+         data is lost, and no restore is needed: {LEARNER_ON_DISK}"
     ))
 }
 
@@ -369,7 +375,7 @@ fn find_member_host<'a>(
 }
 
 fn describe_failure((label, answer): &&(String, AgentAnswer)) -> String {
-    format!("{label}: {}", answer.error.as_deref().unwrap_or("no answer"))
+    format!("{label}: {}", answer.error.as_deref().unwrap_or("no response"))
 }
 
 fn sorted_member_ids(answer: &AgentAnswer) -> Vec<MemberId> {

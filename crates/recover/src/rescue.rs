@@ -495,22 +495,22 @@ impl RescuedSnapshot {
         });
         let other_base = saved.base.filter(|base| base != "database");
         let caveat = saved.caveat.or(other_base
-            .map(|base| format!("its database is damaged, and was made anew (base: {base})")));
+            .map(|base| format!("its database is damaged and was rebuilt (base: {base})")));
         Some(Self { sha256, bytes, revision: saved.revision, log, caveat })
     }
 
     /// Describes the snapshot in one line.
     pub fn describe(&self, member: &str) -> String {
         let log = match self.log {
-            None => "its log was left out".to_owned(),
+            None => "its WAL was skipped".to_owned(),
             Some(log) if log.beyond_commit > 0 => format!(
-                "{} entries were in its log only, {} of them beyond the commit that it tells: these are kept too",
+                "applied {} WAL entries, including {} past the recorded commit index",
                 log.entries, log.beyond_commit
             ),
-            Some(log) => format!("{} entries were in its log only", log.entries),
+            Some(log) => format!("applied {} WAL entries", log.entries),
         };
         format!(
-            "{member}'s data: revision {}, proved; {}",
+            "{member}'s data: revision {}, verified; {}",
             self.revision,
             self.caveat.as_ref().unwrap_or(&log)
         )

@@ -83,7 +83,7 @@ impl RecoveryRun<'_> {
                 Ok(stdout.contains(ALREADY_DONE))
             }
         });
-        let have = run_all_or_fail("look for data on the hosts", parts.collect()).await?;
+        let have = run_all_or_fail("check the hosts for new data", parts.collect()).await?;
         Ok(!have.into_iter().all(|has| has))
     }
 

@@ -38,7 +38,7 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
     heading(
         &mut text,
         &format!(
-            "Reach every host and look at it: {}, space, etcd's version, clocks, certificates",
+            "Check every host: {}, disk space, etcd version, clock, certificates",
             describe_users(plan, &hosts)
         ),
     );
@@ -47,13 +47,13 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
     }
     let build = match plan.rescue {
         None if plan.backup.replay.is_some() => {
-            "Fetch the backup, replay history on it, prove it, and build the data of all members from it, here and in full"
+            "Fetch the backup, replay history, verify the result, and build the complete data for all members on this machine"
         }
         None => {
-            "Fetch the backup, prove it, and build the data of all members from it, here and in full"
+            "Fetch and verify the backup, and build the complete data for all members on this machine"
         }
         Some(_) => {
-            "Prove the snapshot, and build the data of all members from it, here and in full"
+            "Verify the snapshot, and build the complete data for all members on this machine"
         }
     };
     if plan.rescue.is_none() {
@@ -66,15 +66,16 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
         }
         if step.id.starts_with("stop-") && !stopping {
             stopping = true;
-            text += "\nFrom here on the cluster is down\n";
+            text += "\nDowntime starts here\n";
         }
         heading(&mut text, &step.title);
         write_commands(&mut text, plan, &hosts, &step);
     }
     let _ = writeln!(
         text,
-        "\nTo take it back, at any time until `lifeboat recover commit {run}`: lifeboat recover rollback {run}\n\
-         $RUN is the run's folder on the host: {state}/recover/{run}/MEMBER",
+        "\nTo roll back at any time before `lifeboat recover commit {run}`: lifeboat recover \
+         rollback {run}\n\
+         $RUN is the run's directory on the host: {state}/recover/{run}/MEMBER",
         run = plan.run,
         state = hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default(),
     );
@@ -88,11 +89,8 @@ fn describe_users(plan: &RecoveryPlan, hosts: &[ResolvedHost]) -> String {
     let plain: Vec<_> = hosts.iter().filter(is_plain).map(|host| host.label.as_str()).collect();
     match plain.len() {
         0 => "commands as root".to_owned(),
-        all if all == hosts.len() => "commands as the user of ssh, without sudo".to_owned(),
-        _ => format!(
-            "commands as root, but on {} as the user of ssh, without sudo",
-            plain.join(", ")
-        ),
+        all if all == hosts.len() => "commands as the SSH user, without sudo".to_owned(),
+        _ => format!("commands as root (on {} as the SSH user, without sudo)", plain.join(", ")),
     }
 }
 
@@ -117,15 +115,13 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
             let key = match (&plan.rescue, &backup.replay) {
                 (Some(_), _) => "written",
                 (None, Some(_)) => "as of",
-                (None, None) => "begun",
+                (None, None) => "started",
             };
             line(key, format!("{taken:.0}, {} ago", format_age(taken, now)));
         }
         (None, Some(dated)) => line(
-            "dated",
-            format!(
-                "{dated:.0}, its file: a copy has a date of its own, and what is in it may be older"
-            ),
+            "file date",
+            format!("{dated:.0} (if the file is a copy, its contents may be older)"),
         ),
         (None, None) => {}
     }
@@ -134,12 +130,12 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     }
     line("lost", describe_loss(plan, now));
     if plan.hosts().iter().any(|host| plan.has_old_data(host)) {
-        line("kept", "the old data, on their hosts, beside the new".to_owned());
+        line("kept", "the old data, next to the new data on each host".to_owned());
     }
     match (backup.revision, plan.bump.margin) {
         (Some(revision), 0) => line(
             "revision",
-            format!("{revision}; it goes back for clients that have seen later ones"),
+            format!("{revision}; not bumped, so clients may see the revision decrease"),
         ),
         (Some(revision), _) => {
             let by = plan.bump.amount_above(revision);
@@ -147,29 +143,29 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
             line(
                 "revision",
                 format!(
-                    "{revision}, raised by {by} to {to}, {}; what was before is marked compacted",
+                    "{revision}, bumped by {by} to {to}, {}; earlier revisions are marked compacted",
                     describe_bump(plan)
                 ),
             );
         }
         (None, 0) => line(
             "revision",
-            "that of the backup; it goes back for clients that have seen later ones".to_owned(),
+            "same as the backup; not bumped, so clients may see the revision decrease".to_owned(),
         ),
         (None, margin) => line(
             "revision",
             format!(
-                "raised by {margin} or more, {}; what was before is marked compacted",
+                "bumped by at least {margin}, {}; earlier revisions are marked compacted",
                 describe_bump(plan)
             ),
         ),
     }
     if let Some(pull) = &plan.pull {
         let how = match (pull.variables.as_slice(), &pull.env_file) {
-            ([], None) => "by its own role, as no credentials are set here".to_owned(),
-            ([], Some(file)) => format!("with what its {} sets", file.display()),
+            ([], None) => "using its own role (no credentials are set on this machine)".to_owned(),
+            ([], Some(file)) => format!("using the variables in its {}", file.display()),
             (names, _) => {
-                format!("which is told {} as set here, and keeps them nowhere", names.join(", "))
+                format!("using {} from this machine (not stored on the hosts)", names.join(", "))
             }
         };
         line("fetched", format!("from {} by each host, {how}", pull.repo));
@@ -183,7 +179,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         line(
             "",
             format!(
-                "not compared: which etcd {} run is not known, as only a member that answers tells it, to `run` and `plan --ask`",
+                "not compared: the etcd version of {} is not known; only `run` and `plan --ask` query it, from members that respond",
                 not_compared.join(", ")
             ),
         );
@@ -200,13 +196,15 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
                 match (plan.has_old_data(&host), plan.other_run_holding(&host)) {
                     (true, _) => format!("old data: {}", dirs.data.old.display()),
                     (false, Some((run, old))) => format!(
-                        "run {run} holds the host, and may have set the old data aside: {}",
+                        "run {run} has locked the host and may have moved the old data to {}",
                         old.display()
                     ),
-                    (false, None) => "there are no old data".to_owned(),
+                    (false, None) => "no old data".to_owned(),
                 }
             ),
-            None => format!("{} is stopped on {}, and stays so", host.service.name(), host.host),
+            None => {
+                format!("{} is stopped on {} and not restarted", host.service.name(), host.host)
+            }
         };
         line(&host.label, what);
     }
@@ -218,10 +216,10 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
 /// enough only if a member has told its revision.
 fn describe_bump(plan: &RecoveryPlan) -> &'static str {
     match plan.bump.last_seen {
-        Some(_) => "above all that clients can have seen",
-        None if plan.bump.recorded.is_some() => "above all that history has recorded",
+        Some(_) => "above any revision that clients can have seen",
+        None if plan.bump.recorded.is_some() => "above the latest revision in history",
         None => {
-            "but the newest revision that clients have seen is unknown: no member has answered (`run` and `plan --ask` ask them)"
+            "but the latest revision that clients have seen is unknown: no member has responded (`run` and `plan --ask` query the members)"
         }
     }
 }
@@ -234,14 +232,15 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
             let was_seen = format!("{at} was seen at revision {seen}");
             match backup.lineage().relation_to(&bump.lineage()) {
                 LineageRelation::Recovered => format!(
-                    "; {was_seen}, but the cluster was recovered since the backup, which raised its revisions: the difference does not tell how much is lost"
+                    "; {was_seen}, but a recovery after the backup bumped the revision, so the difference does not show how much is lost"
                 ),
                 LineageRelation::OtherCluster => format!(
-                    "; {was_seen}, but has no member in common with the backup: it is of another cluster, or this one was made anew since, and how much is lost is not known"
+                    "; {was_seen}, but has no member in common with the backup (a different or \
+                     reinitialised cluster), so how much is lost is not known"
                 ),
                 LineageRelation::SameCluster | LineageRelation::Unknown => {
                     format!(
-                        ": {}, up to {seen}, which {at} was seen at",
+                        ": {}, up to revision {seen} as seen on {at}",
                         count_revisions(seen.writes_since(revision))
                     )
                 }
@@ -252,14 +251,14 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
     match (&plan.rescue, backup.taken) {
         (Some(RescueSource { at: Some(at), .. }), _) => format!("all writes after {at}"),
         (Some(rescue), _) => {
-            format!("what only other members had, and {} had not yet{seen}", rescue.member)
+            format!("writes that had not yet reached {} from other members{seen}", rescue.member)
         }
         (None, Some(taken)) if backup.replay.is_some() => {
             format!("all writes since that point, {} ago{seen}", format_age(taken, now))
         }
         (None, Some(taken)) => {
             format!(
-                "all writes since the backup, which was begun {} ago{seen}",
+                "all writes since the backup, which started {} ago{seen}",
                 format_age(taken, now)
             )
         }
@@ -296,21 +295,24 @@ fn write_commands(text: &mut String, plan: &RecoveryPlan, hosts: &[ResolvedHost]
 fn shown_commands(plan: &RecoveryPlan, step: &RunStep, part: &HostCommands) -> String {
     match (step.kind, &part.by_hand) {
         (StepKind::Fetch, _) => {
-            format!("# lifeboat fetches it, and compares its SHA-256; then:\n{}", part.run)
+            format!(
+                "# lifeboat fetches the snapshot and verifies its SHA-256, then runs:\n{}",
+                part.run
+            )
         }
         (StepKind::Script, _) | (_, None) => part.run.clone(),
         (StepKind::Send, Some(by_hand)) if plan.replace.is_some() => by_hand.clone(),
         (StepKind::Send, Some(by_hand)) => {
             format!(
-                "# lifeboat sends what it has built; by hand, after copying the snapshot to $RUN/snapshot.db:\n{by_hand}"
+                "# lifeboat uploads the data it built; to do this manually, copy the snapshot to $RUN/snapshot.db and run:\n{by_hand}"
             )
         }
         (StepKind::Member(_), Some(by_hand)) => {
-            format!("# lifeboat asks the cluster for it; by hand:\n{by_hand}")
+            format!("# lifeboat uses the etcd API; to do this manually:\n{by_hand}")
         }
         (StepKind::Verify, Some(by_hand)) => {
             format!(
-                "# lifeboat compares members, HashKV and alarms, and writes, reads and removes a key; by hand:\n{by_hand}"
+                "# lifeboat checks members, HashKV and alarms, then writes, reads and deletes a test key; to do this manually:\n{by_hand}"
             )
         }
     }
@@ -330,11 +332,11 @@ mod tests {
         let text = render_runbook(&example_plan(), now());
         for part in [
             "from      00000000000000000100-20261122T150000Z in s3://backups/etcd",
-            "begun     2026-11-22T15:00:00Z, 60m ago",
-            "lost      all writes since the backup, which was begun 60m ago: 50 revisions, up to 150, which m1 was seen at",
-            "revision  100, raised by 1050 to 1150",
+            "started   2026-11-22T15:00:00Z, 60m ago",
+            "lost      all writes since the backup, which started 60m ago: 50 revisions, up to revision 150 as seen on m1",
+            "revision  100, bumped by 1050 to 1150",
             "m2: ssh -p 2222 admin@10.0.0.2 true",
-            "From here on the cluster is down\n\n5. Stop what uses etcd\n   on m1, m2:\n",
+            "Downtime starts here\n\n5. Stop the etcd clients\n   on m1, m2:\n",
             "systemctl stop etcd.service",
             "mv '/var/lib/my etcd/member' '/var/lib/my etcd/member.lifeboat-20261122t160000-12ab'",
             "     if ! [ -e '/var/lib/my etcd/member/lifeboat-20261122t160000-12ab' ]; then",
@@ -352,19 +354,15 @@ mod tests {
             let text = render_runbook(plan, now());
             text.lines().find(|line| line.starts_with("1. ")).unwrap().to_owned()
         };
-        assert!(first(&plan).contains(": commands as root, space"), "{}", first(&plan));
+        assert!(first(&plan).contains(": commands as root, disk space"), "{}", first(&plan));
         plan.spec.hosts[2].ssh.sudo = Some(false);
-        assert!(first(&plan).contains(": commands as root, space"), "{}", first(&plan));
+        assert!(first(&plan).contains(": commands as root, disk space"), "{}", first(&plan));
         plan.facts.get_mut("m3").unwrap().root = false;
-        assert!(
-            first(&plan).contains("on m3 as the user of ssh, without sudo"),
-            "{}",
-            first(&plan)
-        );
+        assert!(first(&plan).contains("on m3 as the SSH user, without sudo"), "{}", first(&plan));
         plan.spec.ssh.sudo = Some(false);
         plan.facts.values_mut().for_each(|facts| facts.root = false);
         assert!(
-            first(&plan).contains(": commands as the user of ssh, without sudo,"),
+            first(&plan).contains(": commands as the SSH user, without sudo,"),
             "{}",
             first(&plan)
         );

@@ -150,7 +150,7 @@ impl<'a> ServiceScript<'a> {
              begun={UPTIME}\n\
              until [ $code != 0 ] || {{ {running}; }} || [ $(({UPTIME}-begun)) -ge {STARTED_SECONDS} ]; do sleep 0.2; done\n\
              if [ $code != 0 ] || ! {{ {running}; }}; then\n\
-             echo \"it does not run after its start command, which ended with $code; what that said last, in\" {output} 'on this host:' >&2\n\
+             echo \"the service failed to start (start command exit code $code); last output, from\" {output} 'on this host:' >&2\n\
              tail -n {OUTPUT_LINES} {output} >&2\n\
              return 1\n\
              fi\n\
@@ -516,8 +516,8 @@ cd "$(dirname "$0")/.." || exit
         let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         // On a busy machine the first look may take a second.
-        assert!(said.starts_with("given up after "), "{said}");
-        assert!(said.ends_with(" s of waiting for etcd to stop\n"), "{said}");
+        assert!(said.starts_with("timed out after "), "{said}");
+        assert!(said.ends_with(" s waiting for etcd to stop\n"), "{said}");
         assert!(!output.status.success());
     }
 

@@ -90,7 +90,8 @@ impl ScriptFrame<'_> {
     pub(crate) fn check_claim(&self) -> String {
         let Some(claim) = &self.claim else { return String::new() };
         format!(
-            "  if ! {{ {claim}; }}; then echo \"the host is not held by this process any more, but by: $(cat {} 2>/dev/null || echo nobody)\" >&2; return 1; fi\n",
+            "  if ! {{ {claim}; }}; then echo \"this process no longer holds the host lock; \
+             current holder: $(cat {} 2>/dev/null || echo nobody)\" >&2; return 1; fi\n",
             self.lock_path()
         )
     }
@@ -102,7 +103,7 @@ impl ScriptFrame<'_> {
             &self.state_dir.join("recover").join(format!("{}.flock", folder_name(self.label))),
         );
         // Busybox' `flock` cannot wait for a limited time by itself.
-        let take_lock = wait_until("flock -n 9", LOCK_SECONDS, "another script of lifeboat to end");
+        let take_lock = wait_until("flock -n 9", LOCK_SECONDS, "another lifeboat script to finish");
         // Somebody else may have taken the run over, while this script waited for its turn.
         let claim = if id.ends_with(CLAIM_STEP) { String::new() } else { self.check_claim() };
         format!(
@@ -121,7 +122,7 @@ impl ScriptFrame<'_> {
                if check; then note already; echo {ALREADY_DONE}; return 0; fi\n  \
                note begin\n  \
                run\n  \
-               if ! check; then echo 'it was done, but its check fails' >&2; note failed; return 1; fi\n  \
+               if ! check; then echo 'the step ran, but its check failed' >&2; note failed; return 1; fi\n  \
                note done\n  \
                echo {DONE}\n\
              }}\n\
@@ -185,7 +186,7 @@ mod tests {
         let (ok, text) = sh(&frame.step_script("make", "false", &run));
         assert!(!ok && !after.exists(), "{text}");
         let (ok, text) = sh(&frame.step_script("make", "false", "true"));
-        assert!(!ok && text.contains("its check fails"), "{text}");
+        assert!(!ok && text.contains("its check failed"), "{text}");
     }
 
     #[test]

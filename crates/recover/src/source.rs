@@ -37,13 +37,13 @@ pub struct ChosenSource {
 #[non_exhaustive]
 pub enum MemberDataError {
     /// The cluster serves, so there is nothing to rescue.
-    #[error("the cluster is healthy: {} can write to it", healthy.join(", "))]
+    #[error("the cluster is healthy: {} can accept writes", healthy.join(", "))]
     ClusterHealthy {
         /// The members that can write.
         healthy: Vec<String>,
     },
     /// The member has no data, but another one has.
-    #[error("{member} has no data left")]
+    #[error("{member} has no data")]
     NoneLeft {
         /// The member that was named.
         member: String,
@@ -51,13 +51,13 @@ pub enum MemberDataError {
         most_recent: String,
     },
     /// No member has data that can be restored.
-    #[error("no host has data left that can be taken{}", indent_lines(troubles))]
+    #[error("no host has usable data{}", indent_lines(troubles))]
     NoneUsable {
         /// What is wrong with the data that are there.
         troubles: Vec<String>,
     },
     /// The inspection has shown that the data of this member cannot be restored.
-    #[error("{member}'s data cannot be taken: {trouble}")]
+    #[error("{member}'s data is unusable: {trouble}")]
     Unusable {
         /// The member that was chosen.
         member: String,
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(most_recent.as_deref(), Some("m2"));
         assert!(choose("m1", true, with_users).is_ok(), "the database alone can be read");
         let error = choose("newest", false, |survey| survey.surviving_data.clear()).unwrap_err();
-        assert_eq!(error.to_string(), "no host has data left that can be taken");
+        assert_eq!(error.to_string(), "no host has usable data");
     }
 
     #[test]
@@ -263,6 +263,6 @@ mod tests {
             survey.answers = vec![("m3".to_owned(), answer)];
         };
         let error = choose("m1", false, serve).unwrap_err();
-        assert_eq!(error.to_string(), "the cluster is healthy: m3 can write to it");
+        assert_eq!(error.to_string(), "the cluster is healthy: m3 can accept writes");
     }
 }

@@ -307,7 +307,7 @@ pub enum SpecError {
         source: std::io::Error,
     },
     /// The file is no YAML, or has unknown fields.
-    #[error("{} does not describe a cluster", path.display())]
+    #[error("{} is not a valid cluster file", path.display())]
     Syntax {
         /// The file.
         path: PathBuf,
@@ -331,12 +331,12 @@ impl Explain for SpecError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::Read { .. } => advise!("check the file's name and permissions"),
+            Self::Read { .. } => advise!("check the file's path and permissions"),
             Self::Syntax { .. } => {
-                advise!("correct that line; docs/recover/cluster-file.md shows every setting")
+                advise!("correct that line; docs/recover/cluster-file.md lists every setting")
             }
             Self::Problems { .. } => {
-                advise!("correct what is listed; docs/recover/cluster-file.md shows every setting")
+                advise!("fix the listed problems; docs/recover/cluster-file.md lists every setting")
             }
         }
     }
@@ -456,7 +456,7 @@ impl Service {
 /// Refuses an empty value, which is no name.
 fn deserialize_cluster_name<'de, D: Deserializer<'de>>(yaml: D) -> Result<ClusterName, D::Error> {
     let name = Option::<ClusterName>::deserialize(yaml)?;
-    name.ok_or_else(|| serde::de::Error::custom("the cluster needs a name"))
+    name.ok_or_else(|| serde::de::Error::custom("the cluster name is required"))
 }
 
 impl TryFrom<ServiceYaml> for Service {
@@ -467,7 +467,7 @@ impl TryFrom<ServiceYaml> for Service {
             (Some(unit), None, None) => Ok(Self::Systemd(unit)),
             (None, Some(manifest), None) => Ok(Self::StaticPod(manifest)),
             (None, None, Some(commands)) => Ok(Self::Command(commands)),
-            _ => Err("exactly one of systemd, static-pod and command is needed here"),
+            _ => Err("exactly one of systemd, static-pod and command is required"),
         }
     }
 }

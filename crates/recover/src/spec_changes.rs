@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 /// The cluster's file differs from the one with which a run was begun.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster's file has changed since run {run} began:{}", indent_lines(changes))]
+#[error("the cluster file has changed since run {run} started:{}", indent_lines(changes))]
 pub struct SpecChanged {
     /// The id of the run.
     pub run: String,
@@ -40,12 +40,12 @@ fn find_spec_changes(begun_with: &ClusterSpec, now: &ClusterSpec) -> Vec<String>
     for host in &old {
         match new.iter().find(|other| other.label == host.label) {
             Some(other) => changes.compare_hosts(host, other),
-            None => changes.0.push(format!("{} is not in it any more", host.label)),
+            None => changes.0.push(format!("{} was removed", host.label)),
         }
     }
     for host in &new {
         if !old.iter().any(|other| other.label == host.label) {
-            changes.0.push(format!("{} is new in it", host.label));
+            changes.0.push(format!("{} was added", host.label));
         }
     }
     let order =
@@ -67,7 +67,7 @@ impl SpecChanges {
     fn compare_field<T: Serialize + PartialEq>(&mut self, what: &str, old: &T, new: &T) {
         if old != new {
             self.0.push(format!(
-                "{what} was {}, and is {}",
+                "{what} changed from {} to {}",
                 as_yaml_value(old),
                 as_yaml_value(new)
             ));
@@ -101,7 +101,7 @@ impl SpecChanges {
 /// Writes a value as it could stand in the cluster's file.
 fn as_yaml_value<T: Serialize>(value: &T) -> String {
     match serde_json::to_string(value).expect("a value of ours is JSON").as_str() {
-        "null" => "not said".to_owned(),
+        "null" => "unset".to_owned(),
         text => text.to_owned(),
     }
 }
@@ -133,27 +133,35 @@ hosts:
             (
                 "etcd:etcd",
                 "root:root",
-                "m1: etcd.owner was \"etcd:etcd\", and is \"root:root\"\nm2: ",
+                "m1: etcd.owner changed from \"etcd:etcd\" to \"root:root\"\nm2: ",
             ),
             (
                 "etcd: {",
                 "etcd: {data-dir: /data, ",
-                "m1: etcd.data-dir was \"/var/lib/etcd\", and is \"/data\"",
+                "m1: etcd.data-dir changed from \"/var/lib/etcd\" to \"/data\"",
             ),
-            ("etcd: {", "etcd: {wal-dir: /wal, ", "m1: etcd.wal-dir was not said, and is \"/wal\""),
+            (
+                "etcd: {",
+                "etcd: {wal-dir: /wal, ",
+                "m1: etcd.wal-dir changed from unset to \"/wal\"",
+            ),
             (
                 "etcd: {",
                 "etcd: {service: {systemd: x}, ",
-                "m1: etcd.service was {\"systemd\":\"etcd\"}",
+                "m1: etcd.service changed from {\"systemd\":\"etcd\"}",
             ),
-            ("'3.5'", "'3.4'", "etcd.version was \"3.5\", and is \"3.4\""),
-            ("newest", "revision:7", "backup.at was \"newest\", and is \"revision:7\""),
-            ("s3://b/", "s3://c/", "backup.repo was \"s3://b/etcd\", and is \"s3://c/etcd\""),
-            ("user: root", "state-dir: /opt", "m1: ssh.state-dir was \"/var/lib/lifeboat\""),
-            ("host: h1", "host: h9", "m1: host was \"h1\", and is \"h9\""),
-            ("http://h1:2380", "http://h1:2381", "m1: member was "),
-            ("name: m2", "name: m9", "m2 is not in it any more\nm9 is new in it"),
-            ("kube-apiserver", "kubelet, restart: true", "m1: clients was "),
+            ("'3.5'", "'3.4'", "etcd.version changed from \"3.5\" to \"3.4\""),
+            ("newest", "revision:7", "backup.at changed from \"newest\" to \"revision:7\""),
+            ("s3://b/", "s3://c/", "backup.repo changed from \"s3://b/etcd\" to \"s3://c/etcd\""),
+            (
+                "user: root",
+                "state-dir: /opt",
+                "m1: ssh.state-dir changed from \"/var/lib/lifeboat\"",
+            ),
+            ("host: h1", "host: h9", "m1: host changed from \"h1\" to \"h9\""),
+            ("http://h1:2380", "http://h1:2381", "m1: member changed from "),
+            ("name: m2", "name: m9", "m2 was removed\nm9 was added"),
+            ("kube-apiserver", "kubelet, restart: true", "m1: clients changed from "),
         ] {
             let changed = changed(from, to);
             assert!(changed.starts_with(told), "{told} not in\n{changed}");
@@ -168,7 +176,10 @@ hosts:
         assert_eq!(plan.clone().with_current_spec(spec.clone()).unwrap().spec, spec);
         spec.etcd.data_dir = Some("/data".into());
         let refused = plan.clone().with_current_spec(spec).unwrap_err().to_string();
-        let told = format!("has changed since run {} began:\n  m1: etcd.data-dir was ", plan.run);
+        let told = format!(
+            "has changed since run {} started:\n  m1: etcd.data-dir changed from ",
+            plan.run
+        );
         assert!(refused.contains(&told), "{refused}");
     }
 

@@ -315,7 +315,7 @@ impl RemoteHost {
                 Err(HostError::Failed { label, status, code: Some(code), stderr })
             }
             (None, signal) => {
-                let status = format!("ended by signal {}", signal.unwrap_or_default());
+                let status = format!("killed by signal {}", signal.unwrap_or_default());
                 Err(HostError::Failed { label, status, code: None, stderr })
             }
         }
@@ -493,7 +493,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
             |stderr: &str| remote.check_status(ExitStatus::from_raw(1 << 8), stderr.as_bytes());
         for stderr in ["sudo: a password is required", "sh: 1: exec: sudo: not found"] {
             let error = failed(stderr).unwrap_err();
-            assert!(error.to_string().starts_with("m1: admin@h is not root there"), "{error}");
+            assert!(error.to_string().starts_with("m1: admin@h is not root and"), "{error}");
             assert!(error.to_string().ends_with(stderr) && !error.is_temporary(), "{error}");
             assert!(format!("{:?}", error.advice()).contains("`ssh.user: root`"), "{error:?}");
         }
@@ -518,7 +518,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
         let host = &ClusterSpec::parse(spec).unwrap().resolve_hosts()[0];
         let remote = SshConnections::new().unwrap().remote_host(0, host);
         let error = remote.check_status(ExitStatus::from_raw(9), b"").unwrap_err();
-        assert_eq!(error.to_string(), "m1: it failed (ended by signal 9)");
+        assert_eq!(error.to_string(), "m1: command failed (killed by signal 9)");
     }
 
     #[test]

@@ -120,14 +120,14 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
     let members = || builders.iter().filter(|builder| builder.host.member.is_some());
     let lock = builders.iter().map(StepBuilder::claim_host);
     let mut steps =
-        vec![new_step(CLAIM_STEP, "Claim the hosts for this run", StepKind::Script, lock)];
+        vec![new_step(CLAIM_STEP, "Lock the hosts for this run", StepKind::Script, lock)];
     for builder in builders.iter().filter(|builder| plan.is_rescue_source(builder.host)) {
         steps.extend(builder.rescue_steps());
     }
     steps.extend([
         new_step(
             SEND,
-            "Put the new data directory beside the old one",
+            "Stage the new data next to the old data",
             if plan.pull.is_some() { StepKind::Script } else { StepKind::Send },
             members().map(|builder| match &plan.pull {
                 Some(pull) => builder.fetch_and_restore(pull),
@@ -136,7 +136,7 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
         ),
         new_step(
             "stop-clients",
-            "Stop what uses etcd",
+            "Stop the etcd clients",
             StepKind::Script,
             builders
                 .iter()
@@ -151,13 +151,13 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
         ),
         new_step(
             "set-aside",
-            "Set the old data aside",
+            "Move the old data aside",
             StepKind::Script,
             builders.iter().map(StepBuilder::set_aside),
         ),
         new_step(
             "swap-in",
-            "Put the new data in place",
+            "Move the new data into place",
             StepKind::Script,
             members().map(StepBuilder::swap_in),
         ),
@@ -169,7 +169,7 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
         ),
         new_step(
             "verify",
-            "Wait for the cluster, and compare it with the backup",
+            "Wait for the cluster and verify it against the backup",
             StepKind::Verify,
             members().map(StepBuilder::verify_by_hand),
         ),

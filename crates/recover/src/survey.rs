@@ -111,7 +111,7 @@ impl ClusterSurvey {
             run.refuse_if_elsewhere().await?;
             run.release_hosts(outcome).await?;
             fleet.report_remark(format!(
-                "run {} has ended, and held hosts still: they are free now",
+                "run {} had ended without unlocking its hosts; they are now unlocked",
                 plan.run
             ));
             let held = self.facts.values_mut().filter(|facts| is_held(facts));

@@ -63,10 +63,11 @@ impl AdoptArgs {
             return Err(Failure::new(
                 Exit::Failed,
                 format!(
-                    "no run holds {}, and none has finished there without being committed",
+                    "no active or uncommitted run was found on {}",
                     absent.describe_others("these hosts")
                 ),
-                "there is nothing to take over, unless its ssh.state-dir was another; `ls -d DATA-DIR.lifeboat-* DATA-DIR/*.lifeboat-*` on a host tells which runs there were",
+                "if the run used a different ssh.state-dir, set that in the cluster file; to \
+                 list past runs on a host: `ls -d DATA-DIR.lifeboat-* DATA-DIR/*.lifeboat-*`",
             ));
         }
         let Some(wanted) = &self.run else {
@@ -75,9 +76,12 @@ impl AdoptArgs {
                 match open_own_run(context, &runs, &spec, run, &interrupt) {
                     Ok(Some((plan, journal))) => {
                         let follow_up = next.follow_up(&plan, journal.run_state()?);
-                        stderr_line!("help: run {run} is of this machine: {follow_up}");
+                        stderr_line!("help: run {run} belongs to this machine: {follow_up}");
                     }
-                    _ => stderr_line!("help: only if that machine is gone: {}", next.adopt(run)),
+                    _ => stderr_line!(
+                        "help: only if that machine is permanently unavailable: {}",
+                        next.adopt(run)
+                    ),
                 }
             }
             return Ok(());
@@ -85,9 +89,9 @@ impl AdoptArgs {
         if let Some((plan, journal)) = open_own_run(context, &runs, &spec, wanted, &interrupt)? {
             return Err(Failure::new(
                 Exit::Refused,
-                format!("run {wanted} is of this machine already"),
+                format!("run {wanted} already belongs to this machine"),
                 format!(
-                    "{}; `{}` shows where it is",
+                    "{}; `{}` shows its progress",
                     next.follow_up(&plan, journal.run_state()?),
                     next.status(wanted)
                 ),
@@ -97,21 +101,25 @@ impl AdoptArgs {
             return Err(Failure::new(
                 Exit::Refused,
                 format!(
-                    "{} know no run {wanted} that could be taken over, but:\n{}",
+                    "run {wanted} was not found on {}; these runs can be adopted:\n{}",
                     absent.describe_others("the hosts"),
                     list.trim_end()
                 ),
-                "name one of these, if its machine is gone",
+                "specify one of these runs, if its machine is permanently unavailable",
             ));
         }
         stderr_text!("{list}");
         lock.name_run(wanted);
         let plan = self.load_stored_plan(context, spec, wanted, &absent, &interrupt)?;
         let state = take_over(context, &runs, &plan, &absent, &interrupt)?;
-        output::print_result(&format!("{}: run {wanted} goes on from here\n", plan.spec.cluster))?;
+        output::print_result(&format!(
+            "{}: this machine has adopted run {wanted}\n",
+            plan.spec.cluster
+        ))?;
         if !absent.0.is_empty() {
             stderr_line!(
-                "warning: what was done on {} is not known, and is found out by the next command, which must reach all hosts: `--patience 10m` waits for one that boots",
+                "warning: the run's progress on {} is not known; the next command checks it and \
+                 must reach all hosts (`--patience 10m` waits for a host that is booting)",
                 absent.0.join(", ")
             );
         }
@@ -156,14 +164,17 @@ impl AdoptArgs {
             let hosts = absent.describe_others("the hosts");
             Failure::new(
                 Exit::Failed,
-                format!("none of {hosts} keeps a plan of run {wanted}"),
-                "docs/recover/resume-and-roll-back.md says how to put a host right by hand",
+                format!("the plan of run {wanted} was not found on {hosts}"),
+                "to restore a host manually, see docs/recover/resume-and-roll-back.md",
             )
         })?;
         if plan.spec.cluster != spec.cluster {
             return Err(Failure::new(
                 Exit::Refused,
-                format!("run {wanted} is of cluster {}, not {}", plan.spec.cluster, spec.cluster),
+                format!(
+                    "run {wanted} belongs to cluster {}, not {}",
+                    plan.spec.cluster, spec.cluster
+                ),
                 format!("correct `cluster` in {}", self.cluster.spec.display()),
             ));
         }
@@ -171,7 +182,7 @@ impl AdoptArgs {
         let next = NextCommands::for_cluster(&self.cluster);
         update_spec(plan, spec, &next).map_err(|refused| Failure {
             help: Some(format!(
-                "adopt it with the file as it was: it lies on the hosts, below `spec:` in {copy}; nothing was done now"
+                "nothing was changed; adopt the run with the original cluster file, which is stored on the hosts under `spec:` in {copy}"
             )),
             ..refused
         })
@@ -222,7 +233,7 @@ impl AbsentHosts {
     fn describe_others(&self, all: &str) -> String {
         match self.0.is_empty() {
             true => all.to_owned(),
-            false => format!("{all} that answer (all but {})", self.0.join(", ")),
+            false => format!("{all} that responded (all except {})", self.0.join(", ")),
         }
     }
 }

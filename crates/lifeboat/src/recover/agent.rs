@@ -19,8 +19,8 @@ impl AgentArgs {
         let question: AgentQuestion = serde_json::from_str(&text).map_err(|error| {
             Failure::new(
                 Exit::Usage,
-                format!("that is no question: {error}"),
-                "this command is for `recover` itself",
+                format!("invalid agent request: {error}"),
+                "this is an internal command of `lifeboat recover`",
             )
         })?;
         let answer = context.block_on(async { Ok(question.answer().await) })?;

@@ -76,7 +76,7 @@ impl ClusterArgs {
             Some(Err(error)) => Err(Failure::new(
                 Exit::Usage,
                 format!("{}: backup.at: {error}", self.spec.display()),
-                "correct it",
+                "correct backup.at in the cluster file",
             )),
             _ => Ok(spec),
         }
@@ -93,8 +93,8 @@ impl RunsArgs {
         let folder = named.or_else(usual).or_else(home).ok_or_else(|| {
             Failure::new(
                 Exit::Usage,
-                "there is no folder for plans and journals",
-                "give --state-dir",
+                "cannot determine the state directory for plans and journals",
+                "pass --state-dir",
             )
         })?;
         Ok(RunStore::new(&folder))
@@ -112,7 +112,7 @@ impl ProgramArgs {
             Failure::new(
                 Exit::Failed,
                 format!("cannot read {}: {error}", path.display()),
-                "give --agent",
+                "pass --agent with the path of a lifeboat binary for the hosts",
             )
         })?;
         Ok((path, AgentProgram { version: env!("CARGO_PKG_VERSION").to_owned(), sha256 }))

@@ -40,7 +40,10 @@ use std::{
 mod request;
 
 /// The ways to name a backup.
-const WAYS: &str = "give --backup FILE or --backup REPO (a folder, or a URL such as s3://backups/etcd); or write it into the cluster's file, as `backup: {repo: REPO}` or `backup: {file: FILE}`; --repo, LIFEBOAT_REPO and --config name a repository too";
+const WAYS: &str = "pass --backup FILE or --backup REPO (a directory, or a URL such as \
+                    s3://backups/etcd), or set `backup: {repo: REPO}` or `backup: {file: FILE}` \
+                    in the cluster file; --repo, LIFEBOAT_REPO and --config also select a \
+                    repository";
 /// The variables with the credentials of a store. Those that name files of this machine are useless on the hosts.
 const STORE_VARIABLES: [&str; 12] = [
     "AWS_ACCESS_KEY_ID",
@@ -152,11 +155,8 @@ impl BackupArgs {
                 None | Some(RestorePoint::Latest) => self.open_file(&file),
                 Some(at) => Err(Failure::new(
                     Exit::Usage,
-                    format!(
-                        "--at {at} is a point of a repository, but {} is a file",
-                        file.display()
-                    ),
-                    "name a repository with --backup, or leave --at out",
+                    format!("--at {at} requires a repository, but {} is a file", file.display()),
+                    "pass a repository to --backup, or omit --at",
                 )),
             },
             BackupLocation::Repo(repo) => self.open_repository(context, spec, Some(&repo)),
@@ -164,7 +164,7 @@ impl BackupArgs {
                 self.open_repository(context, spec, None).map_err(|failure| {
                     match self.repository.is_given() {
                         true => failure,
-                        false => Failure::new(Exit::Usage, "no backup is named", WAYS),
+                        false => Failure::new(Exit::Usage, "no backup was specified", WAYS),
                     }
                 })
             }
@@ -217,7 +217,7 @@ impl BackupArgs {
         match (self.find_backup(context, spec), self.rescue.is_requested()) {
             (Ok(source), _) => Ok(Some(source)),
             (Err(failure), true) => {
-                stderr_line!("there is no backup to compare with: {}", failure.error);
+                stderr_line!("no backup to compare with: {}", failure.error);
                 Ok(None)
             }
             (Err(failure), false) => Err(offer_member_data(failure)),
@@ -305,8 +305,11 @@ impl BackupArgs {
         let SourceData::Point(point) = &source.data else {
             return Err(Failure::new(
                 Exit::Usage,
-                format!("{} is a file: it does not say who its members were", source.chosen.from),
-                "name the hosts with --discover, or a repository with --backup",
+                format!(
+                    "{} is a file, and --from-backup reads the member list from a repository",
+                    source.chosen.from
+                ),
+                "list the hosts with --discover, or pass a repository to --backup",
             ));
         };
         let manifest = &point.chosen.backup.manifest;
@@ -366,8 +369,8 @@ impl BackupArgs {
             Some(repo) => Ok(Some(PullSettings { repo, env_file, variables, identity })),
             None => Err(Failure::new(
                 Exit::Usage,
-                "--pull needs a repository that hosts can reach",
-                "name it by its URL: --backup s3://BUCKET/PREFIX",
+                "--pull requires a repository that the hosts can reach",
+                "specify the repository by URL: --backup s3://BUCKET/PREFIX",
             )),
         }
     }
@@ -399,15 +402,15 @@ impl BackupArgs {
     fn open_file(&self, file: &Path) -> Result<BackupSource, Failure> {
         let absolute = std::path::absolute(file)?;
         let found = std::fs::metadata(&absolute).map_err(|error| {
-            let help = "give a snapshot file, or a repository, with --backup";
+            let help = "pass a snapshot file or a repository to --backup";
             Failure::new(Exit::Failed, format!("cannot read {}: {error}", file.display()), help)
         })?;
         if !found.is_file() {
-            let what = if found.is_dir() { "is a folder" } else { "is no file" };
+            let what = if found.is_dir() { "is a directory" } else { "is a special file" };
             return Err(Failure::new(
                 Exit::Failed,
                 format!("{} {what}, not a snapshot", file.display()),
-                "a folder with backups is a repository: name it with --backup, or as `backup.repo` in the cluster's file",
+                "if the directory is a repository, pass it to --backup or set `backup.repo` in the cluster file",
             ));
         }
         let modified = found.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
@@ -452,8 +455,8 @@ impl BackupArgs {
                 Err(RepositoryError::NotARepository { url }) => {
                     return Err(Failure::new(
                         Exit::Failed,
-                        format!("{url} holds no backup: it is no repository, as it has no lifeboat.json"),
-                        "give a snapshot file, or the folder or URL that backups were made to, with --backup",
+                        format!("{url} is not a repository: lifeboat.json was not found"),
+                        "pass a snapshot file, or the directory or URL of a repository, to --backup",
                     ));
                 }
                 opened => opened?,
@@ -482,7 +485,7 @@ impl BackupArgs {
                 Failure::new(
                     Exit::Usage,
                     format!("--bump-revision: {text:?} is neither a number nor `auto`"),
-                    "give a number; 0 leaves the revision as it is",
+                    "pass a number; 0 keeps the revision unchanged",
                 )
             }),
         }
@@ -541,8 +544,11 @@ impl BackupArgs {
         }
         Err(Failure::new(
             Exit::Refused,
-            format!("run {} was begun with {}, not {from}", plan.run, plan.backup.from),
-            format!("to begin with that, take the run back first: {}", next.rollback(&plan.run)),
+            format!("run {} was started with {}, not {from}", plan.run, plan.backup.from),
+            format!(
+                "to use a different backup, roll the run back first: {}",
+                next.rollback(&plan.run)
+            ),
         ))
     }
 
@@ -590,7 +596,7 @@ fn parse_point(text: &str) -> Result<RestorePoint, Failure> {
         Failure::new(
             Exit::Usage,
             error.to_string(),
-            "correct `at` in the cluster's file, or give --at",
+            "correct backup.at in the cluster file, or pass --at",
         )
     })
 }

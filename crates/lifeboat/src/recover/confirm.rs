@@ -30,18 +30,18 @@ pub(super) fn confirm_by_name(
         Failure::new(
             Exit::Refused,
             why,
-            "type the cluster's name, or give --yes; nothing was stopped",
+            "type the cluster name at the prompt, or pass --yes; nothing was stopped",
         )
     };
     if !io::stdin().is_terminal() {
-        return Err(refused("there is no terminal to confirm it on"));
+        return Err(refused("cannot prompt for confirmation: standard input is not a terminal"));
     }
     crate::stderr::clear_live_table();
-    stderr_text!("\nTo {what}, type the cluster's name ({}): ", plan.spec.cluster);
+    stderr_text!("\nTo {what}, type the cluster name ({}): ", plan.spec.cluster);
     let typed = read_typed_line(interrupt)?;
     match typed.trim() == plan.spec.cluster {
         true => Ok(()),
-        false => Err(refused("that is not the cluster's name")),
+        false => Err(refused("the input does not match the cluster name")),
     }
 }
 
@@ -91,7 +91,7 @@ fn read_typed_line(interrupt: &Interrupt) -> Result<String, Failure> {
 fn stopped_before_begin() -> Failure {
     Failure::new(
         Exit::Interrupted,
-        "stopped; nothing was changed",
+        "interrupted; nothing was changed",
         "run the same command again when you are ready",
     )
 }

@@ -80,11 +80,11 @@ impl DiscoverArgs {
         }
         let found = self.discover_cluster(context, backup)?;
         if let Some(refusal) = found.findings.iter().find(|finding| finding.is_refusal()) {
-            let help = "bring this cluster back in its own way";
+            let help = "use the platform's own restore procedure";
             return Err(Failure::new(Exit::Refused, refusal.to_string(), help));
         }
         write_new_file(file, &found.to_yaml())?;
-        stderr_line!("{} was made, with {} hosts", file.display(), found.spec.hosts.len());
+        stderr_line!("created {} (hosts: {})", file.display(), found.spec.hosts.len());
         print_findings(file, &found)
     }
 
@@ -101,7 +101,7 @@ impl DiscoverArgs {
             options: self.ssh_options.clone(),
             ..SshSettings::default()
         };
-        stderr_line!("visiting {} hosts", hosts.len());
+        stderr_line!("inspecting hosts: {}", hosts.len());
         let hosts = context.block_on(async { Ok(visit_hosts(&ssh, &hosts).await?) })?;
         let cluster = self.cluster.clone();
         Ok(describe_cluster(&DiscoverySources {
@@ -123,8 +123,8 @@ impl DiscoverArgs {
             let backup = backup.ok_or_else(|| {
                 Failure::new(
                     Exit::Usage,
-                    "this command takes no backup",
-                    "let the members be found with --discover or --from-endpoint",
+                    "this command does not use a backup",
+                    "find the members with --discover or --from-endpoint",
                 )
             })?;
             return backup.read_members(context, cluster).map(Some);
@@ -170,7 +170,7 @@ fn write_new_file(file: &Path, yaml: &str) -> Result<(), Failure> {
         Err(error) => Err(Failure::new(
             Exit::Failed,
             format!("cannot write {}: {error}", file.display()),
-            "give another name for the file",
+            "specify a different path for the cluster file",
         )),
     }
 }
@@ -178,8 +178,8 @@ fn write_new_file(file: &Path, yaml: &str) -> Result<(), Failure> {
 fn refuse_existing_file(file: &Path) -> Failure {
     Failure::new(
         Exit::Refused,
-        format!("{} is there already", file.display()),
-        "give another name, or plan with the file as it is: without --discover, --from-endpoint and --from-backup",
+        format!("{} already exists", file.display()),
+        "specify a different path, or omit --discover, --from-endpoint and --from-backup to use the existing file",
     )
 }
 
@@ -195,7 +195,7 @@ fn print_findings(file: &Path, found: &Discovery) -> Result<(), Failure> {
     let file = file.display();
     Err(Failure::new(
         Exit::Failed,
-        format!("{file} leaves {open} things to decide; they are comments in it"),
+        format!("{file} needs editing (unresolved items: {open}); see the comments in the file"),
         format!("correct the file, then run `lifeboat recover plan {file}`"),
     ))
 }

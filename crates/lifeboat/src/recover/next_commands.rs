@@ -65,27 +65,27 @@ impl NextCommands {
 
     /// What can follow on a run, by how far it has come.
     pub(super) fn follow_up(&self, plan: &RecoveryPlan, state: RunState) -> String {
-        let rollback = format!("`{}` takes it back", self.rollback(&plan.run));
+        let rollback = format!("`{}` rolls it back", self.rollback(&plan.run));
         match state {
             RunState::Finished => {
-                format!("`{}` makes it final; {rollback}", self.commit(&plan.run))
+                format!("`{}` commits it; {rollback}", self.commit(&plan.run))
             }
-            RunState::RollingBack => format!("it was being taken back: {rollback}"),
-            _ => format!("`{}` finishes it; {rollback}", self.resume(plan)),
+            RunState::RollingBack => format!("its rollback is incomplete: {rollback}"),
+            _ => format!("`{}` resumes it; {rollback}", self.resume(plan)),
         }
     }
 
     /// What to do after a run was interrupted.
     pub(super) fn after_stop(&self, plan: &RecoveryPlan) -> String {
-        format!("the same command goes on; `{}` takes it back", self.rollback(&plan.run))
+        format!("run the same command to resume; `{}` rolls the run back", self.rollback(&plan.run))
     }
 
     /// Refuses another command until the rollback is complete.
     pub(super) fn refuse_during_rollback(&self, plan: &RecoveryPlan) -> Failure {
         Failure::new(
             Exit::Refused,
-            format!("run {} is being taken back", plan.run),
-            format!("finish that: {}", self.rollback(&plan.run)),
+            format!("run {} is being rolled back", plan.run),
+            format!("finish the rollback: {}", self.rollback(&plan.run)),
         )
     }
 
@@ -93,13 +93,13 @@ impl NextCommands {
     pub(super) fn refuse_unfinished_run(&self, plan: &RecoveryPlan) -> Failure {
         let what = match &plan.replace {
             Some(replace) => format!("replaces {}", replace.member),
-            None => "brings the whole cluster back".to_owned(),
+            None => "recovers the whole cluster".to_owned(),
         };
         Failure::new(
             Exit::Refused,
-            format!("run {} is not finished, which {what}", plan.run),
+            format!("run {}, which {what}, is unfinished", plan.run),
             format!(
-                "finish it with `{}`, or take it back with `{}`",
+                "resume it with `{}`, or roll it back with `{}`",
                 self.resume(plan),
                 self.rollback(&plan.run)
             ),
@@ -114,7 +114,7 @@ impl NextCommands {
             return failure;
         };
         let help = format!(
-            "nothing was changed; finish it there, or take it back to this machine: {}",
+            "nothing was changed; finish the run on that machine, or adopt it again on this one: {}",
             self.adopt(run)
         );
         Failure { help: Some(help), ..failure }
@@ -128,25 +128,29 @@ impl NextCommands {
             || held.claim.replaced_member().map_or_else(|| self.run(), |name| self.replace(name));
         let what = match here {
             None => format!(
-                "finish it where it was begun, by the same command, or take it back there, by `lifeboat recover rollback {run}`; if that machine is gone, take it over: `{}`",
+                "on the machine where it was started, resume it with the same command or roll \
+                 it back with `lifeboat recover rollback {run}`; if that machine is \
+                 unavailable, adopt the run: `{}`",
                 self.adopt(run)
             ),
             Some(RunState::Unfinished) => format!(
-                "it was begun here, and is not finished: `{}` finishes it, `{rollback}` takes it back",
+                "it was started on this machine and is unfinished: `{}` resumes it, `{rollback}` rolls it back",
                 resume()
             ),
             Some(RunState::RollingBack) => {
-                format!("it is being taken back here: `{rollback}` goes on")
+                format!(
+                    "its rollback on this machine is incomplete: `{rollback}` resumes the rollback"
+                )
             }
             Some(RunState::RolledBack) => format!(
-                "it was taken back here while this host could not be reached: `{rollback}` lets it go"
+                "it was rolled back from this machine while the host was unreachable: `{rollback}` unlocks the host"
             ),
             Some(RunState::Finished | RunState::Committed) => format!(
-                "it has ended here, and was cut off before it let go: `{}` does that first",
+                "it finished on this machine but was interrupted before it unlocked the hosts: `{}` unlocks them first",
                 self.run()
             ),
         };
-        format!("{}: held by the run {}: {what}", held.hosts.join(", "), held.claim)
+        format!("{}: locked by run {}: {what}", held.hosts.join(", "), held.claim)
     }
 }
 
@@ -173,7 +177,7 @@ mod tests {
         let rollback = "`lifeboat recover rollback r1 --state-dir /s`";
         let says = |held: &HeldHosts, here, parts: &[&str]| {
             let text = next().describe_held_hosts(held, here);
-            assert!(text.starts_with("m1, m2: held by the run r1 of cluster prod, "), "{text}");
+            assert!(text.starts_with("m1, m2: locked by run r1 of cluster prod, "), "{text}");
             for part in parts {
                 assert!(text.contains(part), "{part} not in {text}");
             }
@@ -181,7 +185,7 @@ mod tests {
         says(
             &whole,
             None,
-            &["where it was begun", "`lifeboat recover adopt my.yaml r1 --state-dir /s`"],
+            &["where it was started", "`lifeboat recover adopt my.yaml r1 --state-dir /s`"],
         );
         says(
             &whole,

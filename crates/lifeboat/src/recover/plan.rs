@@ -76,8 +76,8 @@ impl PlanArgs {
         if self.as_shell && chosen.rescue.is_some() {
             return Err(Failure::new(
                 Exit::Usage,
-                "a script without lifeboat cannot read a member's write-ahead log",
-                "make a snapshot with `lifeboat snapshot save FILE --data-dir DIR` on the stopped member's host, and give that as --backup",
+                "--as-shell cannot be used with --from-member: reading a member's WAL requires lifeboat",
+                "run `lifeboat snapshot save FILE --data-dir DIR` on the stopped member's host, then pass that file to --backup",
             ));
         }
         let healthy = healthy_members(&survey.answers).join(", ");
@@ -86,7 +86,8 @@ impl PlanArgs {
         output::print_result(&render(&plan, Timestamp::now()))?;
         if !healthy.is_empty() {
             stderr_line!(
-                "warning: the cluster is healthy: {healthy} can write to it; `lifeboat recover run` refuses that unless --even-though-healthy"
+                "warning: the cluster is healthy: {healthy} can accept writes; `lifeboat \
+                 recover run` refuses to replace it without --even-though-healthy"
             );
         }
         check_plan(&plan, &self.cluster)

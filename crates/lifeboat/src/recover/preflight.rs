@@ -23,7 +23,7 @@ pub(super) fn check_plan(plan: &RecoveryPlan, cluster: &ClusterArgs) -> Result<(
     let lines: String = problems.iter().map(|problem| format!("\n  {problem}")).collect();
     Err(Failure::new(
         Exit::Refused,
-        format!("the hosts are not ready; nothing was stopped:{lines}"),
-        "put right what is listed, then run the same command again",
+        format!("preflight checks failed; nothing was stopped:{lines}"),
+        "fix the listed problems, then run the same command again",
     ))
 }

@@ -77,10 +77,10 @@ impl ViewState {
             RunEvent::Step { number, of, title } => info_line!("[{number}/{of}] {title}"),
             RunEvent::Remark { text } => stderr_line!("{text}"),
             RunEvent::CatchingUp { label, index, of } => {
-                info_line!("  {label}: has entry {index} of {of}");
+                info_line!("  {label}: at Raft index {index} of {of}");
             }
             RunEvent::Done { label, already: false } => info_line!("  {label}: done"),
-            RunEvent::Done { label, already: true } => info_line!("  {label}: was done before"),
+            RunEvent::Done { label, already: true } => info_line!("  {label}: already done"),
             RunEvent::Waiting { label, why } => stderr_line!("  {label}: {why}"),
             RunEvent::Again { label, why, left } => {
                 stderr_line!(
@@ -91,7 +91,7 @@ impl ViewState {
             }
             RunEvent::Failed { label } => stderr_line!("  {label}: FAILED"),
             RunEvent::LeftAlone { label, why } => {
-                stderr_line!("  {label}: left alone: {}", without_label(&label, &why));
+                stderr_line!("  {label}: skipped: {}", without_label(&label, &why));
             }
             RunEvent::Sent { label, bytes, of } => {
                 let part = bytes.saturating_mul(4) / of.max(1);
@@ -126,9 +126,9 @@ fn without_label<'w>(label: &str, why: &'w str) -> &'w str {
 /// Says for how long a host is tried again.
 fn describe_retry(left: Option<Duration>) -> String {
     match left {
-        None => "trying again".to_owned(),
+        None => "retrying".to_owned(),
         // The next retry may be the last one.
-        Some(left) => format!("trying again for up to {} s (--patience)", left.as_secs().max(1)),
+        Some(left) => format!("retrying for up to {} s (--patience)", left.as_secs().max(1)),
     }
 }
 
@@ -168,11 +168,11 @@ impl HostTable {
             }),
             RunEvent::Remark { text } => stderr_line!("{text}"),
             RunEvent::CatchingUp { label, index, of } => self.update_host(label, |bar| {
-                bar.set_message(format!("has entry {index} of {of}"));
+                bar.set_message(format!("at Raft index {index} of {of}"));
             }),
             RunEvent::Done { label, already } => self.update_host(label, |bar| {
                 bar.disable_steady_tick();
-                bar.set_message(if *already { "was done before" } else { "done" });
+                bar.set_message(if *already { "already done" } else { "done" });
             }),
             RunEvent::Waiting { label, why } => {
                 self.update_host(label, |bar| bar.set_message(why.clone()));
@@ -190,7 +190,7 @@ impl HostTable {
             }),
             RunEvent::LeftAlone { label, why } => self.update_host(label, |bar| {
                 bar.disable_steady_tick();
-                bar.set_message(format!("left alone: {}", without_label(label, why)));
+                bar.set_message(format!("skipped: {}", without_label(label, why)));
             }),
             _ => {}
         }
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_line_names_its_host_once() {
-        assert_eq!(without_label("m3", "m3: no answer for 60 s"), "no answer for 60 s");
+        assert_eq!(without_label("m3", "m3: no response for 60 s"), "no response for 60 s");
         assert_eq!(without_label("m3", "m31: no answer"), "m31: no answer");
     }
 }

@@ -94,7 +94,7 @@ impl ReplaceArgs {
                 }
                 stderr_text!("{}", render_summary(&plan, Timestamp::now()));
                 check_plan(&plan, &self.cluster)?;
-                confirm_by_name(&plan, "begin", self.yes, &interrupt)?;
+                confirm_by_name(&plan, "continue", self.yes, &interrupt)?;
                 let journal = runs.begin_run(&plan)?;
                 (plan, journal)
             }
@@ -105,7 +105,7 @@ impl ReplaceArgs {
         lock.name_run(&plan.run);
         let executed = self.execute_run(context, &plan, &journal, &interrupt);
         executed.map_err(|failure| explain_broken_run(context, failure, &plan, &journal, &next))?;
-        stderr_line!("{} is back after {:.1} s", self.member, begun.elapsed().as_secs_f64());
+        stderr_line!("replaced {} in {:.1} s", self.member, begun.elapsed().as_secs_f64());
         Ok(())
     }
 
@@ -156,7 +156,7 @@ impl ReplaceArgs {
         let Some(planned) = plan.replace.clone().filter(|known| known.member == self.member) else {
             return Err(next.refuse_unfinished_run(&plan));
         };
-        stderr_line!("going on with run {}, begun {:.0}", plan.run, plan.made);
+        stderr_line!("resuming run {}, started {:.0}", plan.run, plan.made);
         let mut plan = update_spec(plan, spec, &next)?;
         // The run may have ended on another machine, so the hosts are asked before the operator is.
         let patience = self.patience.duration();
@@ -185,14 +185,14 @@ impl ReplaceArgs {
         if !current.has_same_members(&planned) {
             return Err(Failure::new(
                 Exit::Refused,
-                format!("the cluster's members have changed since run {} began", plan.run),
-                format!("begin again, after `{}`", next.rollback(&plan.run)),
+                format!("the cluster membership has changed since run {} started", plan.run),
+                format!("run `{}`, then start again", next.rollback(&plan.run)),
             ));
         }
         plan.replace = Some(current);
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         if !self.dry_run {
-            confirm_by_name(&plan, "begin", self.yes, interrupt)?;
+            confirm_by_name(&plan, "continue", self.yes, interrupt)?;
         }
         Ok(plan)
     }
@@ -234,19 +234,19 @@ fn print_report(
         answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default(),
     );
     let mut text = format!(
-        "{}: {members} members healthy, none a learner, revision {revision}, HashKV {hash} on all\n",
+        "{}: {members} members healthy, no learners, revision {revision}, HashKV {hash} on all members\n",
         plan.spec.cluster
     );
     text += &list_old_data(plan);
     output::print_result(&text)?;
     for name in replacement.lost_too.keys() {
-        stderr_line!("warning: {name} is lost as well: `{}` replaces it", next.replace(name));
+        stderr_line!("warning: {name} is also lost: `{}` replaces it", next.replace(name));
     }
     if replacement.stays_learner_on_disk() {
         stderr_line!("warning: {}", recover::LEARNER_ON_DISK);
     }
     stderr_line!(
-        "help: `{}` makes it final; `{}` removes the new member again",
+        "help: `{}` commits the run; `{}` removes the new member",
         next.commit(&plan.run),
         next.rollback(&plan.run)
     );

@@ -49,8 +49,11 @@ impl RescueArgs {
             true => Ok(()),
             false => Err(Failure::new(
                 Exit::Usage,
-                format!("--from-member: the cluster's file has no {member}"),
-                format!("it has {}; `newest` takes the most recent data", known.join(", ")),
+                format!("--from-member: {member} is not in the cluster file"),
+                format!(
+                    "specify one of {}, or `newest` for the most recent data",
+                    known.join(", ")
+                ),
             )),
         }
     }
@@ -100,10 +103,10 @@ impl RescueArgs {
         Err(Failure::new(
             Exit::Refused,
             format!(
-                "run {} was begun with {}, not {wanted}'s data{difference}",
+                "run {} was started with {}, not {wanted}'s data{difference}",
                 plan.run, plan.backup.from
             ),
-            format!("to begin with these, take the run back first: {}", next.rollback(&plan.run)),
+            format!("to use that data, roll the run back first: {}", next.rollback(&plan.run)),
         ))
     }
 }
@@ -113,38 +116,33 @@ fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
     let (exit, help) = match &error {
         MemberDataError::ClusterHealthy { .. } => (
             Exit::Refused,
-            "there is nothing to rescue; take a backup with `lifeboat backup` if you need one"
-                .to_owned(),
+            "no recovery is needed; to take a backup, run `lifeboat backup`".to_owned(),
         ),
         MemberDataError::NoneLeft { most_recent, .. } => (
             Exit::Failed,
-            format!("the most recent data are {most_recent}'s: --from-member {most_recent}"),
+            format!("{most_recent} has the most recent data: --from-member {most_recent}"),
         ),
         MemberDataError::Unusable { remedy, database_alone, most_recent, .. } => {
             let mut help = remedy.clone().unwrap_or_default();
             if *database_alone {
-                help += ", or take the database without the newest writes: --db-only";
+                help += ", or use the database without the latest writes: --db-only";
             }
             if let Some(other) = most_recent {
-                help += &format!("; {other} has data too: --from-member {other}");
+                help += &format!("; {other} also has data: --from-member {other}");
             }
             if has_backup {
-                help += "; from the backup: leave out --from-member";
+                help += "; to restore the backup, omit --from-member";
             }
             (Exit::Failed, help)
         }
-        _ => (
-            Exit::Failed,
-            "bring the cluster back from a backup: leave out --from-member".to_owned(),
-        ),
+        _ => (Exit::Failed, "to recover the cluster from a backup, omit --from-member".to_owned()),
     };
     Failure { exit, error: error.into(), help: Some(help) }
 }
 
 /// Suggests the data of a member if there is no backup.
 pub(super) fn offer_member_data(failure: Failure) -> Failure {
-    let offer =
-        "without a backup: if a member's data directory is left, --from-member newest takes that";
+    let offer = "to recover from a surviving member's data directory without a backup, pass --from-member newest";
     let help = match failure.help {
         Some(help) => format!("{help}\nhelp: {offer}"),
         None => offer.to_owned(),
@@ -183,22 +181,24 @@ pub(super) fn fetch_member_data(
 fn explain_damaged_data(plan: &RecoveryPlan, error: RunError) -> Failure {
     let member = plan.rescue.as_ref().map(|rescue| rescue.member.as_str()).unwrap_or_default();
     let mut help = format!(
-        "{member}'s data cannot be taken; all is as it was before, and nothing else was touched"
+        "{member}'s data is unusable; the cluster is in its previous state, and nothing else was changed"
     );
     let others = plan.survivors.iter().filter(|other| other.label != member);
     let others: Vec<_> = others.cloned().collect();
     if let Some(other) = most_recent_data(&others) {
-        help += &format!("\nhelp: {0} has data too: --from-member {0}", other.label);
+        help += &format!("\nhelp: {0} also has data: --from-member {0}", other.label);
     }
     help += match &plan.other_backup {
-        Some(_) => "\nhelp: from the backup: the same command without --from-member",
-        None => "\nhelp: from a backup: the same command with --backup, and without --from-member",
+        Some(_) => "\nhelp: to restore the backup, run the same command without --from-member",
+        None => {
+            "\nhelp: to restore a backup, run the same command with --backup and without --from-member"
+        }
     };
     let failure = Failure::from(error);
     // Salvage yields only the latest state.
     let wants_latest = plan.rescue.as_ref().is_some_and(|rescue| rescue.at.is_none());
     if failure.exit == Exit::Damaged && wants_latest {
-        help += "\nhelp: what the damaged pages still hold, which is not exact: the same command with --salvage";
+        help += "\nhelp: to salvage data from the damaged pages (the result is not exact), run the same command with --salvage";
     }
     Failure { help: Some(help), ..failure }
 }

@@ -57,7 +57,7 @@ impl RollbackArgs {
         match journal.run_state()? {
             RunState::Committed => return Err(refuse_committed(&plan, &journal)?),
             RunState::RolledBack => {
-                stderr_line!("run {} was taken back before", plan.run);
+                stderr_line!("run {} was already rolled back", plan.run);
                 name_earlier_run(&runs, &plan, &next)?;
                 return release_replaced_host(context, &plan, &journal);
             }
@@ -65,7 +65,7 @@ impl RollbackArgs {
                 journal.drop_run()?;
                 name_earlier_run(&runs, &plan, &next)?;
                 return output::print_result(&format!(
-                    "{}: run {} had changed nothing yet, and is dropped; nothing was started or stopped\n",
+                    "{}: run {} had made no changes and was discarded; nothing was started or stopped\n",
                     plan.spec.cluster, plan.run
                 ));
             }
@@ -76,7 +76,7 @@ impl RollbackArgs {
         let checked =
             check_run_on_hosts(context, &plan, &journal, patience, &interrupt, async |_| Ok(()));
         if checked.as_ref().is_err_and(was_rolled_back_here) {
-            stderr_line!("run {} was taken back before", plan.run);
+            stderr_line!("run {} was already rolled back", plan.run);
             return name_earlier_run(&runs, &plan, &next);
         }
         checked.map_err(|failure| name_later_run(failure, &runs, &next))?;
@@ -84,7 +84,7 @@ impl RollbackArgs {
         stderr_text!("{}", describe_rollback_start(&plan, state));
         // Whoever continues a rollback has confirmed it before.
         if state != RunState::RollingBack {
-            confirm_by_name(&plan, "take it back", self.yes, &interrupt)?;
+            confirm_by_name(&plan, "roll back", self.yes, &interrupt)?;
         }
         let view = ProgressView::new(&plan.spec);
         let outcome = unless_interrupted(context, &interrupt, async {
@@ -94,7 +94,7 @@ impl RollbackArgs {
         let outcome = outcome.map_err(|failure| match journal.run_state() {
             // The old data are back, and only the question whether the old cluster serves was interrupted.
             Ok(RunState::RolledBack) => failure,
-            _ => explain_stop(failure, "the same command goes on".to_owned()),
+            _ => explain_stop(failure, "run the same command to resume".to_owned()),
         })?;
         view.clear();
         journal.remove_built_data();
@@ -126,9 +126,10 @@ fn name_earlier_run(
 fn refuse_committed(plan: &RecoveryPlan, journal: &Journal) -> Result<Failure, Failure> {
     let how = journal.describe_ending()?.unwrap_or_else(|| "was committed".to_owned());
     let help = match &plan.replace {
-        None => "the old data are where they were set aside; docs/recover/steps.md says how to put them back by hand".to_owned(),
+        None => "the old data is still on the hosts; to move it back manually, see docs/recover/steps.md".to_owned(),
         Some(replace) => format!(
-            "etcd never takes a member back that was removed, so its old data are of no use; `lifeboat recover replace` makes another {}",
+            "a removed member cannot rejoin an etcd cluster, so its old data is unusable; to \
+             replace {} again, run `lifeboat recover replace`",
             replace.member
         ),
     };
@@ -149,10 +150,7 @@ fn name_later_run(failure: Failure, runs: &RunStore, next: &NextCommands) -> Fai
     };
     let here = later.iter().find(|claim| runs.open_run(&claim.run).is_ok());
     let help = here.map(|claim| {
-        format!(
-            "nothing was changed. The later run is to be taken back first: {}",
-            next.rollback(&claim.run)
-        )
+        format!("nothing was changed; roll back the later run first: {}", next.rollback(&claim.run))
     });
     Failure { help: help.or(failure.help), ..failure }
 }
@@ -160,17 +158,17 @@ fn name_later_run(failure: Failure, runs: &RunStore, next: &NextCommands) -> Fai
 /// Says what is about to be rolled back.
 fn describe_rollback_start(plan: &RecoveryPlan, state: RunState) -> String {
     let what = match &plan.replace {
-        Some(replace) => format!("the replacement of {}", replace.member),
-        None => "the recovery of the whole cluster".to_owned(),
+        Some(replace) => format!("replacement of {}", replace.member),
+        None => "recovery of the whole cluster".to_owned(),
     };
     let lost = match (state, &plan.replace) {
         (RunState::Finished, None) => {
-            "; what was written since then is not in the old data: the new data are kept beside them"
+            "; the old data lacks all writes since the recovery, so the new data is kept next to it"
         }
         _ => "",
     };
     format!(
-        "{}: run {}, {what}, begun {:.0}, is taken back{lost}\n",
+        "{}: rollback of run {} ({what}, started {:.0}){lost}\n",
         plan.spec.cluster, plan.run, plan.made
     )
 }
@@ -211,7 +209,7 @@ impl CommitArgs {
             RunState::Finished => {}
             RunState::Committed => {
                 let how = journal.describe_ending()?;
-                let how = how.unwrap_or_else(|| "is final already".to_owned());
+                let how = how.unwrap_or_else(|| "is already committed".to_owned());
                 return output::print_result(&format!(
                     "{}: run {} {how}\n",
                     plan.spec.cluster, plan.run
@@ -219,11 +217,11 @@ impl CommitArgs {
             }
             RunState::RolledBack => {
                 let how = journal.describe_ending()?;
-                let how = how.unwrap_or_else(|| "was taken back".to_owned());
+                let how = how.unwrap_or_else(|| "was rolled back".to_owned());
                 let help = match runs.find_followed_run(&plan)? {
-                    None => "there is nothing to commit: the old data are in place".to_owned(),
+                    None => "there is nothing to commit: the old data is in place".to_owned(),
                     Some(followed) => format!(
-                        "run {followed}, which it had followed, is in place: `{}` makes that final",
+                        "the earlier run {followed} is in place: `{}` commits it",
                         next.commit(&followed)
                     ),
                 };
@@ -239,7 +237,7 @@ impl CommitArgs {
             Ok(RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet }.commit().await?)
         });
         committed.map_err(|failure| name_later_run(failure, &runs, &next))?;
-        output::print_result(&format!("{}: run {} is final\n", plan.spec.cluster, plan.run))?;
+        output::print_result(&format!("{}: run {} is committed\n", plan.spec.cluster, plan.run))?;
         output::print_result(&list_old_data(&plan))
     }
 }

@@ -103,7 +103,7 @@ impl RunArgs {
         let executed = self.execute_run(context, &plan, &journal, new, &interrupt);
         hold.iter_mut().for_each(|hold| hold.is_left_in_place = executed.is_err());
         executed.map_err(|failure| explain_broken_run(context, failure, &plan, &journal, &next))?;
-        stderr_line!("{} is back after {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
+        stderr_line!("recovered {} in {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl RunArgs {
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         check_plan(&plan, &self.cluster)?;
         let surveyed_in = begun.elapsed();
-        confirm_by_name(&plan, "begin", self.yes, interrupt)?;
+        confirm_by_name(&plan, "continue", self.yes, interrupt)?;
         let journal = runs.begin_run(&plan)?;
         journal.record_preparation("survey", surveyed_in);
         Ok((plan, journal, Some(NewRun { source, fleet })))
@@ -176,7 +176,7 @@ impl RunArgs {
     ) -> Result<PreparedRun, Failure> {
         let next = NextCommands::for_cluster(&self.cluster);
         let (_, journal) = runs.open_run(&plan.run)?;
-        stderr_line!("going on with run {}, begun {:.0}", plan.run, plan.made);
+        stderr_line!("resuming run {}, started {:.0}", plan.run, plan.made);
         let mut plan = update_spec(plan, spec, &next)?;
         plan.by = Some(runs.current_holder()?);
         let patience = self.patience.duration();
@@ -218,7 +218,7 @@ impl RunArgs {
                 None => refused,
                 Some(_) => Failure {
                     help: Some(format!(
-                        "there is nothing to rescue any more: take the run back with `{}`",
+                        "recovery is no longer needed: roll the run back with `{}`",
                         NextCommands::for_cluster(&self.cluster).rollback(&plan.run)
                     )),
                     ..refused
@@ -226,7 +226,7 @@ impl RunArgs {
             }
         })?;
         stderr_text!("{}", render_summary(plan, Timestamp::now()));
-        confirm_by_name(plan, "begin", self.yes, interrupt)
+        confirm_by_name(plan, "continue", self.yes, interrupt)
     }
 
     /// Refuses to stop a cluster that serves, unless a flag says otherwise.
@@ -243,15 +243,18 @@ impl RunArgs {
         let help = match &error {
             ClusterInUse::Healthy { lost, .. } => {
                 let replace = |member: &String| {
-                    format!("a member that is lost is replaced: {}; ", next.replace(member))
+                    format!("to replace a lost member: {}; ", next.replace(member))
                 };
                 let replace: String = lost.iter().map(replace).collect();
                 format!(
-                    "{replace}to give up all that was written since the backup, say --even-though-healthy"
+                    "{replace}to discard all writes since the backup, pass --even-though-healthy"
                 )
             }
-            ClusterInUse::Doubtful { .. } => "nothing tells whether it is the backup's cluster, begun anew, or another one that is in use; to bring the backup back in its place, say --even-though-healthy".to_owned(),
-            _ => format!("{DENIED}; to go on all the same, say --even-though-healthy"),
+            ClusterInUse::Doubtful { .. } => "this may be the backup's cluster, reinitialised, \
+                or a different cluster that is in use; to replace it with the backup, pass \
+                --even-though-healthy"
+                .to_owned(),
+            _ => format!("{DENIED}; to continue anyway, pass --even-though-healthy"),
         };
         Err(Failure { exit: Exit::Refused, error: error.into(), help: Some(help) })
     }
@@ -286,8 +289,8 @@ impl RunArgs {
         if built.lacks_etcd_user(plan) {
             return Err(Failure::new(
                 Exit::Refused,
-                "the backup has authentication on, but no user is named; nothing was stopped",
-                "name a user with the role root, and the file on the hosts with its password: etcd.user and etcd.password-file",
+                "the backup has authentication enabled, but no etcd user is configured; nothing was stopped",
+                "in the cluster file, set etcd.user to a user with the root role, and etcd.password-file to its password file on the hosts",
             ));
         }
         let execute = |built: &BuiltData| {
@@ -296,7 +299,7 @@ impl RunArgs {
         let mut executed = execute(&built);
         let error = executed.as_ref().err().and_then(|failure| failure.error.downcast_ref());
         if let Some(file) = error.and_then(|error| run.find_damaged_file(&built, error)) {
-            stderr_line!("{} is not what was built any more: all is built again", file.display());
+            stderr_line!("{} has changed since it was built: rebuilding the data", file.display());
             built = self.build_data(context, plan, journal, None, interrupt)?;
             executed = execute(&built);
         }
@@ -361,7 +364,7 @@ fn print_report(
     next: &NextCommands,
 ) -> Result<(), Failure> {
     let mut text = format!(
-        "{}: {} healthy, revision {}, HashKV {} on all, equal to {}'s\n",
+        "{}: {} healthy, revision {}, HashKV {} on all members, matching {}\n",
         plan.spec.cluster,
         match verified.answers.len() {
             1 => "1 member".to_owned(),
@@ -374,7 +377,7 @@ fn print_report(
     text += &list_old_data(plan);
     output::print_result(&text)?;
     stderr_line!(
-        "help: `{}` brings the old data back, until `{}`",
+        "help: `{}` restores the old data, until you run `{}`",
         next.rollback(&plan.run),
         next.commit(&plan.run)
     );
@@ -392,7 +395,7 @@ pub(super) fn update_spec(
         exit: Exit::Refused,
         error: changed.into(),
         help: Some(format!(
-            "go on with the file as it was, or begin anew with the changed one, after `{rollback}`; nothing was done now"
+            "nothing was changed; to resume, revert the cluster file; to use the changed file, run `{rollback}` and start again"
         )),
     })
 }
@@ -400,7 +403,9 @@ pub(super) fn update_spec(
 /// Explains what to do after a signal, or if a host cannot be reached.
 pub(super) fn explain_stop(failure: Failure, help: String) -> Failure {
     match (failure.exit, failure.help) {
-        (Exit::Interrupted, _) => Failure::new(Exit::Interrupted, "stopped; nothing is lost", help),
+        (Exit::Interrupted, _) => {
+            Failure::new(Exit::Interrupted, "interrupted; no data was lost", help)
+        }
         (Exit::Unreachable, Some(first)) => {
             Failure { help: Some(format!("{first}\nhelp: then {help}")), ..failure }
         }
@@ -429,9 +434,9 @@ pub(super) fn explain_broken_run(
     if !is_dropped {
         return explain_stop(failure, next.after_stop(plan));
     }
-    stderr_line!("nothing was changed on any host, and run {} is dropped", plan.run);
+    stderr_line!("no host was changed, and run {} was discarded", plan.run);
     let help = is_preempted.then(|| {
-        "see how far the other run is, and what is left to be done; the same command looks at everything anew".to_owned()
+        "check the progress of the other run; if recovery is still needed, run the same command to start again".to_owned()
     });
     Failure { help: help.or(failure.help), ..failure }
 }

@@ -70,7 +70,7 @@ impl StatusArgs {
         }
         if let Some(followed) = runs.find_followed_run(&plan)?.filter(|_| state == "taken back") {
             stderr_line!(
-                "run {followed}, which it had followed, is in place, neither committed nor taken back"
+                "the earlier run {followed} is in place, neither committed nor rolled back"
             );
         }
         let unknown: Vec<_> = found
@@ -121,7 +121,7 @@ impl StatusArgs {
         let labels: Vec<_> = unknown.iter().map(|(label, _)| label.as_str()).collect();
         Err(Failure::new(
             Exit::Unreachable,
-            format!("where {} is could not be found out", labels.join(", ")),
+            format!("cannot determine the status of {}", labels.join(", ")),
             help,
         ))
     }
@@ -131,7 +131,7 @@ fn describe_longest_steps(mut steps: Vec<StepTime>) -> String {
     let total: f64 = steps.iter().map(|time| time.seconds).sum();
     steps.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     let longest = steps.iter().take(3).map(|time| format!("{} {:.1} s", time.step, time.seconds));
-    format!("longest steps: {}, of {total:.1} s in all", longest.collect::<Vec<_>>().join(", "))
+    format!("longest steps: {}; total {total:.1} s", longest.collect::<Vec<_>>().join(", "))
 }
 
 impl StatusJson {

@@ -56,8 +56,10 @@ fn disks_links_and_what_else_is_in_a_data_directory_stay_where_they_are() {
     scene.hosts[0].ssh(&format!("systemctl stop '{of_data}'"));
     scene.hosts[1].ssh(&format!("systemctl stop '{of_log}'"));
     scene.run().code_is(5).stderr_has(&[
-        &format!("m1: nothing is mounted on {first}, though {of_data} names it"),
-        &format!("m2: nothing is mounted on {second}/member/wal, though {of_log} names it"),
+        &format!("m1: nothing is mounted on {first}, although {of_data} defines that mount"),
+        &format!(
+            "m2: nothing is mounted on {second}/member/wal, although {of_log} defines that mount"
+        ),
         "nothing was stopped",
     ]);
     scene.hosts[0].ssh(&format!("systemctl start '{of_data}'"));

@@ -52,10 +52,9 @@ fn what_is_damaged_or_cut_off_on_its_way_is_sent_again() {
         "head -c 1000 >/dev/null; pkill -KILL -f 'sshd: root@notty'; exit 1",
     );
     let run = Run::of(&mut scene.run_though_healthy()).ok();
-    let run = run.stderr_has(&["db.zst is not what was built any more: all is built again"]);
-    for again in ["m1: what arrived of", "m2: "] {
-        let told =
-            run.stderr.lines().any(|line| line.contains(again) && line.contains("trying again"));
+    let run = run.stderr_has(&["db.zst has changed since it was built: rebuilding the data"]);
+    for again in ["m1: checksum mismatch after transferring", "m2: "] {
+        let told = run.stderr.lines().any(|line| line.contains(again) && line.contains("retrying"));
         assert!(told, "{again}\n{run}");
     }
     scene.assert_serves_backup();
@@ -78,13 +77,13 @@ fn a_disk_that_is_full_before_or_while_data_arrive_stops_the_run_and_not_etcd() 
         "fallocate -l $(($(df --output=avail --block-size=1 / | tail -n 1) - 65536)) /var/filler",
     );
     let mut run = WatchedRun::start(&mut scene.run_though_healthy());
-    assert!(run.wait_for(|line| is_step(line) && line.contains("Put the new data")).is_some());
+    assert!(run.wait_for(|line| is_step(line) && line.contains("Stage the new data")).is_some());
     let full = run.end().code_is(1).stderr_has(&["m2", "No space left on device"]);
     assert!(!full.stderr.contains("Stop etcd"), "{full}");
     scene.hosts[1].empty_disk();
     etcd_still_runs(&scene);
 
     // The same command goes on from there.
-    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["going on with run"]);
+    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["resuming run"]);
     scene.assert_serves_backup();
 }

@@ -40,14 +40,14 @@ fn a_healthy_cluster_an_unconfirmed_name_and_unknown_host_keys_are_refused() {
 
     scene.misplaced = Some(1);
     let data = scene.cluster.data_dir(1);
-    let elsewhere = format!("m2: the etcd that runs there has its data in {data}, not in {data}-");
+    let elsewhere = format!("m2: the running etcd uses data directory {data}, not {data}-");
     let refused = Run::of(&mut scene.run_though_healthy()).code_is(5);
     refused.stderr_has(&[&elsewhere, "nothing was stopped"]);
     untouched(&scene, &since);
     // Of one that is dead it is seen when it has been started, and it is not waited for.
     scene.hosts[1].ssh("systemctl stop etcd");
     let run = Run::of(&mut scene.run_though_healthy()).code_is(3);
-    run.stderr_has(&[&elsewhere, "take the run back, and correct etcd.data-dir"]);
+    run.stderr_has(&[&elsewhere, "roll the run back and correct etcd.data-dir"]);
     Run::of(&mut scene.recover("rollback", [""; 0])).ok();
     scene.hosts[1].ssh("systemctl start --no-block etcd");
     scene.assert_serves_old_data("after the backup");
@@ -69,14 +69,15 @@ fn hosts_are_held_for_one_run_until_it_has_let_them_go() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
     scene.lose_all_members();
     let mut first = WatchedRun::start(&mut scene.recover("run", [""; 0]));
-    let locked = first.wait_for(|line| is_step(line) && line.contains("Put the new data"));
+    let locked = first.wait_for(|line| is_step(line) && line.contains("Stage the new data"));
     assert!(locked.is_some());
     let id = Pid::from_raw(i32::try_from(first.child.id()).unwrap()).unwrap();
     kill_process(id, Signal::STOP).unwrap();
 
     let run = only_run(&scene);
     let pid = format!("pid {}", first.child.id());
-    let busy = format!("another run for prod goes on here: run {run}, {pid}, since ");
+    let busy =
+        format!("another run for prod is in progress on this machine: run {run}, {pid}, since ");
     scene.run().code_is(5).stderr_has(&[&busy]);
     let here = std::mem::replace(&mut scene.state_dir, scene.hosts.folder().join("elsewhere"));
     let stranger = scene.run();
@@ -87,28 +88,30 @@ fn hosts_are_held_for_one_run_until_it_has_let_them_go() {
         "#!/bin/sh\ncase \"$*\" in *.lock) echo 'not now' >&2; exit 1 ;; esac\nexec /usr/bin/rm \"$@\"\n",
     );
     kill_process(id, Signal::CONT).unwrap();
-    let held = format!("m1, m2, m3: held by the run {run} of cluster prod, begun 2");
+    let held = format!("m1, m2, m3: locked by run {run} of cluster prod, begun 2");
     let adopt = format!("recover adopt {} {run} --state-dir", scene.spec().display());
     stranger.code_is(5).stderr_has(&[&held, &pid, &adopt]);
     // Here it is known what can be done about it.
     let finish = format!("recover run {} --state-dir", scene.spec().display());
-    Run::of(&mut scene.recover("plan", [""; 0])).code_is(5).stderr_has(&["begun here", &finish]);
+    Run::of(&mut scene.recover("plan", [""; 0]))
+        .code_is(5)
+        .stderr_has(&["started on this machine", &finish]);
 
-    first.end().code_is(1).stderr_has(&["let the hosts go", "m2", "not now"]);
+    first.end().code_is(1).stderr_has(&["unlock the hosts", "m2", "not now"]);
     scene.hosts[1].ssh(&format!("/usr/bin/rm {rm}"));
     scene.more_etcd = "  owner: root:root\n".to_owned();
-    let changed = "m1: etcd.owner was not said, and is \"root:root\"";
+    let changed = "m1: etcd.owner changed from unset to \"root:root\"";
     let back = format!("recover rollback {run}");
-    scene.run().code_is(5).stderr_has(&["the cluster's file has changed", changed, &back]);
+    scene.run().code_is(5).stderr_has(&["the cluster file has changed", changed, &back]);
     scene.more_etcd.clear();
-    scene.run().ok().stderr_has(&["going on with run"]);
+    scene.run().ok().stderr_has(&["resuming run"]);
     scene.assert_serves_backup();
     // Another may begin, but for the cluster that is back.
     Run::of(&mut scene.recover("plan", [""; 0])).ok();
     // A host that a run holds which has ended is free, as soon as somebody asks.
     let lock = "/var/lib/lifeboat/recover/m2.lock";
     scene.hosts[1].write(lock, format!("{run}\n"));
-    scene.run().code_is(5).stderr_has(&["held hosts still", "the cluster is healthy"]);
+    scene.run().code_is(5).stderr_has(&["without unlocking its hosts", "the cluster is healthy"]);
     assert!(!scene.hosts[1].path(lock).exists());
 }
 
@@ -134,7 +137,7 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
     let old_data = format!("'{}/member '*", scene.cluster.data_dir(0));
     let aside = Gate::before(&scene.hosts[0], "mv", &old_data);
     let mut asleep = WatchedRun::start(&mut scene.run_though_healthy());
-    assert!(asleep.wait_for(|line| is_step(line) && line.contains("Set the old data")).is_some());
+    assert!(asleep.wait_for(|line| is_step(line) && line.contains("Move the old data")).is_some());
     aside.wait();
     let id = Pid::from_raw(i32::try_from(asleep.child.id()).unwrap()).unwrap();
     kill_process(id, Signal::STOP).unwrap();
@@ -143,9 +146,9 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
 
     scene.state_dir = machine(&scene, "second");
     let nobody = Run::of(&mut scene.recover("rollback", [""; 0])).code_is(1);
-    nobody.stderr_has(&["there is no run prod", "recover adopt"]);
+    nobody.stderr_has(&["found no run prod", "recover adopt"]);
     let who = Run::of(&mut scene.recover("adopt", [""; 0])).ok();
-    let holds = format!("pid {} holds m1, m2, m3", asleep.child.id());
+    let holds = format!("pid {} has locked m1, m2, m3", asleep.child.id());
     assert!(who.stdout.contains(&run) && who.stdout.contains(&holds), "{who}");
     let other = Run::of(&mut scene.recover("adopt", ["20200101t000000-0000"])).code_is(5);
     let other = other.stderr_has(&[&run]);
@@ -156,33 +159,33 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
     std::fs::write(&of_other, of_prod.replace("cluster: prod", "cluster: other")).unwrap();
     let mut other = lifeboat().command(["recover", "adopt"]);
     other.arg(&of_other).arg(&run).arg("--state-dir").arg(&scene.state_dir);
-    Run::of(&mut other).code_is(5).stderr_has(&["is of cluster prod, not other"]);
-    let kept = format!("below `spec:` in {}:", scene.hosts[0].address());
-    let changed = ["the cluster's file has changed", "m1: etcd.owner", &kept];
+    Run::of(&mut other).code_is(5).stderr_has(&["belongs to cluster prod, not other"]);
+    let kept = format!("under `spec:` in {}:", scene.hosts[0].address());
+    let changed = ["the cluster file has changed", "m1: etcd.owner", &kept];
     Run::of(&mut scene.recover("adopt", [&run])).code_is(5).stderr_has(&changed);
     scene.more_etcd.clear();
     let back = format!("recover rollback {run}");
     // One host is away: what it may have done, a rollback takes back when it is there again.
     scene.hosts[1].cut_network();
     let adopted = Run::of(&mut scene.recover("adopt", [&run, "--patience", "0"])).ok();
-    let away = ["m2: root@", "cannot be reached", "what was done on m2 is not known", &back];
+    let away = ["m2: root@", "cannot be reached", "the run's progress on m2 is not known", &back];
     adopted.stderr_has(&away);
     scene.hosts[1].restore_network();
     kill_process(id, Signal::CONT).unwrap();
-    asleep.end().code_is(1).stderr_has(&["not held by this process any more"]);
+    asleep.end().code_is(1).stderr_has(&["this process no longer holds the host lock"]);
     Run::of(&mut scene.recover("rollback", [""; 0])).ok();
     scene.assert_serves_old_data("after the backup");
     let nothing = Run::of(&mut scene.recover("adopt", [""; 0])).code_is(1);
-    nothing.stderr_has(&["no run holds these hosts"]);
+    nothing.stderr_has(&["no active or uncommitted run was found on these hosts"]);
     let since: Vec<_> = scene.hosts.iter().map(|host| host.active_since("etcd")).collect();
     let ours = Run::of(&mut scene.recover("rollback", [""; 0])).ok();
-    ours.stderr_has(&["was taken back before"]);
+    ours.stderr_has(&["was already rolled back"]);
     // Where it was begun it is unfinished still, for all that this machine knew.
     scene.state_dir = first;
     let over = Run::of(&mut scene.run_though_healthy()).code_is(5);
-    over.stderr_has(&[&run, "was taken back, 2", " by ", "begins anew"]);
+    over.stderr_has(&[&run, "was rolled back, 2", " by ", "starts a new run"]);
     let nothing = Run::of(&mut scene.recover("commit", [""; 0])).code_is(5);
-    nothing.stderr_has(&["was taken back", "there is nothing to commit"]);
+    nothing.stderr_has(&["was rolled back", "there is nothing to commit"]);
     untouched(&scene, &since);
 
     scene.state_dir = machine(&scene, "third");
@@ -207,7 +210,7 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
     scene.state_dir = machine(&scene, "fourth");
     there(&scene, "rollback");
     Run::of(&mut scene.recover("adopt", [&run])).ok();
-    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["going on with run"]);
+    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["resuming run"]);
     scene.assert_serves_backup();
     scene.state_dir = machine(&scene, "third");
     there(&scene, "rollback");
@@ -216,7 +219,7 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
 
     scene.state_dir = machine(&scene, "fifth");
     let finished = Run::of(&mut scene.recover("adopt", [&run])).ok();
-    finished.stderr_has(&["was neither committed nor taken back", "recover commit"]);
+    finished.stderr_has(&["was neither committed nor rolled back", "recover commit"]);
     scene.state_dir = machine(&scene, "fourth");
     there(&scene, "commit");
     scene.state_dir = machine(&scene, "fifth");
@@ -244,22 +247,22 @@ fn a_run_that_a_later_one_followed_is_not_taken_back_before_it() {
     let first = only_run(&scene);
     gates.into_iter().for_each(Gate::open);
     let outrun = asleep.end().code_is(5);
-    outrun.stderr_has(&["another run has put its data there", &first, "is dropped"]);
+    outrun.stderr_has(&["another run has replaced the data", &first, "was discarded"]);
     let mut unknown = lifeboat().command(["recover", "commit", "PROD", "--state-dir"]);
     let unknown = Run::of(unknown.arg(&scene.state_dir)).code_is(1);
     unknown.stderr_has(&["no run or cluster PROD", &format!("{first} of cluster prod")]);
     scene.state_dir = scene.hosts.folder().join("elsewhere");
     let warning = format!(
-        "warning: m1, m2, m3: the data in place are those of run {first} of cluster prod, begun 2"
+        "warning: m1, m2, m3: the current data is from run {first} of cluster prod, begun 2"
     );
     let kept = format!(
-        "never committed or taken back; its old data stay where they are (m1: {}/member.lifeboat-{first}, ",
+        "never committed or rolled back; its old data is kept (m1: {}/member.lifeboat-{first}, ",
         scene.cluster.data_dir(0)
     );
     let run = Run::of(&mut scene.run_though_healthy()).ok();
     run.stderr_has(&[&warning, &kept, "can no longer be rolled back or committed"])
         // It has raised the revision by a billion, which is no loss.
-        .stderr_has(&["but the cluster was recovered since the backup"]);
+        .stderr_has(&["but a recovery after the backup bumped the revision"]);
     let second = only_run(&scene);
     Run::of(&mut scene.recover("adopt", [&first])).code_is(5).stderr_has(&[&second]);
     let there = std::mem::replace(&mut scene.state_dir, here);
@@ -274,10 +277,10 @@ fn a_run_that_a_later_one_followed_is_not_taken_back_before_it() {
     scene.assert_serves_backup();
 
     let ours = Run::of(&mut scene.recover("adopt", [""; 0])).ok();
-    assert!(!ours.stderr.contains("of this machine"), "{ours}");
+    assert!(!ours.stderr.contains("belongs to this machine"), "{ours}");
     let here = std::mem::replace(&mut scene.state_dir, there);
     let ours = Run::of(&mut scene.recover("adopt", [""; 0])).ok();
-    ours.stderr_has(&["of this machine", &format!("recover commit {second}")]);
+    ours.stderr_has(&["belongs to this machine", &format!("recover commit {second}")]);
     for state_dir in [scene.state_dir.clone(), here] {
         scene.state_dir = state_dir;
         Run::of(&mut scene.recover("rollback", [""; 0])).ok();
@@ -295,7 +298,7 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
     for command in ["plan", "run"] {
         let refused = Run::of(&mut scene.recover(command, ["--backup", &folder])).code_is(1);
         assert_eq!(refused.stdout, "");
-        refused.stderr_has(&["holds no backup"]);
+        refused.stderr_has(&["is not a repository"]);
         for text in ["", "hosts: []\n"] {
             let other = format!("{folder}/other");
             std::fs::write(&other, text).unwrap();
@@ -304,19 +307,19 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
             refused.stderr_has(&["other cannot be read as a database", "help: "]);
         }
         let unknown = Run::of(&mut scene.recover(command, ["--from-member", "m9"])).code_is(2);
-        unknown.stderr_has(&["has no m9", "m1, m2, m3"]);
+        unknown.stderr_has(&["m9 is not in the cluster file", "m1, m2, m3"]);
     }
     scene.more_etcd = "  version: '3.6'\n".to_owned();
-    scene.run().code_is(5).stderr_has(&["etcd.version says 3.6, but etcd on m1, m2, m3 is 3.5."]);
+    scene.run().code_is(5).stderr_has(&["etcd.version is 3.6, but etcd on m1, m2, m3 is 3.5."]);
     scene.more_etcd.clear();
-    Run::of(&mut scene.recover("rollback", [""; 0])).code_is(1).stderr_has(&["there is no run"]);
+    Run::of(&mut scene.recover("rollback", [""; 0])).code_is(1).stderr_has(&["found no run"]);
 
     let good = std::fs::read(scene.snapshot()).unwrap();
     let mut bad = good.clone();
     let middle = bad.len() / 2;
     bad[middle..middle + 4].iter_mut().for_each(|byte| *byte ^= 0x5A);
     std::fs::write(scene.snapshot(), bad).unwrap();
-    scene.run().code_is(3).stderr_has(&["is dropped", "another snapshot"]);
+    scene.run().code_is(3).stderr_has(&["was discarded", "another snapshot"]);
     std::fs::write(scene.snapshot(), good).unwrap();
 
     // The program on the hosts is looked at before a run is begun, and then again: that fails.
@@ -327,10 +330,10 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
          case $script in *'recover digest'*) mkdir /run/looked-at 2>/dev/null || exit 1 ;; esac\n\
          printf '%s\\n' \"$script\" | /bin/sh -s\n",
     );
-    scene.run().code_is(1).stderr_has(&["m1", "is dropped"]);
+    scene.run().code_is(1).stderr_has(&["m1", "was discarded"]);
     scene.hosts[0].ssh(&format!("rm {shell}"));
     let dropped = Run::of(&mut scene.recover("rollback", [""; 0])).ok();
-    dropped.stderr_has(&["was taken back before"]);
+    dropped.stderr_has(&["was already rolled back"]);
     assert!(scene.hosts.iter().all(|host| !host.is_active("etcd")));
     scene.run().ok();
     scene.assert_serves_backup();

@@ -46,7 +46,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     let (good, recorded) = (write_and_mark("wanted", "good"), write_and_mark("wrong", "bad"));
 
     let script = Run::of(&mut recover("plan", "--as-shell")).ok();
-    let raised = format!("{good}, raised by 1000000001 to {}", recorded + 1_000_000_000);
+    let raised = format!("{good}, bumped by 1000000001 to {}", recorded + 1_000_000_000);
     assert!(script.stdout.contains(&raised), "{script}");
     let export = script.stdout.lines().find(|line| line.contains("lifeboat export"));
     assert!(export.is_some_and(|line| line.ends_with(&format!("@{good}"))), "{script}");
@@ -78,7 +78,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
         let refused = Run::of(&mut recover_at("run", at, more)).code_is(5);
         refused.stderr_has(&[flag, "lifeboat recover rollback"]);
     }
-    Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["going on with run"]);
+    Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["resuming run"]);
     scene.assert_serves_old_data("wanted");
     assert!(scene.client().revision() >= recorded + 1_000_000_000);
 }

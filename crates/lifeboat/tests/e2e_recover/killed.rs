@@ -81,7 +81,7 @@ impl Lives {
     #[track_caller]
     fn roll_back(&self, generation: &str) {
         let back = Run::of(&mut self.scene.recover("rollback", [""; 0])).ok();
-        assert!(!back.stderr.contains("does not serve"), "{back}");
+        assert!(!back.stderr.contains("is not serving"), "{back}");
         self.scene.assert_serves_old_data(generation);
         self.end();
     }
@@ -145,7 +145,7 @@ fn a_run_killed_after_its_end_and_repeated_takes_two_rollbacks() {
     let generation = lives.write_generation();
     let scene = &lives.scene;
     let mut run = WatchedRun::start(&mut scene.run_though_healthy());
-    assert!(run.wait_for(|line| line.contains("brings the old data back")).is_some());
+    assert!(run.wait_for(|line| line.contains("restores the old data")).is_some());
     run.kill();
     run.end();
     assert_eq!(scene.finished_runs(), 1);

@@ -54,14 +54,14 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     scene.lose_all_members();
     scene.hosts[1].cut_network();
     let refused = Run::of(&mut scene.recover("run", ["--patience", "0"])).code_is(4);
-    assert!(!refused.stderr.contains("trying again"), "{refused}");
+    assert!(!refused.stderr.contains("retrying"), "{refused}");
     let by_hand = format!("`ssh -F {} root@10.177.", scene.hosts.ssh_config().display());
     refused.stderr_has(&["m2", "inspect the hosts", &by_hand]);
     let status = Run::of(&mut scene.recover("status", [""; 0])).code_is(1);
-    status.stderr_has(&["there is no run"]);
+    status.stderr_has(&["found no run"]);
 
     let waited_for = |run: &mut WatchedRun| {
-        let waits = |line: &str| line.contains("m2: ") && line.contains("trying again for up to ");
+        let waits = |line: &str| line.contains("m2: ") && line.contains("retrying for up to ");
         assert!(run.wait_for(waits).is_some());
         scene.hosts[1].restore_network();
     };
@@ -79,15 +79,16 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
         run
     };
 
-    let mut run = cut_at("Set the old data aside");
+    let mut run = cut_at("Move the old data aside");
     assert!(run.wait_for(|line| line.contains("m1: ")).is_some());
     // A terminal sends it to the whole group, and so to every ssh that is in it.
     let group = format!("-{}", run.child.id());
     assert!(Command::new("kill").args(["-INT", "--", &group]).status().unwrap().success());
     let ended = run.end().code_is(130);
-    let words = ["stopped; nothing is lost", "the same command goes on", "recover rollback"];
+    let words =
+        ["interrupted; no data was lost", "run the same command to resume", "recover rollback"];
     let ended = ended.stderr_has(&words);
-    for never in ["FAILED", "Some(", "signal", "error: Set"] {
+    for never in ["FAILED", "Some(", "signal", "error: Move"] {
         assert!(!ended.stderr.contains(never), "{never} in\n{ended}");
     }
     scene.hosts[1].restore_network();
@@ -98,11 +99,12 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     let ended = run.end();
     start.open();
     assert!(matches!(ended.code, Some(1 | 4)), "{ended}");
-    let ended = ended.stderr_has(&["m2: FAILED\n", "m2: root@10.177.", "cannot be reached by ssh"]);
-    ended.stderr_has(&["the same command goes on; `lifeboat recover rollback"]);
+    let ended =
+        ended.stderr_has(&["m2: FAILED\n", "m2: root@10.177.", "cannot be reached over SSH"]);
+    ended.stderr_has(&["run the same command to resume; `lifeboat recover rollback"]);
     let status = Run::of(&mut scene.recover("status", [""; 0])).code_is(4);
     assert!(status.stdout.contains("MEMBER"), "{status}");
-    status.stderr_has(&["where m2 is could not be found out"]);
+    status.stderr_has(&["cannot determine the status of m2"]);
 
     let mut again = WatchedRun::start(&mut scene.recover("run", ["--patience", "120s"]));
     waited_for(&mut again);

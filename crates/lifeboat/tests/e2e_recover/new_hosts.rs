@@ -29,11 +29,11 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
     let mut scene = scene();
     scene.more_etcd = "  owner: etcd:etcd\n".to_owned();
     let plan = Run::of(&mut scene.recover("plan", [""; 0])).ok();
-    assert!(plan.stdout.contains("in /var/lib/etcd/n1; there are no old data"), "{plan}");
-    let plan = plan.stderr_has(&["n1: there are no old data", "n2: the unit etcd is not enabled"]);
+    assert!(plan.stdout.contains("in /var/lib/etcd/n1; no old data"), "{plan}");
+    let plan = plan.stderr_has(&["n1: no old data", "n2: the unit etcd is not enabled"]);
     assert!(!plan.stderr.contains("error"), "{plan}");
     let dry_run = Run::of(&mut scene.recover("run", ["--dry-run"])).ok();
-    assert!(dry_run.stdout.contains("in /var/lib/etcd/n1; there are no old data"), "{dry_run}");
+    assert!(dry_run.stdout.contains("in /var/lib/etcd/n1; no old data"), "{dry_run}");
 
     // Cut off after the proof, and gone on with when clients have changed and compacted what was compared.
     let mut run = WatchedRun::start(&mut scene.recover("run", [""; 0]));
@@ -67,5 +67,5 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
         assert!(!host.path(drop_in).exists(), "nothing keeps etcd from being started again");
     }
     let plan = Run::of(&mut scene.recover("plan", [""; 0])).ok();
-    assert!(!plan.stderr.contains("beside"), "what was taken back is nobody's: {plan}");
+    assert!(!plan.stderr.contains("next to it"), "what was taken back is nobody's: {plan}");
 }

@@ -187,7 +187,7 @@ fn a_member_with_damaged_data_is_replaced_with_auth_on_and_its_old_data_are_kept
 
     // Taken back, the new member is gone again, and the old data are in their place; then again a new one is made.
     let run = Run::of(&mut scene.recover("rollback", [""; 0])).ok();
-    assert!(run.stdout.contains("goes on with 2 members"), "{run}");
+    assert!(run.stdout.contains("continues with 2 members"), "{run}");
     let members = survivors(&scene).etcdctl(["member", "list"]).stdout;
     assert_eq!(members.lines().count(), 2, "{members}");
     assert!(scene.hosts[2].path(&data).join("member/snap/db").exists());
@@ -319,12 +319,12 @@ fn a_replacement_killed_at_every_step_comes_to_its_end() {
         kills += 1;
         if kills == 5 {
             let refused = scene.run();
-            refused.code_is(5).stderr_has(&["not finished, which replaces m3"]);
+            refused.code_is(5).stderr_has(&["which replaces m3, is unfinished"]);
             // The machine is lost, too.
             let run = only_run(&scene);
             scene.state_dir = scene.hosts.folder().join("elsewhere");
             let adopted = Run::of(&mut scene.recover("adopt", [&run])).ok();
-            adopted.stderr_has(&["recover replace", " m3 --state-dir", "finishes it"]);
+            adopted.stderr_has(&["recover replace", " m3 --state-dir", "resumes it"]);
         }
     }
     assert!(kills >= 9, "{kills} kills");
@@ -348,12 +348,12 @@ fn a_host_that_dies_in_a_replacement_is_not_waited_for_by_a_rollback() {
     let back = Run::of(&mut scene.recover("rollback", ["--patience", "5s"])).ok();
     assert!(back.stdout.contains("m3: its host could not be reached"), "{back}");
     assert!(!back.stdout.contains("old data"), "{back}");
-    assert!(back.stdout.contains("the old cluster serves: m1, m2 healthy"), "{back}");
+    assert!(back.stdout.contains("the old cluster is serving: m1, m2 healthy"), "{back}");
     let members = survivors(&scene).etcdctl(["member", "list"]).stdout;
     assert_eq!(members.lines().count(), 2, "{members}");
 
     scene.hosts[2].power_on();
-    Run::of(&mut replace(&scene, "m3", &["--yes"])).code_is(5).stderr_has(&["held by the run"]);
+    Run::of(&mut replace(&scene, "m3", &["--yes"])).code_is(5).stderr_has(&["locked by run"]);
     Run::of(&mut scene.recover("rollback", [""; 0])).ok();
     Run::of(&mut replace(&scene, "m3", &["--yes"])).ok();
     assert_whole_again(&scene.client(), &lost);
@@ -371,8 +371,11 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
 
     // Who is refused by the members does not take that for a cluster without quorum.
     let refused = Run::of(&mut replace(&scene, "m3", &["--yes"]));
-    refused.code_is(5).stderr_has(&["the members refuse who asks", "etcd.user"]);
-    scene.run().code_is(5).stderr_has(&["refuses to be asked", "etcd.user"]);
+    refused.code_is(5).stderr_has(&["the members denied access", "etcd.user"]);
+    scene
+        .run()
+        .code_is(5)
+        .stderr_has(&["cannot check whether the cluster is healthy", "etcd.user"]);
     scene.more_etcd = "  user: root\n  password-file: /etc/etcd/password\n".to_owned();
     let healthy = Run::of(&mut replace(&scene, "m3", &["--yes"]));
     healthy.code_is(5).stderr_has(&["m3 is healthy", "--even-though-healthy"]);
@@ -397,7 +400,7 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
     let here = std::mem::replace(&mut scene.state_dir, elsewhere);
     Run::of(&mut scene.recover("adopt", [&name])).ok();
     kill_process(id, Signal::CONT).unwrap();
-    run.end().code_is(1).stderr_has(&["not held by this process any more"]);
+    run.end().code_is(1).stderr_has(&["this process no longer holds the host lock"]);
     // On its machine, nobody is asked to confirm what is refused.
     let elsewhere = std::mem::replace(&mut scene.state_dir, here);
     let over = Run::of(&mut replace(&scene, "m3", &["--even-though-healthy"])).code_is(5);

@@ -98,7 +98,7 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     let mut scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_5));
     scene.write_more();
     let healthy = Run::of(&mut scene.run_from("m2")).code_is(5);
-    healthy.stderr_has(&["the cluster is healthy", "there is nothing to rescue"]);
+    healthy.stderr_has(&["the cluster is healthy", "no recovery is needed"]);
     scene.lose_with_data(0);
     scene.lose_with_data(2);
     assert!(scene.hosts[1].is_active("etcd"));
@@ -116,13 +116,13 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     let of_member = line(&plan.stdout, "m2's data, etcd runs");
     assert!(of_member.contains(&format!(" {} ", scene.revision)), "{plan}");
     assert!(line(&plan.stdout, "* the backup").contains("41 revisions that m2 has"), "{plan}");
-    let offer = "Recommended: m2's data, newer than the backup by 41 revisions; to take them instead of the backup: --from-member m2";
+    let offer = "Recommended: m2's data, newer than the backup by 41 revisions; to use m2's data instead of the backup: --from-member m2";
     assert!(plan.stdout.contains(offer), "{plan}");
 
     let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2"])).ok();
     line(&plan.stdout, "* m2's data, etcd runs");
     line(&plan.stdout, "the backup");
-    for part in ["Stop etcd on m2", "snapshot save", "beyond the commit"] {
+    for part in ["Stop etcd on m2", "snapshot save", "past the recorded commit index"] {
         assert!(plan.stdout.contains(part), "{part}\n{plan}");
     }
     assert!(scene.hosts[1].is_active("etcd"), "a plan stops nothing");
@@ -136,8 +136,12 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
          tr v w <\"$1\"; exit\nfi ;; esac\nexec /usr/bin/cat \"$@\"\n",
     );
     let run = Run::of(&mut scene.run_from("m2")).ok();
-    run.stderr_has(&["* m2's data, etcd runs", "m2's data: revision", "beyond the commit"])
-        .stderr_has(&["m2: what arrived of", "trying again"]);
+    run.stderr_has(&[
+        "* m2's data, etcd runs",
+        "m2's data: revision",
+        "past the recorded commit index",
+    ])
+    .stderr_has(&["m2: checksum mismatch after transferring", "retrying"]);
     scene.assert_serves_backup();
     scene.assert_clients_run();
     scene.assert_keeps_data_of_m2();
@@ -151,8 +155,11 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     );
 
     let back = Run::of(&mut scene.recover("rollback", [""; 0])).ok();
-    assert!(back.stdout.contains("the old data are back; m1, m3 had none"), "{back}");
-    back.stderr_has(&["warning: the old cluster does not serve", "m1: etcd does not run, no data"]);
+    assert!(back.stdout.contains("the old data is back in place; m1, m3 had none"), "{back}");
+    back.stderr_has(&[
+        "warning: the old cluster is not serving",
+        "m1: etcd is not running, no data",
+    ]);
     assert!(scene.hosts[1].path(scene.cluster.data_dir(1)).join("member/snap/db").is_file());
 }
 
@@ -166,11 +173,11 @@ fn of_two_stopped_members_of_3_4_the_newer_one_is_taken_however_often_the_run_is
     scene.lose_with_data(0);
 
     let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m3"])).ok();
-    let advice = "Recommended: m2's data, which are more recent than m3's: --from-member m2";
+    let advice = "Recommended: m2's data, which is more recent than m3's: --from-member m2";
     assert!(plan.stdout.contains(advice), "{plan}");
-    assert!(plan.stdout.contains("A majority of the members has its data"), "{plan}");
+    assert!(plan.stdout.contains("A majority of the members still have their data"), "{plan}");
     let unknown = Run::of(&mut scene.recover("plan", ["--from-member", "m1"])).code_is(1);
-    unknown.stderr_has(&["m1 has no data left", "--from-member m2"]);
+    unknown.stderr_has(&["m1 has no data", "--from-member m2"]);
 
     // Killed whenever a step begins that was not reached before.
     let mut reached = 0;
@@ -193,7 +200,7 @@ fn of_two_stopped_members_of_3_4_the_newer_one_is_taken_however_often_the_run_is
             // As after a reboot of the host.
             scene.hosts[1].ssh("systemctl start --no-block etcd");
             let again = Run::of(&mut scene.run_from("newest")).code_is(1);
-            again.stderr_has(&["etcd runs here again: stop it"]);
+            again.stderr_has(&["etcd is running again on this host: stop it"]);
             scene.hosts[1].ssh("systemctl stop etcd");
         }
     }
@@ -341,7 +348,7 @@ fn the_backup_and_the_logs_of_two_members_give_an_earlier_state() {
     let run = |at| Run::of(&mut scene.recover("run", ["--from-member", "m2", "--at", at]));
     run("before-delete:no such key")
         .code_is(1)
-        .stderr_has(&["no deletion of the key", "all is as it was before"]);
+        .stderr_has(&["no deletion of the key", "the cluster is in its previous state"]);
     run("before-delete:after the backup/7")
         .ok()
         .stderr_has(&["made of the backup", "an earlier state"]);
@@ -363,8 +370,8 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
     let parts = [
         member.as_str(),
         "is damaged",
-        "all is as it was before, and nothing else was touched",
-        "from the backup: the same command without --from-member",
+        "the cluster is in its previous state, and nothing else was changed",
+        "to restore the backup, run the same command without --from-member",
     ];
     Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&parts);
     let held = "ls /etc/systemd/system/etcd.service.d/lifeboat-recover.conf /var/lib/lifeboat/recover/*.lock";
@@ -377,7 +384,7 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
     Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&parts);
 
     let run = scene.run().ok();
-    run.stderr_has(&["m2's data", "cannot be taken as they are"]);
+    run.stderr_has(&["m2's data", "unusable as is"]);
     scene.assert_serves_backup();
     let said = scene.cluster.client().etcdctl(["get", GENERATION, "--print-value-only"]).stdout;
     assert_eq!(said, format!("{BACKED_UP}\n"));

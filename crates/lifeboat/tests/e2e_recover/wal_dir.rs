@@ -35,14 +35,14 @@ fn a_log_on_a_disk_of_its_own_is_exchanged_with_the_data_and_taken_back_with_the
 
     scene.more_etcd = "  wal-dir: /wal\n".to_owned();
     let other = Run::of(&mut scene.recover("plan", [""; 0]));
-    other.code_is(5).stderr_has(&["/wal has \"etcd\" in it, and nothing of etcd's"]);
+    other.code_is(5).stderr_has(&["/wal contains \"etcd\" and no etcd files"]);
 
     // A disk that is not mounted, with and without the folder for it.
     scene.more_etcd = "  wal-dir: /disk/etcd\n".to_owned();
     scene.hosts[0].ssh("mkdir /disk && echo '/dev/none /disk ext4 noauto 0 2' >>/etc/fstab");
     scene.run().code_is(5).stderr_has(&[
-        "m1: nothing is mounted on /disk, though /etc/fstab names it",
-        "m2: /disk is not there: is its disk mounted?",
+        "m1: nothing is mounted on /disk, although /etc/fstab defines that mount",
+        "m2: /disk does not exist: check that its disk is mounted",
         "nothing was stopped",
     ]);
     assert!(!scene.hosts[1].path("/disk").exists());

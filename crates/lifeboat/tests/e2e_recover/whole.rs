@@ -111,7 +111,7 @@ fn members_of_3_5_come_back_by_sudo_from_a_repository_and_a_rollback_undoes_it()
         let mut rollback = lifeboat().command(["recover", "rollback", "prod", "--state-dir"]);
         Run::of(rollback.arg(&scene.state_dir).stdin(Stdio::null()))
     };
-    let words = ["what was written since then is not in the old data", "--yes"];
+    let words = ["the old data lacks all writes since the recovery", "--yes"];
     unconfirmed().code_is(5).stderr_has(&words);
     let status = Run::of(&mut scene.recover("status", ["-w", "json"])).ok().json();
     assert_eq!(status["state"], "finished", "{status}");
@@ -120,21 +120,25 @@ fn members_of_3_5_come_back_by_sudo_from_a_repository_and_a_rollback_undoes_it()
     let mv = "/usr/local/bin/mv";
     let text = "#!/bin/sh\ncase \"$*\" in *.undone) exit 1 ;; esac\nexec /usr/bin/mv \"$@\"\n";
     scene.hosts.iter().for_each(|host| host.write_script(mv, text));
-    Run::of(&mut scene.recover("rollback", [""; 0])).code_is(1).stderr_has(&["Take the new data"]);
+    Run::of(&mut scene.recover("rollback", [""; 0]))
+        .code_is(1)
+        .stderr_has(&["Move the new data aside"]);
     let drop_in = "/etc/systemd/system/etcd.service.d/lifeboat-recover.conf";
     let again =
         format!("rm {mv} {drop_in}; systemctl daemon-reload; systemctl start --no-block etcd");
     scene.hosts.iter().for_each(|host| drop(host.ssh(&again)));
     scene.assert_serves_backup();
     let new = put_new_data_under_the_old(&scene);
-    unconfirmed().code_is(1).stderr_has(&["m1, m2, m3: the NEW cluster", "serves there still"]);
+    unconfirmed().code_is(1).stderr_has(&["m1, m2, m3: the NEW cluster", "is still serving"]);
     take_new_data_away(&scene, &new);
     // It was confirmed before.
     let back = unconfirmed().ok();
-    for part in ["prod: the old data are back\n", "the old cluster serves: m1, m2, m3 healthy"] {
+    for part in
+        ["prod: the old data is back in place\n", "the old cluster is serving: m1, m2, m3 healthy"]
+    {
         assert!(back.stdout.contains(part), "{part} not in\n{back}");
     }
-    assert!(!back.stderr.contains("Take back") && !back.stderr.contains("warning"), "{back}");
+    assert!(!back.stderr.contains("Undo: ") && !back.stderr.contains("warning"), "{back}");
     let begun = back.stderr.lines().nth(1).unwrap_or_default();
     assert!(begun.starts_with('['), "no step is done without its title: {back}");
     for undone in scene.beside() {
@@ -181,7 +185,7 @@ fn a_committed_run_is_not_taken_back() {
     Run::of(&mut scene.recover("rollback", [""; 0])).code_is(5).stderr_has(&["committed"]);
     // Nor is one that it followed.
     scene.state_dir = here;
-    for words in ["so this one is over", "is final: followed by"] {
+    for words in ["so this run is closed", "was committed: followed by"] {
         Run::of(&mut scene.recover("rollback", [""; 0])).code_is(5).stderr_has(&[words]);
     }
     scene.assert_serves_backup();

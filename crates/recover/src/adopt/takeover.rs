@@ -24,10 +24,10 @@ impl fmt::Display for AdoptableRun<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (claim, hosts) = (self.claim, self.hosts.join(", "));
         match self.holds_hosts {
-            true => write!(f, "run {claim} holds {hosts}"),
+            true => write!(f, "run {claim} has locked {hosts}"),
             false => write!(
                 f,
-                "run {claim} was neither committed nor taken back; its data are in place on {hosts}"
+                "run {claim} was neither committed nor rolled back; its data is in place on {hosts}"
             ),
         }
     }
@@ -132,9 +132,9 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "run r2 holds m2",
-                "run r3 holds m3",
-                "run r0 was neither committed nor taken back; its data are in place on m4",
+                "run r2 has locked m2",
+                "run r3 has locked m3",
+                "run r0 was neither committed nor rolled back; its data is in place on m4",
             ]
         );
     }

@@ -54,7 +54,7 @@ impl AgentAnswer {
             };
             let Some(other) = all.find(is_more) else { continue };
             let why = answer.describe_new_cluster(other);
-            remarks.push(format!("{label} serves, but {why}"));
+            remarks.push(format!("{label} is serving, but {why}"));
             answer.healthy = false;
             answer.error = Some(why);
             // The revision of an empty cluster does not tell what clients of the old one have seen.
@@ -97,7 +97,7 @@ impl AgentAnswer {
         let (ours, theirs) = (self.revision, other.contents.revision.unwrap_or_default());
         let name = &other.name;
         format!(
-            "it began anew in an empty directory: it is at revision {ours}, and {name} at {theirs}"
+            "it was reinitialised with an empty data directory: it is at revision {ours}, while {name} is at {theirs}"
         )
     }
 
@@ -119,7 +119,7 @@ impl AgentAnswer {
                 let revision = Some(self.revision);
                 (label.to_owned(), DataLineage { revision, members: self.member_ids() })
             }
-            Some(held) => (format!("what {label} has on its disk is"), held.lineage()),
+            Some(held) => (format!("the data on {label}'s disk"), held.lineage()),
             None => return None,
         };
         let member_id = Some(self.member_id).filter(|_| self.healthy);
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(
             AgentAnswer::disown_new_clusters(&mut answers, None),
             [
-                "m1 serves, but it began anew in an empty directory: it is at revision 5, and what m2 has on its disk is at 800"
+                "m1 is serving, but it was reinitialised with an empty data directory: it is at revision 5, while the data on m2's disk is at 800"
             ]
         );
     }
@@ -218,7 +218,7 @@ mod tests {
         let doubted = serving(20, 30, &[9]).doubt_same_cluster(&backup).unwrap();
         assert_eq!(
             doubted,
-            "it began anew in an empty directory: it is at revision 20, and the backup at 600"
+            "it was reinitialised with an empty data directory: it is at revision 20, while the backup is at 600"
         );
         assert_eq!(serving(400, 30, &[1]).doubt_same_cluster(&backup), None);
         assert_eq!(serving(700, 800, &[9]).doubt_same_cluster(&backup), None);

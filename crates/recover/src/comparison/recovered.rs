@@ -39,7 +39,9 @@ pub(super) fn compare_across_recovery(
             (ServedLast::Unknown, text)
         } else {
             let text = format!(
-                "Recommended: {label}'s data, which the cluster has served last. It was recovered since the backup, which raised its revisions, so their difference does not tell how much is lost with the backup"
+                "Recommended: {label}'s data, which the cluster served last. A recovery after \
+                 the backup bumped the revision, so the revision difference does not show how \
+                 much the backup lacks"
             );
             (ServedLast::Member, text)
         };
@@ -51,7 +53,7 @@ pub(super) fn compare_across_recovery(
     let is_majority = plan.survivors.iter().filter(is_alike).count() >= plan.quorum();
     if ended_before_backup && !is_majority {
         let text = format!(
-            "Recommended: the backup; {label}'s data are from before the cluster was recovered, which raised its revisions"
+            "Recommended: the backup; {label}'s data predates a recovery that bumped the revision"
         );
         (ServedLast::Backup, text)
     } else if is_majority && lead.is_some_and(|lead| lead > CLOCKS) {

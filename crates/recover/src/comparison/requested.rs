@@ -122,7 +122,7 @@ mod tests {
             "* m2's data at before-delete:/a  not known",
             "m2's data is restored to before-delete:/a",
         ];
-        check(&plan, &present, &["Recommended", "leave out"]);
+        check(&plan, &present, &["Recommended", "omit --from-member"]);
 
         plan.rescue.as_mut().unwrap().at = None;
         let at = Some("mark:a".to_owned());

@@ -75,8 +75,8 @@ pub fn describe_cluster(sources: &DiscoverySources) -> Discovery {
     let etcd = hoist_shared_settings(&mut hosts, &mut findings);
     let clients = hoist_shared_clients(&mut hosts);
     let cluster = sources.cluster.clone().unwrap_or_else(|| {
-        let hint = "give --cluster; it must be typed before anything is stopped".to_owned();
-        findings.insert(0, Finding::NotFound { host: None, what: "the cluster's name", hint });
+        let hint = "pass --cluster; you type this name to confirm a recovery".to_owned();
+        findings.insert(0, Finding::NotFound { host: None, what: "cluster name", hint });
         ClusterName::default()
     });
     let (backup, ssh) = (sources.backup.clone(), sources.ssh.clone());
@@ -152,9 +152,10 @@ fn describe_host(
     // Of a host that was not visited, only its member is known.
     let was_visited = sources.hosts.iter().any(|visited| visited.host == report.host);
     if !was_visited {
-        let hint = "nobody looked at the host: etcd.data-dir, service, certificates, clients";
+        let hint =
+            "the host was not inspected; check etcd.data-dir, service, certificates and clients";
         let (host, hint) = (Some(report.host.clone()), hint.to_owned());
-        findings.push(Finding::NotFound { host, what: "how etcd runs", hint });
+        findings.push(Finding::NotFound { host, what: "etcd configuration", hint });
     }
     HostSpec {
         host: report.host.clone(),
@@ -202,7 +203,7 @@ fn describe_member(
     }
     let peer_urls = claims.chosen_urls(&name).unwrap_or_else(|| {
         if sources.hosts.len() > 1 {
-            let hint = "neither --initial-advertise-peer-urls nor --initial-cluster is set; etcd's default reaches nobody";
+            let hint = "neither --initial-advertise-peer-urls nor --initial-cluster is set, and peers cannot reach etcd's default URL";
             let (host, hint) = (Some(report.host.clone()), hint.to_owned());
             findings.push(Finding::NotFound { host, what: "peer-urls", hint });
         }

@@ -183,31 +183,31 @@ impl Platform {
         match self {
             Self::K3s => (
                 "k3s",
-                "restore the backup as a file and run `k3s server --cluster-reset --cluster-reset-restore-path=FILE` on one server",
+                "export the backup to a file and run `k3s server --cluster-reset --cluster-reset-restore-path=FILE` on one server",
             ),
             Self::Rke2 => (
                 "RKE2",
-                "restore the backup as a file and run `rke2 server --cluster-reset --cluster-reset-restore-path=FILE` on one server",
+                "export the backup to a file and run `rke2 server --cluster-reset --cluster-reset-restore-path=FILE` on one server",
             ),
             Self::OpenShift => (
                 "OpenShift",
-                "follow its own disaster recovery with `cluster-restore.sh`, which takes the backup as a file",
+                "follow the OpenShift disaster recovery procedure, and pass the backup as a file to `cluster-restore.sh`",
             ),
             Self::MicroK8s => (
                 "MicroK8s",
-                "it keeps its state in dqlite, which is no etcd: bring back a backup of that with `microk8s dbctl restore FILE`",
+                "it stores its state in dqlite, not etcd; restore a dqlite backup with `microk8s dbctl restore FILE`",
             ),
             Self::K0s => (
                 "k0s",
-                "bring back an archive of `k0s backup` with `k0s restore FILE` on one controller, and let the others join it",
+                "restore a `k0s backup` archive with `k0s restore FILE` on one controller, then join the others to it",
             ),
             Self::Kops => (
                 "kOps",
-                "let its etcd-manager bring back one of its own backups: `etcd-manager-ctl --backup-store=STORE restore-backup BACKUP`",
+                "restore one of etcd-manager's own backups: `etcd-manager-ctl --backup-store=STORE restore-backup BACKUP`",
             ),
             Self::Talos => (
                 "Talos",
-                "restore the backup as a file and run `talosctl bootstrap --recover-from=FILE` for one control plane node",
+                "export the backup to a file and run `talosctl bootstrap --recover-from=FILE` for one control plane node",
             ),
         }
     }
@@ -218,66 +218,70 @@ impl fmt::Display for Finding {
         match self {
             Self::NotFound { host: None, what, hint } => write!(f, "not found: {what} ({hint})"),
             Self::NotFound { host: Some(host), what, hint } => {
-                write!(f, "not found: {what} of {host} ({hint})")
+                write!(f, "not found: {what} on {host} ({hint})")
             }
-            Self::Unreachable { host, why } => write!(f, "{host} did not answer: {why}"),
+            Self::Unreachable { host, why } => write!(f, "{host} did not respond: {why}"),
             Self::RunByPlatform { host, platform } => {
                 let (name, advice) = platform.name_and_advice();
-                write!(f, "{host} runs {name}, which runs etcd by its own rules: {advice}")
+                write!(f, "{host} runs {name}, which manages its own datastore: {advice}")
             }
             Self::OthersIgnored { host, taken, others } => {
-                write!(f, "{host} has several etcds: {taken} was taken, not {}", others.join(", "))
+                write!(
+                    f,
+                    "{host} has several etcd instances: selected {taken}, ignored {}",
+                    others.join(", ")
+                )
             }
             Self::ChoiceNeeded { host, taken, others } => {
                 write!(
                     f,
-                    "{host} has several etcds, and only you know which one is to be recovered: {taken} was written into the file"
+                    "{host} has several etcd instances; choose the one to recover: the file uses {taken}"
                 )?;
-                others.iter().try_for_each(|(title, line)| write!(f, "; for {title}, write {line}"))
+                others.iter().try_for_each(|(title, line)| write!(f, "; for {title}, use {line}"))
             }
             Self::ManifestCopy { host, copy, of } => write!(
                 f,
-                "{host}: {copy} is a second manifest of the etcd in {of}, which kubelet starts as well: move it out of that folder"
+                "{host}: {copy} duplicates the etcd manifest {of}, and kubelet runs it too: move it out of that directory"
             ),
             Self::Unreadable { host, why } => write!(f, "{host}: {why}"),
             Self::StartedByWrapper { host, unit, program } => write!(
                 f,
-                "{host}: {unit} starts {program}, not etcd itself: check that the paths are those of the host"
+                "{host}: {unit} starts {program} rather than etcd: check that the paths are host paths"
             ),
             Self::RunningDiffers { host, setting, running, configured } => write!(
                 f,
-                "{host}: the etcd that runs has {setting} {running}, but it would start with {configured}"
+                "{host}: the running etcd has {setting} {running}, but is configured to start with {configured}"
             ),
             Self::DuplicateName { name, hosts } => {
-                write!(f, "{} have the same member {name:?}", hosts.join(" and "))
+                write!(f, "{} have the same member name {name:?}", hosts.join(" and "))
             }
             Self::PeerUrlsDiffer { name, urls_by_source } => {
                 let urls_by_source: Vec<_> = urls_by_source
                     .iter()
-                    .map(|(place, url)| format!("{place} says {url}"))
+                    .map(|(place, url)| format!("{place} has {url}"))
                     .collect();
                 write!(f, "peer URLs of {name:?} differ: {}", urls_by_source.join("; "))
             }
             Self::NotInItsCluster { host, name } => {
-                write!(f, "{host}: its member {name:?} is not in its own initial-cluster")
+                write!(f, "{host}: member {name:?} is missing from its own initial-cluster")
             }
             Self::MemberWithoutHost { name, urls, source } => write!(
                 f,
-                "{source} knows a member {name:?} at {}, but no host with it was given",
+                "{source} lists member {name:?} at {}, but it was not found on the specified hosts",
                 urls.join(", ")
             ),
             Self::MemberNotListed { host, name, source } => {
-                write!(f, "{host}: {source} knows no member {name:?}")
+                write!(f, "{host}: {source} does not list member {name:?}")
             }
             Self::VersionsDiffer { versions } => {
                 write!(f, "hosts have different versions of etcd: {}", versions.join(", "))
             }
             Self::Learner { name } => {
-                write!(f, "{name:?} is a learner; recovered, it is a member with a vote")
+                write!(f, "{name:?} is a learner; recovery makes it a voting member")
             }
             Self::ServerCertificate { host } => write!(
                 f,
-                "{host}: etcd's own certificate is used as a client's; if etcd refuses it, name a client's"
+                "{host}: etcd's server certificate is used as the client certificate; if etcd rejects it, specify a client certificate"
             ),
         }
     }

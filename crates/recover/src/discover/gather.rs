@@ -26,7 +26,7 @@ pub const ANSWER_BYTES_MAX: u64 = 26 << 20;
 #[non_exhaustive]
 pub enum GatherError {
     /// The connection ended before the script did.
-    #[error("the host's answer was cut off after {lines} lines")]
+    #[error("the host's response was truncated after {lines} lines")]
     Cut {
         /// How many lines had arrived.
         lines: usize,

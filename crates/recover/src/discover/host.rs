@@ -158,20 +158,20 @@ impl HostReport {
     /// Names what the user must still find out about the etcd that was chosen.
     fn report_unknown_settings(&mut self, etcd: &HostEtcd) {
         if etcd.service.is_none() {
-            let hint = format!("{} was started by hand: give service.command", etcd.title);
-            self.report_missing("how etcd is started", &hint);
+            let hint = format!("{} was started manually: set service.command", etcd.title);
+            self.report_missing("etcd service", &hint);
         }
         for setting in NEEDED_SETTINGS {
             let Some((written, origin)) = etcd.config.unknown_setting(setting) else { continue };
-            let hint = format!("{written} in {origin}: what that stands for is not known here");
+            let hint = format!("cannot resolve {written} in {origin}");
             self.report_missing(setting, &hint);
         }
         if let (None, Some(dir)) = (&etcd.data_dir, etcd.config.data_dir()) {
-            self.report_missing("data-dir", &format!("{dir} is in no directory of the host"));
+            self.report_missing("data-dir", &format!("{dir} is not mounted from a host directory"));
         }
         let has_tls = etcd.config.client_urls().iter().any(|url| url.starts_with("https:"));
         match &etcd.certificates {
-            None if has_tls => self.report_missing("certificates", "etcd speaks TLS"),
+            None if has_tls => self.report_missing("certificates", "etcd uses TLS"),
             Some(ClientCertificates { ca: None, .. }) => {
                 self.report_missing("certificates.ca", "the CA that signed etcd's certificate");
             }

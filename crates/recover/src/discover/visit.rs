@@ -74,7 +74,7 @@ async fn run_script(
         _ => error.to_string(),
     })?;
     if u64::try_from(answer.len()).unwrap_or(u64::MAX) > ANSWER_BYTES_MAX {
-        return Err("its answer is too long".to_owned());
+        return Err("the response is too long".to_owned());
     }
     let inventory = HostInventory::parse(&answer).map_err(|error| error.to_string())?;
     Ok(examine_host(host, &inventory))

@@ -16,7 +16,7 @@ use std::path::Path;
 /// Says in words what [`find_open_data_dir`] has found.
 pub(crate) fn describe_other_data_dir(other: &Path, host: &ResolvedHost) -> String {
     let (other, ours) = (other.display(), host.data_dir.display());
-    format!("the etcd that runs there has its data in {other}, not in {ours}")
+    format!("the running etcd uses data directory {other}, not {ours}")
 }
 
 /// Shell function `on_host PROCESS PATH`: prints the host's path of a file that a process knows as PATH. Both may have the same disk at

@@ -13,7 +13,7 @@ const KNOWN_MAX: usize = 10;
 #[non_exhaustive]
 pub enum FindRunError {
     /// Nothing was named, and this machine has runs of several clusters.
-    #[error("there are runs of several clusters: {}", clusters.join(", "))]
+    #[error("found runs for several clusters: {}", clusters.join(", "))]
     SeveralClusters {
         /// The names of the clusters.
         clusters: Vec<String>,
@@ -43,10 +43,10 @@ impl Explain for FindRunError {
     fn advice(&self) -> Advice {
         match self {
             Self::Journal(error) => error.advice(),
-            Self::SeveralClusters { .. } => advise!("name the cluster, or the run"),
+            Self::SeveralClusters { .. } => advise!("specify the cluster name or the run ID"),
             Self::Unknown { .. } => advise!(
-                "ask the hosts which runs there are: `lifeboat recover adopt CLUSTER.yaml`",
-                "name the folder of the machine that began them" => StateDir,
+                "list the runs on the hosts: `lifeboat recover adopt CLUSTER.yaml`",
+                "use the state directory that the run was started with" => StateDir,
             ),
         }
     }
@@ -68,10 +68,10 @@ impl fmt::Display for KnownRun {
 fn describe_unknown(wanted: Option<&str>, known: &[KnownRun]) -> String {
     let wanted = wanted.map(|wanted| format!(" {wanted}")).unwrap_or_default();
     match known {
-        [] => format!("there is no run{wanted}: none is known here"),
+        [] => format!("found no run{wanted}: this machine has no recorded runs"),
         known => {
             let lines: String = known.iter().map(|run| format!("\n  {run}")).collect();
-            format!("there is no run or cluster{wanted}; known here are, the newest first:{lines}")
+            format!("found no run or cluster{wanted}; runs on this machine, latest first:{lines}")
         }
     }
 }
@@ -141,7 +141,7 @@ mod tests {
         let find = |wanted| runs.find_run(wanted).map(|(plan, _)| plan.run);
         assert_eq!(
             find(Some("r1")).unwrap_err().to_string(),
-            "there is no run r1: none is known here"
+            "found no run r1: this machine has no recorded runs"
         );
         begin(&runs, "r1", "prod");
         begin(&runs, "r2", "prod");

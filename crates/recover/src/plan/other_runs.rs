@@ -56,15 +56,17 @@ pub(super) fn find_other_runs(plan: &RecoveryPlan, findings: &mut PreflightFindi
         .collect();
     for (other, labels, olds) in placed {
         let how = match other.ended {
-            RunOutcome::Finished => "was never committed or taken back",
-            _ => "is not known to have ended",
+            RunOutcome::Finished => "was never committed or rolled back",
+            _ => "may be unfinished",
         };
         let kept = match olds.is_empty() {
-            true => "its old data are gone".to_owned(),
-            false => format!("its old data stay where they are ({})", olds.join(", ")),
+            true => "its old data no longer exists".to_owned(),
+            false => format!("its old data is kept ({})", olds.join(", ")),
         };
         findings.warnings.push(format!(
-            "{}: the data in place are those of run {}, which {how}; {kept}. Once this run has replaced them, that one can no longer be rolled back or committed, unless this one is rolled back first",
+            "{}: the current data is from run {}, which {how}; {kept}. After this run replaces \
+             the data, that run can no longer be rolled back or committed unless this run is \
+             rolled back first",
             labels.join(", "),
             other.claim,
         ));
@@ -89,7 +91,7 @@ mod tests {
         let warnings = plan.run_preflight("x86_64").warnings;
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         for part in [
-            "m1, m2: the data in place are those of run r0 of cluster prod, begun T by ops@laptop; finished T, which was never committed",
+            "m1, m2: the current data is from run r0 of cluster prod, begun T by ops@laptop; finished T, which was never committed",
             "(m1: /old/1, m2: /old/2)",
             "can no longer be rolled back",
         ] {

@@ -47,7 +47,7 @@ impl RecoveryPlan {
             target.as_ref().filter(|version| TargetVersion::of_release(version).is_none())
         {
             findings.problems.push(format!(
-                "data cannot be made for etcd {version}, which will run: only for 3.4 and newer"
+                "cannot build data for etcd {version}: only 3.4 and later are supported"
             ));
         }
         let note = target.and_then(|version| TargetVersion::of_release(&version)?.note(&version));
@@ -77,7 +77,7 @@ impl RecoveryPlan {
         }
         for (found, labels) in others {
             findings.problems.push(format!(
-                "etcd.version says {configured}, but etcd on {} is {found}: data are made for what it says. Correct it, or leave it out",
+                "etcd.version is {configured}, but etcd on {} is {found}: correct or remove the setting, which determines the data format",
                 labels.join(", ")
             ));
         }
@@ -95,29 +95,27 @@ impl RecoveryPlan {
         let (facts, label) = (self.host_facts(host), &host.label);
         let mut problem = |text: String| findings.problems.push(format!("{label}: {text}"));
         if !facts.root && !can_recover_without_root(host, facts) {
-            let user = host.ssh.user.as_deref().unwrap_or("the user of ssh");
+            let user = host.ssh.user.as_deref().unwrap_or("the SSH user");
             problem(match host.ssh.sudo {
                 Some(false) => format!(
-                    "{user} is not root there: set `ssh.user: root`, or `ssh.sudo: true` if that user may run sudo without a password"
+                    "{user} is not root: set `ssh.user: root`, or `ssh.sudo: true` if that user has passwordless sudo"
                 ),
-                _ => "commands do not run as root, though by sudo".to_owned(),
+                _ => "commands do not run as root, even with sudo".to_owned(),
             });
         }
         for missing in &facts.missing_commands {
             let (which, program) = missing.split_once(' ').unwrap_or(("", missing));
-            problem(format!(
-                "{program}, which command.{which} begins with, is not there or may not be executed"
-            ));
+            problem(format!("{program} (from command.{which}) was not found or is not executable"));
         }
         if !facts.missing_tools.is_empty() {
-            problem(format!("these commands are missing: {}", facts.missing_tools.join(", ")));
+            problem(format!("required commands are missing: {}", facts.missing_tools.join(", ")));
         }
         for file in &facts.missing_files {
-            problem(format!("{file} is not there, or cannot be read"));
+            problem(format!("{file} does not exist or is not readable"));
         }
         if facts.machine != machine {
             problem(format!(
-                "it is a {}, but the program to be pushed is for {machine}: give --agent",
+                "the host architecture is {}, but the lifeboat binary is for {machine}: pass a matching binary with --agent",
                 facts.machine
             ));
         }
@@ -133,13 +131,13 @@ impl RecoveryPlan {
             check_parent_dirs(facts, &mut problem);
             check_foreign_files(facts, &mut problem);
             for unknown in &facts.unknown_owners {
-                problem(format!("there is no {unknown}, which etcd.owner names"));
+                problem(format!("{unknown} (from etcd.owner) does not exist"));
             }
         }
         if host.member.is_some() && !facts.service_known {
             problem(match &host.service {
-                Service::StaticPod(manifest) => format!("{} is not there", manifest.display()),
-                service => format!("there is no service {}", service.name()),
+                Service::StaticPod(manifest) => format!("{} does not exist", manifest.display()),
+                service => format!("service {} was not found", service.name()),
             });
         }
         // The host whose data are rescued also needs room for the snapshot of them.
@@ -150,7 +148,7 @@ impl RecoveryPlan {
         let own_name = host.member.as_ref().zip(facts.etcd_name.as_ref());
         if let Some((member, name)) = own_name.filter(|(member, name)| member.name != **name) {
             findings.warnings.push(format!(
-                "{label}: etcd there calls itself {name}, but the cluster's file calls it {}",
+                "{label}: the member is named {name} on the host, but {} in the cluster file",
                 member.name
             ));
         }
@@ -162,7 +160,8 @@ impl RecoveryPlan {
         }
         self.check_version(label, facts, findings);
         if facts.clock_ahead.abs() > CLOCK_SECONDS {
-            let text = format!("{label}: its clock is {:+.1} s from ours", facts.clock_ahead);
+            let text =
+                format!("{label}: clock offset from this machine is {:+.1} s", facts.clock_ahead);
             findings.warnings.push(text);
         }
         check_certificate_names(host, facts, findings);
@@ -170,7 +169,7 @@ impl RecoveryPlan {
         for (client, (known, _)) in host.clients.iter().zip(&facts.clients) {
             if !known {
                 let text = format!(
-                    "{label}: there is no service {}; it is left out",
+                    "{label}: service {} was not found and is skipped",
                     client.service.name()
                 );
                 findings.warnings.push(text);
@@ -180,13 +179,13 @@ impl RecoveryPlan {
             && !self.has_old_data(host)
             && self.other_run_holding(host).is_none()
         {
-            let mut warning =
-                format!("{label}: there are no old data in {}", host.data_dir.display());
+            let mut warning = format!("{label}: no old data in {}", host.data_dir.display());
             let beside = facts.data.iter().flat_map(|data| &data.beside);
             let beside: Vec<_> = beside.map(String::as_str).collect();
             if !beside.is_empty() {
                 warning += &format!(
-                    ", but beside it lie {}: was a run cut off, whose ssh.state-dir was another? Then `lifeboat recover adopt` with that one finds it",
+                    ", but found {} next to it: if a run with a different ssh.state-dir was \
+                     interrupted, set that directory and run `lifeboat recover adopt`",
                     beside.join(", ")
                 );
             }
@@ -229,7 +228,7 @@ impl RecoveryPlan {
         for (found, needed) in [(of_data, needed), (&facts.wal, WAL_BYTES)] {
             if let Some(found) = found.as_ref().filter(|found| found.free < needed) {
                 problem(format!(
-                    "{} bytes are free for {}, but {needed} are needed beside the old data",
+                    "not enough disk space: {} bytes are free for {}, but {needed} are needed in addition to the old data",
                     found.free,
                     found.path.display()
                 ));
@@ -247,7 +246,7 @@ impl RecoveryPlan {
         };
         if runs < backup {
             findings.warnings.push(format!(
-                "{label}: etcd {}.{} will run on data of {}.{}; they are made for {}.{}",
+                "{label}: the host has etcd {}.{}, but the data is from {}.{}; it will be built for {}.{}",
                 runs.0, runs.1, backup.0, backup.1, runs.0, runs.1
             ));
         }
@@ -264,16 +263,16 @@ fn check_foreign_files(facts: &HostFacts, problem: &mut dyn FnMut(String)) {
     for found in swapped_directories(facts) {
         let path = found.path.display();
         match &found.foreign {
-            _ if found.no_folder => problem(format!("{path} is no folder")),
+            _ if found.no_folder => problem(format!("{path} is not a directory")),
             Some(foreign) => problem(format!(
-                "{path} has {foreign:?} in it, and nothing of etcd's: name the folder with etcd's data, or an empty one"
+                "{path} contains {foreign:?} and no etcd files: specify etcd's directory or an empty one"
             )),
             None => {}
         }
         // The mount would move away with the old data, and cover the new data at the next boot.
         if found.mounted_inside {
             problem(format!(
-                "something is mounted on a file or folder in {path}: unmount it, and take it out of /etc/fstab"
+                "{path} contains a mount point: unmount it and remove it from /etc/fstab"
             ));
         }
     }
@@ -290,16 +289,17 @@ fn check_parent_dirs(facts: &HostFacts, problem: &mut dyn FnMut(String)) {
     for found in swapped_directories(facts) {
         match (&found.not_mounted, &found.no_parent) {
             (Some(point), _) if reported.insert(point) => problem(format!(
-                "nothing is mounted on {}, though {} names it: mount it, as {} lies there. If that disk is gone for good, take it out of there",
+                "nothing is mounted on {}, although {} defines that mount: mount it, because {} \
+                 is stored there. If the disk is permanently lost, remove the mount definition",
                 point.display(),
                 found.wanted_by.as_deref().unwrap_or("/etc/fstab"),
                 match point.starts_with(&found.path) {
-                    true => format!("a part of {}", found.path.display()),
+                    true => format!("part of {}", found.path.display()),
                     false => found.path.display().to_string(),
                 }
             )),
             (None, Some(parent)) if !is_made(parent) => problem(format!(
-                "{0} is not there: is its disk mounted? If there is no such disk: mkdir -p {0}",
+                "{0} does not exist: check that its disk is mounted, or, if it has no separate disk, run: mkdir -p {0}",
                 quote_path(parent)
             )),
             _ => {}
@@ -311,7 +311,8 @@ fn check_parent_dirs(facts: &HostFacts, problem: &mut dyn FnMut(String)) {
 fn check_rival_manifests(facts: &HostFacts, problem: &mut dyn FnMut(String)) {
     for rival in &facts.rivals {
         problem(format!(
-            "kubelet would run {0} as soon as {1} is moved away: it reads every file there whose name does not begin with a dot. Move it elsewhere: mv {0} ~/",
+            "kubelet would run {0} as soon as {1} is moved away, because it reads every file in \
+             that directory except dotfiles. Move it elsewhere: mv {0} ~/",
             quote_path(&rival.path),
             rival.of.display()
         ));
@@ -327,10 +328,10 @@ fn check_certificate_names(
     let urls = host.member.iter().flat_map(|member| &member.client_urls);
     let for_clients: Vec<_> = urls.filter_map(|url| host_of_url(url)).collect();
     for name in facts.names_not_in_certificate.iter().collect::<BTreeSet<_>>() {
-        let text = format!("{}: the member's certificate is not for {name}", host.label);
+        let text = format!("{}: the member's certificate is not valid for {name}", host.label);
         match for_clients.contains(name) {
             true => findings.problems.push(text),
-            false => findings.warnings.push(text + ", so etcd needs another one for its peers"),
+            false => findings.warnings.push(text + ", so etcd needs a separate peer certificate"),
         }
     }
 }
@@ -371,14 +372,14 @@ mod tests {
         assert_eq!(findings.held[0].claim.to_string(), "another of cluster prod");
         let problems = findings.problems.join("\n");
         for part in [
-            "m1: it is a x86_64",
-            "m2: 1099511627776 bytes are free",
-            "m3: there is no service etcd",
-            "m3: 1048576 bytes are free for /wal/etcd",
+            "m1: the host architecture is x86_64",
+            "m2: not enough disk space: 1099511627776 bytes are free",
+            "m3: service etcd was not found",
+            "m3: not enough disk space: 1048576 bytes are free for /wal/etcd",
         ] {
             assert!(problems.contains(part), "{part} not in\n{problems}");
         }
-        assert_eq!(findings.warnings, ["m2: its clock is -30.0 s from ours"]);
+        assert_eq!(findings.warnings, ["m2: clock offset from this machine is -30.0 s"]);
     }
 
     #[test]
@@ -394,7 +395,7 @@ mod tests {
             let facts = plan.facts.get_mut("m1").unwrap();
             (facts.root, facts.runs_as_owner) = (false, runs_as_owner);
             let problems = plan.run_preflight("x86_64").problems;
-            problems.iter().any(|problem| problem.contains("is not root there"))
+            problems.iter().any(|problem| problem.contains("is not root: "))
         };
         let command = "{command: {start: up, stop: down, running: runs}}";
         assert!(!is_refused(true, command, "[]"));
@@ -413,18 +414,22 @@ mod tests {
         m2.etcd_name = Some("infra2".to_owned());
         m2.root = false;
         plan.spec.hosts[1].ssh.sudo = Some(false);
-        let elsewhere = "m2: the etcd that runs there has its data in /data/etcd, not in /var/lib/my etcd: correct etcd.data-dir";
+        let elsewhere = "m2: the running etcd uses data directory /data/etcd, not /var/lib/my etcd: correct etcd.data-dir";
         let findings = plan.run_preflight("x86_64");
         assert!(!findings.problems.iter().any(|problem| problem == elsewhere), "it does not run");
-        assert!(findings.warnings[0].contains("calls itself infra2"), "{:?}", findings.warnings);
+        assert!(
+            findings.warnings[0].contains("is named infra2 on the host"),
+            "{:?}",
+            findings.warnings
+        );
         plan.facts.get_mut("m2").unwrap().service_running = true;
         let problems = plan.run_preflight("x86_64").problems;
         assert_eq!(
             problems,
             [
-                "m1: commands do not run as root, though by sudo",
-                "m1: start-etdc, which command.start begins with, is not there or may not be executed",
-                "m2: admin is not root there: set `ssh.user: root`, or `ssh.sudo: true` if that user may run sudo without a password",
+                "m1: commands do not run as root, even with sudo",
+                "m1: start-etdc (from command.start) was not found or is not executable",
+                "m2: admin is not root: set `ssh.user: root`, or `ssh.sudo: true` if that user has passwordless sudo",
                 elsewhere,
             ]
         );
@@ -449,13 +454,13 @@ mod tests {
         assert_eq!(
             problems(on(Some("/data/etcd"), None)),
             [
-                "m2: /data/etcd is not there: is its disk mounted? If there is no such disk: mkdir -p /data/etcd"
+                "m2: /data/etcd does not exist: check that its disk is mounted, or, if it has no separate disk, run: mkdir -p /data/etcd"
             ]
         );
         assert_eq!(
             problems(on(Some("/data/etcd"), Some("/data"))),
             [
-                "m2: nothing is mounted on /data, though /etc/fstab names it: mount it, as /data/etcd/m2 lies there. If that disk is gone for good, take it out of there"
+                "m2: nothing is mounted on /data, although /etc/fstab defines that mount: mount it, because /data/etcd/m2 is stored there. If the disk is permanently lost, remove the mount definition"
             ]
         );
         // At the next boot, the old log on this disk would cover the new one.
@@ -463,7 +468,7 @@ mod tests {
             wanted_by: Some("wal.mount".to_owned()),
             ..on(None, Some("/data/etcd/m2/member/wal"))
         };
-        let told = "m2: nothing is mounted on /data/etcd/m2/member/wal, though wal.mount names it: mount it, as a part of /data/etcd/m2 lies there";
+        let told = "m2: nothing is mounted on /data/etcd/m2/member/wal, although wal.mount defines that mount: mount it, because part of /data/etcd/m2 is stored there";
         assert!(problems(log)[0].starts_with(told));
     }
 
@@ -475,8 +480,8 @@ mod tests {
         let facts = HostFacts { names_not_in_certificate: names, ..HostFacts::default() };
         let mut findings = PreflightFindings::default();
         check_certificate_names(&host, &facts, &mut findings);
-        assert_eq!(findings.problems, ["m1: the member's certificate is not for public"]);
-        assert!(findings.warnings[0].contains("is not for private"));
+        assert_eq!(findings.problems, ["m1: the member's certificate is not valid for public"]);
+        assert!(findings.warnings[0].contains("is not valid for private"));
     }
 
     #[test]
@@ -498,9 +503,9 @@ mod tests {
         (data.path, data.filled, data.foreign) = ("/srv/www".into(), false, Some("a".to_owned()));
         let problems = plan.run_preflight("x86_64").problems;
         assert_eq!(problems.len(), 1, "{problems:?}");
-        assert!(problems[0].starts_with("m2: /srv/www has \"a\" in it"), "{problems:?}");
+        assert!(problems[0].starts_with("m2: /srv/www contains \"a\" and"), "{problems:?}");
         plan.facts.get_mut("m2").unwrap().data.as_mut().unwrap().no_folder = true;
-        assert_eq!(plan.run_preflight("x86_64").problems, ["m2: /srv/www is no folder"]);
+        assert_eq!(plan.run_preflight("x86_64").problems, ["m2: /srv/www is not a directory"]);
     }
 
     #[test]
@@ -509,8 +514,7 @@ mod tests {
         let data = plan.facts.get_mut("m2").unwrap().data.as_mut().unwrap();
         (data.filled, data.beside) = (false, vec!["my etcd.lifeboat-r0".to_owned()]);
         let warnings = plan.run_preflight("x86_64").warnings;
-        let told =
-            "m2: there are no old data in /var/lib/my etcd, but beside it lie my etcd.lifeboat-r0";
+        let told = "m2: no old data in /var/lib/my etcd, but found my etcd.lifeboat-r0";
         assert!(warnings[0].starts_with(told), "{warnings:?}");
         let data = plan.facts.get_mut("m2").unwrap().data.as_mut().unwrap();
         data.beside.push("etcd.lifeboat-r0.new".to_owned());
@@ -527,7 +531,7 @@ mod tests {
         let problems = plan.run_preflight("x86_64").problems;
         assert_eq!(
             problems,
-            ["data cannot be made for etcd 3.3.27, which will run: only for 3.4 and newer"]
+            ["cannot build data for etcd 3.3.27: only 3.4 and later are supported"]
         );
     }
 
@@ -538,7 +542,7 @@ mod tests {
         assert_eq!(
             plan.run_preflight("x86_64").problems,
             [
-                "etcd.version says 3.6, but etcd on m1, m2, m3 is 3.5.16: data are made for what it says. Correct it, or leave it out"
+                "etcd.version is 3.6, but etcd on m1, m2, m3 is 3.5.16: correct or remove the setting, which determines the data format"
             ]
         );
         plan.spec.etcd.version = Some("3.5".parse().unwrap());
@@ -554,7 +558,7 @@ mod tests {
         for member in ["m1", "m3"] {
             plan.facts.get_mut(member).unwrap().etcd_version = None;
         }
-        let line = "\n            not compared: which etcd m1, m3 run is not known";
+        let line = "\n            not compared: the etcd version of m1, m3 is not known";
         assert!(told(&plan).contains(line), "{}", told(&plan));
         plan.spec.etcd.version = None;
         assert!(!told(&plan).contains("not compared"), "{}", told(&plan));
@@ -565,19 +569,19 @@ mod tests {
         let mut plan = example_plan();
         let facts = plan.facts.get_mut("m2").unwrap();
         facts.data.as_mut().unwrap().filled = false;
-        let missing = "m2: there are no old data in /var/lib/my etcd";
+        let missing = "m2: no old data in /var/lib/my etcd";
         assert!(plan.run_preflight("x86_64").warnings.contains(&missing.to_owned()));
         plan.facts.get_mut("m2").unwrap().lock =
             Some(crate::claim::RunClaim { run: "r0".to_owned(), ..Default::default() });
         assert!(!plan.run_preflight("x86_64").warnings.contains(&missing.to_owned()));
         let text = crate::runbook::render_summary(&plan, plan.made);
-        assert!(text.contains("run r0 holds the host"), "{text}");
+        assert!(text.contains("run r0 has locked the host"), "{text}");
         assert!(text.contains("/var/lib/my etcd/member.lifeboat-r0"), "{text}");
         // Runs of version 0.1 rename the whole data directory.
         let data = plan.facts.get_mut("m2").unwrap().data.as_mut().unwrap();
         data.beside.push("my etcd.lifeboat-r0".to_owned());
         let text = crate::runbook::render_summary(&plan, plan.made);
         assert!(text.contains("/var/lib/my etcd.lifeboat-r0"), "{text}");
-        assert!(!text.contains("there are no old data"), "{text}");
+        assert!(!text.contains("no old data"), "{text}");
     }
 }

@@ -47,7 +47,7 @@ impl RecoveryRun<'_> {
             }
             let fetched = self.fetch_member_files(index, &StoppedMember::new(copy, None)).await;
             fetched.map_err(|error| RunError::Hosts {
-                step: "Fetch database and log".to_owned(),
+                step: "Fetch the database and WAL".to_owned(),
                 failures: vec![error],
             })?;
         }

@@ -20,7 +20,7 @@ pub enum RunError {
     #[error("{step}: {}", join_failures(failures))]
     Hosts { step: String, failures: Vec<HostError> },
     /// The new cluster differs from what was built.
-    #[error("the new cluster is not as it should be:{}", indent_lines(faults))]
+    #[error("the new cluster failed verification:{}", indent_lines(faults))]
     Cluster { faults: Vec<String> },
     /// The cluster has not made a change that it was asked for.
     #[error("{step}:{}", indent_lines(why))]
@@ -38,10 +38,10 @@ pub enum RunError {
     #[error(transparent)]
     MemberData(#[from] Box<data_dir::OfflineError>),
     /// Hosts need data, but none were built.
-    #[error("hosts need data, but none were built")]
+    #[error("the hosts need new data, but none was built")]
     NothingBuilt,
     /// A later run has replaced the data of this one.
-    #[error("{}: the data in place are not those of this run, though it has set older ones aside: {}", hosts.join(", "), describe_later_runs(later))]
+    #[error("{}: the current data is not from this run, although this run moved the old data aside: {}", hosts.join(", "), describe_later_runs(later))]
     Overtaken {
         hosts: Vec<String>,
         /// The runs that have put the data there, as far as the hosts know.
@@ -50,16 +50,16 @@ pub enum RunError {
         is_final: bool,
     },
     /// Another run has put its data on the hosts since this one was planned.
-    #[error("{}: another run has put its data there since run {run} was begun: {}", hosts.join(", "), join_claims(later))]
+    #[error("{}: another run has replaced the data since run {run} started: {}", hosts.join(", "), join_claims(later))]
     Stale { run: String, hosts: Vec<String>, later: Vec<RunClaim> },
     /// The run was continued or ended by another machine.
     #[error("run {run} {}", describe_elsewhere(how))]
     Elsewhere { run: String, how: RunElsewhere },
     /// After a rollback, the new cluster still answers.
-    #[error("{}: the NEW cluster, {cluster_id}, serves there still, though the old data are back in place", members.join(", "))]
+    #[error("{}: the NEW cluster, {cluster_id}, is still serving, although the old data is back in place", members.join(", "))]
     StillNew { members: Vec<String>, cluster_id: ClusterId },
     /// There is no place for the sockets of ssh's shared connections.
-    #[error("cannot make a folder in /tmp for ssh's connections")]
+    #[error("cannot create a directory in /tmp for SSH control sockets")]
     Connections(#[source] io::Error),
 }
 
@@ -109,47 +109,54 @@ impl Explain for RunError {
                 failures.first().map_or(Advice::NONE, HostError::advice)
             }
             Self::Cluster { .. } => advise!(
-                "see etcd's logs on the hosts; `lifeboat recover run` asks again, `lifeboat recover rollback` brings the old cluster back"
+                "check the etcd logs on the hosts; `lifeboat recover run` verifies again, \
+                 `lifeboat recover rollback` restores the old cluster"
             ),
             Self::Member { .. } => advise!(
-                "see etcd's logs on the hosts; the same command goes on from there, `lifeboat recover rollback` takes back what can be taken back"
+                "check the etcd logs on the hosts; run the same command to resume, or `lifeboat \
+                 recover rollback` to undo the reversible steps"
             ),
-            Self::Write { .. } => advise!("check the folder's permissions and free space"),
+            Self::Write { .. } => advise!("check the directory's permissions and free disk space"),
             Self::Journal(error) => error.advice(),
             Self::Build(error) => error.advice(),
 Self::MemberData(error) => error.advice(),
             Self::NothingBuilt => advise!("run the same command again"),
             Self::Overtaken { is_final: true, .. } => advise!(
-                "nothing was changed, and nothing needs to be: that run was committed, so this one is over. Its old data are where they were set aside; docs/recover/steps.md says how to put them back by hand"
+                "nothing was changed, and no action is needed: the later run was committed, so \
+                 this run is closed. Its old data is still on the hosts; to move it back \
+                 manually, see docs/recover/steps.md"
             ),
             Self::Overtaken { .. } => advise!(
-                "nothing was changed. The later run is to be taken back first, on the machine that began it (if that is gone: `lifeboat recover adopt`); `ls -d DATA-DIR.lifeboat-* DATA-DIR/*.lifeboat-*` on a host tells which runs there were"
+                "nothing was changed; roll back the later run first, on the machine that \
+                 started it (if that machine is unavailable, use `lifeboat recover adopt`); to \
+                 list past runs on a host: `ls -d DATA-DIR.lifeboat-* DATA-DIR/*.lifeboat-*`"
             ),
             Self::Elsewhere { how: RunElsewhere::TakenBack { .. }, .. } => {
-                advise!("nothing was changed; `lifeboat recover run` or `replace` begins anew")
+                advise!("nothing was changed; `lifeboat recover run` or `replace` starts a new run")
             }
             Self::Elsewhere { how: RunElsewhere::Committed { .. }, .. } => advise!(
-                "nothing was changed; there is nothing left to do for it, and `lifeboat recover run` or `replace` begins anew"
+                "nothing was changed, and the run is complete; `lifeboat recover run` or `replace` starts a new run"
             ),
             Self::Elsewhere { how: RunElsewhere::TakenOver { .. }, run } => advise!(
-                "nothing was changed; finish it there, or take it back to this machine: `lifeboat recover adopt CLUSTER.yaml {}`"
+                "nothing was changed; finish the run on that machine, or adopt it again on this \
+                 one: `lifeboat recover adopt CLUSTER.yaml {}`"
             )
             .about(run),
             Self::Stale { run, .. } => advise!(
-                "nothing was changed; what this run was to lose and to keep is not true any more. Take it back, and begin anew: `lifeboat recover rollback {}`"
+                "nothing was changed; this run's plan is out of date. Roll the run back, then start again: `lifeboat recover rollback {}`"
             )
             .about(run),
             Self::StillNew { .. } => advise!(
-                "an etcd runs there that its service does not know of: stop it by hand (`pgrep -a etcd`), and run the same command again"
+                "an etcd process is running outside its service: stop it manually (`pgrep -a etcd`), then run the same command again"
             ),
-            Self::Connections(_) => advise!("make room in /tmp, or let yourself write there"),
+            Self::Connections(_) => advise!("check the permissions and free disk space of /tmp"),
         }
     }
 }
 
 fn describe_elsewhere(how: &RunElsewhere) -> String {
     let (what, description) = match how {
-        RunElsewhere::TakenBack { description, .. } => ("was taken back", description),
+        RunElsewhere::TakenBack { description, .. } => ("was rolled back", description),
         RunElsewhere::Committed { description } => ("was committed", description),
         RunElsewhere::TakenOver { description } => ("was taken over", description),
     };
@@ -158,9 +165,9 @@ fn describe_elsewhere(how: &RunElsewhere) -> String {
 
 fn describe_later_runs(later: &[RunClaim]) -> String {
     match later {
-        [] => "a later run, or somebody by hand, has put them there".to_owned(),
+        [] => "it was replaced by a later run or manually".to_owned(),
         later => {
-            format!("a later run has put them there: {}", join_claims(later))
+            format!("it was replaced by a later run: {}", join_claims(later))
         }
     }
 }

@@ -195,7 +195,7 @@ impl Fleet {
                 }
             })
         });
-        run_all_or_fail("ask etcd on its hosts", parts.collect()).await
+        run_all_or_fail("query the etcd members", parts.collect()).await
     }
 }
 

@@ -24,7 +24,7 @@ impl RecoveryRun<'_> {
     ) -> Result<(), RunError> {
         let text =
             |host: &ResolvedHost| wrap_in_main(&claim::end_and_release(self.plan, host, outcome));
-        self.run_on_hosts(step, "let the hosts go", text).await
+        self.run_on_hosts(step, "unlock the hosts", text).await
     }
 
     /// Claims the hosts for this process after a takeover, even if another machine is named there.
@@ -101,7 +101,7 @@ impl RecoveryRun<'_> {
                 sync_file(&format!("{run_dir}/plan.yaml"))
             ))
         };
-        self.run_on_hosts(step, "keep the plan on the hosts", text).await
+        self.run_on_hosts(step, "store the plan on the hosts", text).await
     }
 
     /// Fails if another process has taken the run over. The scripts of steps check this themselves; everything else calls this

@@ -45,7 +45,7 @@ impl Fleet {
             let to = quote_path(&agent.path_on(host));
             async move { program.copy_to_host(&remote, &to, &watcher).await }
         });
-        run_all_or_fail("put lifeboat on the hosts", parts.collect()).await?;
+        run_all_or_fail("copy lifeboat to the hosts", parts.collect()).await?;
         Ok(())
     }
 }

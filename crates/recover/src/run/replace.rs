@@ -211,7 +211,7 @@ impl RecoveryRun<'_> {
                 Ok(answers) => match answers.into_iter().next() {
                     Some((_, answer)) if answer.healthy => return Ok(answer),
                     Some((_, answer)) => {
-                        let error = answer.error.unwrap_or_else(|| "no answer".to_owned());
+                        let error = answer.error.unwrap_or_else(|| "no response".to_owned());
                         why.push(format!("{through}: {error}"));
                     }
                     None => {}
@@ -237,7 +237,7 @@ impl RecoveryRun<'_> {
             RunError::Member {
                 step: step.title.clone(),
                 why: vec![format!(
-                    "{} was added, but is not a member any more: somebody has removed it",
+                    "{} was added, but has since been removed from the cluster",
                     replace.member
                 )],
             }
@@ -267,7 +267,7 @@ impl RecoveryRun<'_> {
             Some((_, AgentAnswer { healthy: true, .. })) => Ok(()),
             answer => {
                 let error = answer.and_then(|(_, answer)| answer.error);
-                let why = error.unwrap_or_else(|| "no answer".to_owned());
+                let why = error.unwrap_or_else(|| "no response".to_owned());
                 let why = vec![format!("{}: {why}", replace.member)];
                 Err(RunError::Member { step: step.title.clone(), why })
             }
@@ -381,7 +381,7 @@ impl RecoveryRun<'_> {
             let mut faults =
                 find_cluster_faults(&planned, Some(ExpectedHash { revision, hash_kv }), &answers);
             if faults.is_empty() && written.probed.is_none() {
-                faults.push("a test write did not read back".to_owned());
+                faults.push("the test key could not be read back".to_owned());
             }
             let all_healthy = answers.iter().all(|(_, answer)| answer.healthy);
             if faults.is_empty() || !all_healthy || hashings == HASHINGS_MAX {
@@ -390,7 +390,7 @@ impl RecoveryRun<'_> {
         };
         let removed = self.probe_cluster(replace, step, WriteProbe::Remove { key }).await?;
         if faults.is_empty() && removed.probed.is_none() {
-            faults.push("a test key could not be removed".to_owned());
+            faults.push("the test key could not be deleted".to_owned());
         }
         if !faults.is_empty() {
             return Err(RunError::Cluster { faults });

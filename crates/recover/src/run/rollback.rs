@@ -71,13 +71,13 @@ impl RecoveryRun<'_> {
             (self.fleet.watcher)(RunEvent::Step { number, of, title: title.to_owned() });
         };
         // While the run holds the hosts, no other run changes what is being undone.
-        show_step(1, "Claim the hosts");
+        show_step(1, "Lock the hosts");
         self.run_step_on_hosts(lock, &BuiltData::default()).await?;
         for (step, number) in undoing.into_iter().zip(2..) {
             show_step(number, &self.undo_title(step));
             self.undo_step(step).await?;
         }
-        show_step(of - 1, "Ask the old cluster whether it serves");
+        show_step(of - 1, "Check the health of the old cluster");
         let outcome = self.inspect_old_cluster(gone).await;
         self.refuse_if_new_cluster_serves(&outcome)?;
         show_step(of, &self.undo_title(lock));
@@ -121,19 +121,19 @@ impl RecoveryRun<'_> {
             host.map(|host| host.label.clone()).unwrap_or_default()
         };
         match step.id.as_str() {
-            CLAIM_STEP => "Let the hosts go".to_owned(),
-            SEND => "Remove what was put beside the old data".to_owned(),
-            "stop-clients" => "Start what uses etcd again".to_owned(),
-            "stop-etcd" => "Start etcd again where there are old data".to_owned(),
-            "set-aside" => "Put the old data back where there are some".to_owned(),
-            "swap-in" => "Take the new data away".to_owned(),
+            CLAIM_STEP => "Unlock the hosts".to_owned(),
+            SEND => "Remove the staged data".to_owned(),
+            "stop-clients" => "Restart the etcd clients".to_owned(),
+            "stop-etcd" => "Restart etcd on hosts with old data".to_owned(),
+            "set-aside" => "Move any old data back into place".to_owned(),
+            "swap-in" => "Move the new data aside".to_owned(),
             "start-etcd" => "Stop the new members".to_owned(),
             "promote" => format!("Remove the new {} from the cluster", self.replaced_member()),
-            HOLD => format!("Start etcd on {} again", label()),
+            HOLD => format!("Restart etcd on {}", label()),
             TAKE => format!("Remove the snapshot on {}", label()),
             _ => match step.title.strip_prefix("Start ") {
                 Some(client) => format!("Stop {client}"),
-                None => format!("Take back: {}", step.title),
+                None => format!("Undo: {}", step.title),
             },
         }
     }
@@ -275,7 +275,7 @@ mod tests {
         for step in undone() {
             assert!(!step.id.starts_with("restart-"), "{step:?}");
             let title = run.undo_title(step);
-            assert!(!title.contains("Take back"), "{}: {title}", step.id);
+            assert!(!title.contains("Undo: "), "{}: {title}", step.id);
         }
     }
 }

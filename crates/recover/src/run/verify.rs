@@ -42,16 +42,15 @@ impl RecoveryRun<'_> {
         let removed = self.probe_first_member(step, WriteProbe::Remove { key }).await?;
         for (what, probed) in [("write", &written), ("removal", &removed)] {
             if faults.is_empty() && probed.probed.is_none() {
-                let why = probed.error.as_deref().unwrap_or("it did not read back");
+                let why = probed.error.as_deref().unwrap_or("the result could not be read back");
                 faults.push(format!("a test {what} failed: {why}"));
             }
         }
         if !faults.is_empty() {
             let is_member = |label: &str| answers.iter().any(|(known, _)| known == label);
             let found = self.find_other_data_dirs(is_member).await.into_iter();
-            faults.extend(
-                found.map(|found| found + ": take the run back, and correct etcd.data-dir"),
-            );
+            faults
+                .extend(found.map(|found| found + ": roll the run back and correct etcd.data-dir"));
             return Err(RunError::Cluster { faults });
         }
         self.note_done_hosts(step, &answers)?;

@@ -130,13 +130,13 @@ fn is_pod(host: &ResolvedHost) -> bool {
 /// Tells a person what is waited for.
 fn describe_wait(for_now: Duration, patience: Duration, error: Option<&str>, pods: bool) -> String {
     let mut text = format!(
-        "not healthy yet after {} s ({}); it has {} s",
+        "not healthy yet after {} s ({}); timeout {} s",
         for_now.as_secs(),
-        error.unwrap_or("no answer"),
+        error.unwrap_or("no response"),
         patience.as_secs()
     );
     if pods {
-        text += ", as kubelet waits for up to 5 min before it starts a pod again that has failed";
+        text += ", because kubelet waits up to 5 min before restarting a failed pod";
     }
     text
 }
@@ -150,9 +150,9 @@ mod tests {
         let seconds = Duration::from_secs;
         assert_eq!(
             describe_wait(seconds(20), seconds(180), Some("connection refused"), false),
-            "not healthy yet after 20 s (connection refused); it has 180 s"
+            "not healthy yet after 20 s (connection refused); timeout 180 s"
         );
         let of_pod = describe_wait(seconds(20), seconds(360), None, true);
-        assert!(of_pod.contains("360 s, as kubelet waits for up to 5 min"), "{of_pod}");
+        assert!(of_pod.contains("360 s, because kubelet waits up to 5 min"), "{of_pod}");
     }
 }

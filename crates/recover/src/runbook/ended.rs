@@ -31,7 +31,7 @@ pub fn describe_rollback(
             let undone: Vec<_> = dirs.swapped_dirs().map(|dir| quote_path(&dir.undone)).collect();
             let _ = writeln!(
                 text,
-                "{label}: the new data, with what was written to them: {}",
+                "{label}: the new data, including writes since the recovery, is kept in {}",
                 undone.join(" and ")
             );
         }
@@ -53,7 +53,9 @@ fn describe_kept_manifests(plan: &RecoveryPlan, lines: &[JournalLine]) -> String
         let kept = ServiceScript::new(&host.service, &run_dir).kept_manifest_path();
         let _ = writeln!(
             text,
-            "{}: without old data, etcd would begin anew and empty, so kubelet has not got its manifest back. The next `lifeboat recover` takes it from {kept}; by hand: mv {kept} {}",
+            "{}: the etcd manifest was not restored, because without old data etcd would start \
+             empty. The next `lifeboat recover` uses {kept}; to restore it manually: mv {kept} \
+             {}",
             host.label,
             quote_path(manifest)
         );
@@ -69,12 +71,12 @@ fn describe_old_data(plan: &RecoveryPlan) -> String {
     let labels: Vec<_> = none.iter().map(|host| host.label.as_str()).collect();
     let labels = labels.join(", ");
     match (old.is_empty(), none.is_empty()) {
-        (false, true) => format!("{cluster}: the old data are back\n"),
+        (false, true) => format!("{cluster}: the old data is back in place\n"),
         (false, false) => format!(
-            "{cluster}: the old data are back; {labels} had none in etcd.data-dir, and etcd is not started there\n"
+            "{cluster}: the old data is back in place; {labels} had none in etcd.data-dir, so etcd was not started there\n"
         ),
         (true, _) => format!(
-            "{cluster}: the run is taken back; no host had old data, and etcd is not started\n"
+            "{cluster}: the run was rolled back; no host had old data, so etcd was not started\n"
         ),
     }
 }
@@ -89,7 +91,7 @@ fn describe_old_cluster(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Strin
     let revision = answers.map(|(_, answer)| answer.revision).max().unwrap_or_default();
     let cluster = &plan.spec.cluster;
     format!(
-        "{cluster}: the old cluster serves: {} healthy, revision {revision}\n",
+        "{cluster}: the old cluster is serving: {} healthy, revision {revision}\n",
         serving.join(", ")
     )
 }
@@ -103,22 +105,23 @@ pub fn warn_not_serving(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Optio
     let silent: Vec<_> = outcome.answers.iter().filter(|(_, answer)| !answer.healthy).collect();
     let begin = match (outcome.serving_members().is_empty(), silent.is_empty()) {
         (false, true) => return None,
-        (false, false) => "not all of its members are healthy",
+        (false, false) => "some members of the old cluster are not healthy",
         (true, _) => {
-            "the old cluster does not serve. If it did not before the recovery either, it is as it was then; if it did, see etcd's logs on the hosts"
+            "the old cluster is not serving. This is expected if it was down before the \
+             recovery; otherwise, check the etcd logs on the hosts"
         }
     };
     let mut text = begin.to_owned();
     if let Some(why) = &outcome.not_asked {
-        text += &format!("\n  it could not be asked: {why}");
+        text += &format!("\n  cannot query the cluster: {why}");
     }
     for (label, answer) in silent {
-        let why = answer.error.as_deref().unwrap_or("no answer");
+        let why = answer.error.as_deref().unwrap_or("no response");
         text += &format!("\n  {label}: {why}");
     }
     for (label, status) in outcome.hosts.iter().filter(|(_, status)| !status.is_etcd_running()) {
         text += &format!(
-            "\n  {label}: etcd does not run, {} data are in place",
+            "\n  {label}: etcd is not running, {} data is in place",
             status.data_in_place()
         );
     }
@@ -162,7 +165,10 @@ mod tests {
         let text = describe_rollback(&plan, &[line], &RollbackOutcome::default());
         let kept = "/var/lib/lifeboat/recover/20261122t160000-12ab/m2/manifests/etcd.yaml";
         let by_hand = format!("mv {kept} /etc/kubernetes/manifests/etcd.yaml");
-        assert!(text.contains("m2: without old data") && text.contains(&by_hand), "{text}");
+        assert!(
+            text.contains("m2: the etcd manifest was not restored") && text.contains(&by_hand),
+            "{text}"
+        );
         assert!(
             !text.contains("m1: ")
                 && !describe_rollback(&plan, &[], &RollbackOutcome::default()).contains(kept)

@@ -24,9 +24,9 @@ pub(super) fn render_replacement_summary(
         "lost",
         match replace.old {
             Some(id) => {
-                format!("the member {name}, {id}: it is removed from the cluster, for good")
+                format!("member {name} (ID {id}) will be permanently removed from the cluster")
             }
-            None => format!("a member {name} is not in the cluster any more"),
+            None => format!("{name} is no longer a member of the cluster"),
         },
     );
     let (lost_too, healthy): (Vec<_>, Vec<_>) = replace
@@ -35,20 +35,19 @@ pub(super) fn render_replacement_summary(
         .map(String::as_str)
         .partition(|name| replace.lost_too.contains_key(*name));
     if !lost_too.is_empty() {
-        let what = format!("{}: left as it is, and replaced after this one", lost_too.join(", "));
-        write_line(&mut text, "lost too", what);
+        let what = format!("{}: not changed by this run; replace afterwards", lost_too.join(", "));
+        write_line(&mut text, "also lost", what);
     }
-    write_line(&mut text, "lives on", format!("{}, etcd {}", healthy.join(", "), replace.version));
+    write_line(&mut text, "healthy", format!("{}, etcd {}", healthy.join(", "), replace.version));
     for host in hosts.iter().filter(|host| host.label == *name) {
         let urls = host.member.as_ref().map(|member| member.peer_urls.join(", "));
         let what = format!("a new member on {}, {}", host.host, urls.unwrap_or_default());
         write_line(&mut text, "new", what);
-        let from =
-            "it gets its data from the other members; no backup is needed, and no write is lost";
+        let from = "replicated from the other members; no backup is needed, and no write is lost";
         write_line(&mut text, "data", from.to_owned());
         let kept = match plan.has_old_data(host) {
-            true => format!("the old data, as {}", plan.host_dirs(host).data.old.display()),
-            false => "there are no old data".to_owned(),
+            true => format!("the old data, in {}", plan.host_dirs(host).data.old.display()),
+            false => "no old data".to_owned(),
         };
         write_line(&mut text, "kept", kept);
     }
@@ -71,11 +70,11 @@ pub(super) fn describe_replacement_rollback(
     let left_alone = was(JournalLineKind::Failed, LEFT_ALONE);
     let data = match left_alone || !had_data {
         true => "",
-        false => ", and the old data put back in their place",
+        false => ", and the old data was moved back into place",
     };
     let mut text = if was(JournalLineKind::Done, "remove-member") || replace.old.is_none() {
         format!(
-            "{cluster}: the new member was removed again{data}. The lost member stays removed: the cluster goes on with {others} members\n"
+            "{cluster}: the new member was removed{data}. The lost member stays removed: the cluster continues with {others} members\n"
         )
     } else if was(JournalLineKind::Begin, "remove-member") {
         let found = back.answers.iter().find(|(_, answer)| answer.healthy);
@@ -83,21 +82,23 @@ pub(super) fn describe_replacement_rollback(
             .map(|(_, answer)| answer.members.iter().any(|(id, ..)| Some(*id) == replace.old))
         {
             Some(true) => {
-                format!("{cluster}: the lost {member} was not removed, and is still a member\n")
+                format!(
+                    "{cluster}: the lost member {member} was not removed and is still in the cluster\n"
+                )
             }
             Some(false) => format!(
-                "{cluster}: the lost {member} is a member no more: the cluster goes on with {others} members\n"
+                "{cluster}: the lost member {member} was removed: the cluster continues with {others} members\n"
             ),
             None => format!(
-                "{cluster}: {member} may have been removed from the cluster, which does not answer now: see `etcdctl member list`\n"
+                "{cluster}: the cluster is not responding, and {member} may have been removed: check with `etcdctl member list`\n"
             ),
         }
     } else {
-        format!("{cluster}: all is as it was; {member} is still a member\n")
+        format!("{cluster}: the cluster is unchanged; {member} is still a member\n")
     };
     if left_alone {
         text += &format!(
-            "{member}: its host could not be reached, and is as it was left. Before it is used again: lifeboat recover rollback\n"
+            "{member}: its host could not be reached and was not rolled back. Before reusing the host, run: lifeboat recover rollback\n"
         );
     }
     text
@@ -108,10 +109,12 @@ pub fn describe_membership(plan: &RecoveryPlan, lines: &[JournalLine]) -> Option
     let change = |line: &JournalLine| match (line.what, line.step.as_deref()?) {
         (JournalLineKind::Done, "remove-member") => Some("was removed from the cluster"),
         (JournalLineKind::Done, "add-member") => {
-            Some("was removed from the cluster, and added anew")
+            Some("was removed from the cluster and added again")
         }
         (JournalLineKind::Done, "promote") => Some("is a new member of the cluster"),
-        (JournalLineKind::Undo, "promote") => Some("is taken out of the cluster, if it was added"),
+        (JournalLineKind::Undo, "promote") => {
+            Some("was removed from the cluster, if it had been added")
+        }
         _ => None,
     };
     let member = &plan.replace.as_ref()?.member;
@@ -124,21 +127,25 @@ pub(super) fn render_replacement_runbook(
 ) -> String {
     let mut text = render_replacement_summary(plan, replace);
     let hosts = plan.hosts();
-    text += "\nBefore anything is changed\n\n1. Reach every host and look at it; ask every member: the others must be healthy, and enough without the lost one\n";
+    text += "\nBefore anything is changed\n\n\
+             1. Check every host and member: the other members must be healthy and have quorum \
+             without the lost member\n";
     for host in &hosts {
         let _ = writeln!(text, "   {}: {} true", host.label, ssh_command_line(host));
     }
-    text += "\nFrom here on the cluster is changed; the others serve it throughout\n";
+    text += "\nChanges start here; the other members keep serving\n";
     for (step, number) in list_steps(plan).iter().zip(2..) {
         let _ = writeln!(text, "\n{number}. {}", step.title);
         write_commands(&mut text, plan, &hosts, step);
     }
     let _ = writeln!(
         text,
-        "\nTo take it back, at any time until `lifeboat recover commit {run}`: lifeboat recover rollback {run}\n\
-         As long as the lost member was not removed, that leaves all as it was. After that, the lost member cannot come back, as no removed member can: \
-         the new one is removed again, the old data are put back, and the cluster goes on with {others} members.\n\
-         $RUN is the run's folder on the host: {state}/recover/{run}/MEMBER",
+        "\nTo roll back at any time before `lifeboat recover commit {run}`: lifeboat recover \
+         rollback {run}\n\
+         Until the lost member is removed, a rollback undoes everything. A removed member \
+         cannot rejoin, so a later rollback removes the new member and moves the old data back, \
+         and the cluster continues with {others} members.\n\
+         $RUN is the run's directory on the host: {state}/recover/{run}/MEMBER",
         run = plan.run,
         others = replace.others.len(),
         state = hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default(),
@@ -176,17 +183,17 @@ mod tests {
     fn the_runbook_shows_every_command_and_what_cannot_be_taken_back() {
         let text = render_runbook(&replacing(), "2026-11-22T16:00:00Z".parse().unwrap());
         for part in [
-            "lost      the member m2, ab: it is removed from the cluster, for good",
-            "lives on  m1, m3, etcd 3.5.16",
-            "kept      the old data, as /var/lib/my etcd/member.lifeboat-20261122t160000-12ab",
-            "3. Stop what uses etcd on m2\n   on m2:\n",
-            "4. Stop what is left of etcd on m2\n   on m2:\n",
-            "5. Remove the lost m2 from the cluster\n   on m1:\n",
+            "lost      member m2 (ID ab) will be permanently removed from the cluster",
+            "healthy   m1, m3, etcd 3.5.16",
+            "kept      the old data, in /var/lib/my etcd/member.lifeboat-20261122t160000-12ab",
+            "3. Stop the etcd clients on m2\n   on m2:\n",
+            "4. Stop etcd on m2\n   on m2:\n",
+            "5. Remove the lost member m2 from the cluster\n   on m1:\n",
             "member remove ab",
             "member add m2 --learner --peer-urls=http://10.0.0.2:2380",
             "mv '/var/lib/my etcd/member' '/var/lib/my etcd/member.lifeboat-20261122t160000-12ab'",
             "TimeoutStartSec=infinity",
-            "the cluster goes on with 2 members",
+            "the cluster continues with 2 members",
         ] {
             assert!(text.contains(part), "{part}\nnot in\n{text}");
         }
@@ -199,8 +206,8 @@ mod tests {
         let replace = plan.replace.as_mut().unwrap();
         replace.lost_too = [("m3".to_owned(), Vec::new())].into();
         let text = super::render_replacement_summary(&plan, plan.replace.as_ref().unwrap());
-        assert!(text.contains("lost too  m3: "), "{text}");
-        assert!(text.contains("lives on  m1, etcd"), "{text}");
+        assert!(text.contains("also lost m3: "), "{text}");
+        assert!(text.contains("healthy   m1, etcd"), "{text}");
     }
 
     #[test]

@@ -31,13 +31,13 @@ pub fn render_shell_script(plan: &RecoveryPlan, now: Timestamp) -> String {
             "#\n# The snapshot: lifeboat export SNAPSHOT.db {repo} --cluster {cluster} --at {point}"
         );
     }
-    text += "#\n# Usage: sh THIS-FILE SNAPSHOT.db      after a stop, run it again: what is done is found done\n\
+    text += "#\n# Usage: sh THIS-FILE SNAPSHOT.db      if interrupted, run it again: completed steps are skipped\n\
              set -eu\n\
-             snapshot=${1:?which snapshot file?}\n\
-             [ -r \"$snapshot\" ] || { echo \"$snapshot cannot be read\" >&2; exit 1; }\n\
+             snapshot=${1:?specify the snapshot file}\n\
+             [ -r \"$snapshot\" ] || { echo \"cannot read $snapshot\" >&2; exit 1; }\n\
              step() { printf '\\n== %s\\n' \"$1\"; pids=; }\n\
              finish() {\n\
-             for pid in $pids; do wait \"$pid\" || { echo 'a host failed; nothing further was done' >&2; exit 1; }; done\n\
+             for pid in $pids; do wait \"$pid\" || { echo 'a step failed on a host; the remaining steps were not run' >&2; exit 1; }; done\n\
              }\n";
     let hosts = plan.hosts();
     for step in list_steps(plan) {
@@ -48,12 +48,12 @@ pub fn render_shell_script(plan: &RecoveryPlan, now: Timestamp) -> String {
         write_host_commands(&mut text, plan, &hosts, &step, ssh_step);
     }
     let first = &list_steps(plan)[0];
-    let _ = writeln!(text, "\nstep {}", quote("Let the hosts go"));
+    let _ = writeln!(text, "\nstep {}", quote("Unlock the hosts"));
     write_host_commands(&mut text, plan, &hosts, first, |plan, host, _, _| {
         let end = claim::end_and_release(plan, host, RunOutcome::Finished);
         ssh_script(host, &format!("set -eu\nmain() {{\n{end}\n}}\nmain </dev/null\n"))
     });
-    text += "\necho 'the cluster is back'\n";
+    text += "\necho 'the cluster is recovered'\n";
     text
 }
 

@@ -49,7 +49,7 @@ fn render_action(action: &SwapAction) -> String {
         }
         SwapAction::RemoveEmptyDir(folder) => format!("rmdir {}", quote_path(folder)),
         SwapAction::RefuseForeignFiles(folder) => {
-            format!("echo {} 'has files of somebody else' >&2; return 1", quote_path(folder))
+            format!("echo {} 'contains unexpected files' >&2; return 1", quote_path(folder))
         }
         SwapAction::If(condition, actions) => {
             format!("if {}; then\n{}\nfi", render_condition(condition), render_actions(actions))
@@ -67,7 +67,7 @@ fn for_each_file(files: MovedFiles, folder: &Path, command: &str) -> String {
 
 /// `mv` would overwrite a file, and move into a folder.
 fn refuse_if_taken(quoted: &str) -> String {
-    format!("if [ -e {quoted} ]; then echo {quoted} 'is in the way' >&2; return 1; fi")
+    format!("if [ -e {quoted} ]; then echo {quoted} 'already exists' >&2; return 1; fi")
 }
 
 fn sync_parent(path: &Path) -> String {

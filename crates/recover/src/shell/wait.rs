@@ -25,7 +25,7 @@ pub(crate) fn wait_while_doing(
         "begun={UPTIME} told=0\n\
          until {expression}; do\n  \
            waited=$(({UPTIME}-begun))\n  \
-           if [ $waited -ge {seconds} ]; then echo \"given up after $waited s of waiting for\" {what} >&2; return 1; fi\n  \
+           if [ $waited -ge {seconds} ]; then echo \"timed out after $waited s waiting for\" {what} >&2; return 1; fi\n  \
            if [ $((waited-told)) -ge {WORD_SECONDS} ]; then told=$waited; echo \"{WAITING}\" {what}\", $waited s of {seconds} s\"; fi\n\
          {meanwhile}  \
            sleep 0.2\n\

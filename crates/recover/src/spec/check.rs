@@ -12,12 +12,16 @@ impl ClusterSpec {
     pub fn find_problems(&self) -> Vec<SpecProblem> {
         let mut problems = ProblemList(Vec::new());
         let members = self.hosts.iter().filter_map(|host| host.member.as_ref());
-        problems.require(members.clone().next().is_some(), "hosts", "none has a member");
+        problems.require(
+            members.clone().next().is_some(),
+            "hosts",
+            "at least one host must have a member",
+        );
         let urls = members.flat_map(|member| &member.peer_urls).map(String::as_str);
         problems.require_unique("hosts: peer URLs", urls);
         if let Some(backup) = &self.backup {
             let one = backup.repo.is_some() != backup.file.is_some();
-            problems.require(one, "backup", "needs either repo or file");
+            problems.require(one, "backup", "requires either repo or file");
         }
         for host in self.resolve_hosts() {
             problems.check_host(&host);
@@ -56,7 +60,7 @@ impl ProblemList {
         let mut seen = BTreeSet::new();
         for name in names {
             let shown = without_password(name);
-            self.require(seen.insert(name), at, format_args!("{shown:?} is there twice"));
+            self.require(seen.insert(name), at, format_args!("{shown:?} is listed twice"));
         }
     }
 
@@ -68,12 +72,16 @@ impl ProblemList {
             !text.is_empty() && !text.starts_with('-') && !text.contains(odd)
         };
         let name = &host.host;
-        self.require(plain(name), format_args!("{at}.host"), format_args!("{name:?} is no host"));
+        self.require(
+            plain(name),
+            format_args!("{at}.host"),
+            format_args!("{name:?} is not a valid host"),
+        );
         let user = host.ssh.user.as_deref().unwrap_or("root");
         self.require(
             plain(user),
             format_args!("{at}.ssh.user"),
-            format_args!("{user:?} is no user"),
+            format_args!("{user:?} is not a valid user name"),
         );
         if let Some(member) = &host.member {
             self.check_member(&format!("{at}.member"), member);
@@ -103,7 +111,7 @@ impl ProblemList {
                 !is_system_folder(path),
                 format_args!("{at}.{name}"),
                 format_args!(
-                    "{} is a folder of the system, which is never renamed: name a folder of etcd's own",
+                    "{} is a system directory and cannot be renamed: specify a directory that only etcd uses",
                     path.display()
                 ),
             );
@@ -113,19 +121,19 @@ impl ProblemList {
             self.require(
                 !host.data_dir.starts_with(wal_dir),
                 format_args!("{at}.etcd.wal-dir"),
-                "data-dir must not lie in it",
+                "must not contain data-dir",
             );
         }
         self.check_kept_files(&at, host);
         self.require(
             host.user.is_none() || host.password_file.is_some(),
             format_args!("{at}.etcd.user"),
-            "needs password-file",
+            "requires password-file",
         );
         self.require(
             tls.cert.is_some() == tls.key.is_some(),
             format_args!("{at}.etcd.certificates"),
-            "cert and key are needed together",
+            "cert and key must be set together",
         );
         self.check_service(&format!("{at}.etcd.service"), &host.service);
         for client in &host.clients {
@@ -160,7 +168,7 @@ impl ProblemList {
                     !is_in,
                     format_args!("{at}.{name}"),
                     format_args!(
-                        "must be outside of {}, which is renamed with all that is in it",
+                        "must be outside {}, which is renamed during recovery",
                         data.display()
                     ),
                 );
@@ -170,7 +178,7 @@ impl ProblemList {
         self.require(
             host.data_dir.file_name().is_none_or(|name| name != "member"),
             format_args!("{at}.etcd.data-dir"),
-            "name the folder that `member` lies in",
+            "specify the directory that contains `member`",
         );
     }
 
@@ -186,10 +194,14 @@ impl ProblemList {
             folder,
             format_args!("{at}.name"),
             format_args!(
-                "{name:?} is no member's name: it has no '/', ',', '=' and no control characters, and begins with no '-'"
+                "{name:?} is not a valid member name: it must not contain '/', ',', '=' or control characters, or start with '-'"
             ),
         );
-        self.require(!member.peer_urls.is_empty(), format_args!("{at}.peer-urls"), "there is none");
+        self.require(
+            !member.peer_urls.is_empty(),
+            format_args!("{at}.peer-urls"),
+            "at least one URL is required",
+        );
         for url in member.peer_urls.iter().chain(&member.client_urls) {
             self.check_url(at, url);
         }
@@ -208,7 +220,7 @@ impl ProblemList {
                 let right = !unit.is_empty()
                     && unit.chars().all(|c| c.is_ascii_alphanumeric() || "@._-:\\".contains(c))
                     && !unit.starts_with('-');
-                self.require(right, at, format_args!("{unit:?} is no unit's name"));
+                self.require(right, at, format_args!("{unit:?} is not a valid systemd unit name"));
             }
             Service::StaticPod(manifest) => {
                 let wrong = explain_wrong_path(manifest);
@@ -216,7 +228,11 @@ impl ProblemList {
             }
             Service::Command(commands) => {
                 for text in [&commands.start, &commands.stop, &commands.running] {
-                    self.require(!text.trim().is_empty(), at, "start, stop and running are needed");
+                    self.require(
+                        !text.trim().is_empty(),
+                        at,
+                        "start, stop and running are required",
+                    );
                 }
             }
         }
@@ -230,7 +246,7 @@ impl ProblemList {
             self.require(
                 seen.insert(location),
                 format_args!("hosts.{}", host.label),
-                format_args!("{} of {} is there twice", host.data_dir.display(), host.host),
+                format_args!("{} on {} is listed twice", host.data_dir.display(), host.host),
             );
         }
     }
@@ -240,13 +256,13 @@ impl ProblemList {
 fn explain_wrong_path(path: &Path) -> Option<&'static str> {
     let text = path.to_str().unwrap_or_default();
     if text.chars().any(char::is_control) {
-        return Some("the path has control characters");
+        return Some("the path must not contain control characters");
     }
     if text.split('/').any(|part| part == "..") {
-        return Some("the path has `..` in it: write it without");
+        return Some("the path must not contain `..`");
     }
     if !path.is_absolute() {
-        return Some("this is not an absolute path: it must begin with /");
+        return Some("the path must be absolute (start with /)");
     }
     path.file_name().is_none().then_some("must not be /")
 }

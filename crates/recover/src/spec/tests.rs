@@ -80,10 +80,20 @@ fn a_word_that_a_run_would_stumble_over_is_refused_with_its_line_and_field() {
     let refused = |yaml: &str| ClusterSpec::parse(yaml).unwrap_err().to_string();
     let member = "hosts:\n- {host: a, member: {name: m1, peer-urls: ['http://a:2380']}}\n";
     for (yaml, line, field, why) in [
-        ("cluster: pr od/../x\n", 1, "cluster", "\"pr od/../x\" cannot name a cluster"),
-        ("cluster: c\netcd:\n  version: '2.3'\n", 3, "version", "\"2.3\" is no version of etcd"),
-        ("cluster: c\netcd:\n  owner: 'a b;c'\n", 3, "owner", "\"a b;c\" is no owner"),
-        ("cluster: c\nbackup: {repo: r, cluster: a/b}\n", 2, "cluster", "\"a/b\" cannot name"),
+        ("cluster: pr od/../x\n", 1, "cluster", "\"pr od/../x\" is not a valid cluster name"),
+        (
+            "cluster: c\netcd:\n  version: '2.3'\n",
+            3,
+            "version",
+            "\"2.3\" is not a supported etcd version",
+        ),
+        ("cluster: c\netcd:\n  owner: 'a b;c'\n", 3, "owner", "\"a b;c\" is not a valid owner"),
+        (
+            "cluster: c\nbackup: {repo: r, cluster: a/b}\n",
+            2,
+            "cluster",
+            "\"a/b\" is not a valid cluster name",
+        ),
     ] {
         let error = refused(&format!("{yaml}{member}"));
         let at = format!("line {line}");
@@ -104,15 +114,15 @@ hosts:
 ";
     let problems = problems(yaml).join("\n");
     for part in [
-        "backup: needs either repo or file",
-        "hosts: names: \"m1\" is there twice",
-        "hosts.m1.host: \"-oProxyCommand=x\" is no host",
+        "backup: requires either repo or file",
+        "hosts: names: \"m1\" is listed twice",
+        "hosts.m1.host: \"-oProxyCommand=x\" is not a valid host",
         "\"10.0.0.1:2380\" is not of the form",
-        "hosts.m1.etcd.data-dir: this is not an absolute path",
-        "hosts.m1.etcd.data-dir: the path has `..` in it",
-        "hosts.m1.etcd.user: needs password-file",
-        "\"a; b\" is no unit's name",
-        "hosts.m1.member.peer-urls: there is none",
+        "hosts.m1.etcd.data-dir: the path must be absolute",
+        "hosts.m1.etcd.data-dir: the path must not contain `..`",
+        "hosts.m1.etcd.user: requires password-file",
+        "\"a; b\" is not a valid systemd unit name",
+        "hosts.m1.member.peer-urls: at least one URL is required",
     ] {
         assert!(problems.contains(part), "{part}\nnot in\n{problems}");
     }
@@ -130,8 +140,11 @@ hosts:
 ";
     let problems = problems(yaml).join("\n");
     assert!(!problems.contains("pw-5a1f0c"), "{problems}");
-    for part in ["password-file: this is not", "\"a:2380\" is not of the form", "\"b:1\" is there"]
-    {
+    for part in [
+        "password-file: the path must be absolute",
+        "\"a:2380\" is not of the form",
+        "\"b:1\" is listed",
+    ] {
         assert!(problems.contains(part), "{part}\nnot in\n{problems}");
     }
 }
@@ -140,7 +153,7 @@ hosts:
 fn one_directory_cannot_be_two_members() {
     let yaml = SHORT.to_owned()
         + "- {host: 10.0.0.1, member: {name: m2, peer-urls: ['https://10.0.0.1:2480'], client-urls: ['https://10.0.0.1:2479']}}\n";
-    assert_eq!(problems(&yaml), ["hosts.m2: /var/lib/etcd of 10.0.0.1 is there twice"]);
+    assert_eq!(problems(&yaml), ["hosts.m2: /var/lib/etcd on 10.0.0.1 is listed twice"]);
 }
 
 #[test]
@@ -154,7 +167,7 @@ fn one_client_url_cannot_be_two_members_but_each_may_name_its_own_loopback() {
     };
     assert_eq!(
         problems(&yaml("http://a:2379")),
-        ["hosts: client URLs: \"http://a:2379\" is there twice"]
+        ["hosts: client URLs: \"http://a:2379\" is listed twice"]
     );
     for own in ["http://127.0.0.1:2379", "http://localhost:2379", "http://[::1]:2379"] {
         ClusterSpec::parse(&yaml(own)).unwrap();
@@ -183,10 +196,10 @@ hosts:
     std::fs::write(&file, yaml).unwrap();
     let error = ClusterSpec::load(&file).unwrap_err().to_string();
     for part in [
-        "line 4: hosts.m1.etcd.data-dir: /etc is a folder of the system",
-        "line 5: hosts.m1.etcd.user: needs password-file",
-        "line 11: hosts.-m2.etcd.data-dir: the path has `..` in it",
-        "line 13: hosts.-m2.member.name: \"-m2\" is no member's name",
+        "line 4: hosts.m1.etcd.data-dir: /etc is a system directory",
+        "line 5: hosts.m1.etcd.user: requires password-file",
+        "line 11: hosts.-m2.etcd.data-dir: the path must not contain `..`",
+        "line 13: hosts.-m2.member.name: \"-m2\" is not a valid member name",
     ] {
         assert!(error.contains(part), "{part}\nnot in\n{error}");
     }
@@ -196,7 +209,7 @@ hosts:
 fn folders_of_the_system_are_nobodys_data() {
     let refused = |dir: &str| {
         let yaml = SHORT.to_owned() + &format!("  etcd: {{data-dir: '{dir}'}}\n");
-        problems(&yaml).iter().any(|problem| problem.contains("is a folder of the system"))
+        problems(&yaml).iter().any(|problem| problem.contains("is a system directory"))
     };
     for dir in ["/etc", "/etc/", "/./var/lib", "/usr", "/root", "/opt", "/proc/1", "/usr/lib/x"] {
         assert!(refused(dir), "{dir}");
@@ -213,7 +226,7 @@ fn a_members_name_has_nothing_that_leads_elsewhere() {
             "cluster: c\nhosts:\n- {{host: a, member: {{name: \"{name}\", peer-urls: ['http://a:2380']}}}}\n"
         );
         assert!(
-            problems(&yaml).iter().any(|problem| problem.contains("is no member's name")),
+            problems(&yaml).iter().any(|problem| problem.contains("is not a valid member name")),
             "{name}"
         );
     }
@@ -222,7 +235,7 @@ fn a_members_name_has_nothing_that_leads_elsewhere() {
 #[test]
 fn a_cluster_needs_a_name() {
     let error = ClusterSpec::parse(&SHORT.replace("prod", "")).unwrap_err().to_string();
-    assert!(error.contains("the cluster needs a name"), "{error}");
+    assert!(error.contains("the cluster name is required"), "{error}");
 }
 
 #[test]
@@ -253,8 +266,8 @@ fn what_is_needed_meanwhile_lies_outside_of_the_data() {
         ("user: root, password-file: /srv/e/member/pw", "", "etcd.password-file"),
     ] {
         let found = of(etcd, ssh).concat();
-        assert!(found.starts_with(&format!("hosts.m1.{at}: must be outside of /")), "{found}");
+        assert!(found.starts_with(&format!("hosts.m1.{at}: must be outside /")), "{found}");
     }
     let member = problems(&format!("{SHORT}  etcd: {{data-dir: /srv/e/member}}\n"));
-    assert_eq!(member, ["hosts.m1.etcd.data-dir: name the folder that `member` lies in"]);
+    assert_eq!(member, ["hosts.m1.etcd.data-dir: specify the directory that contains `member`"]);
 }

@@ -14,16 +14,17 @@ const MARKER: &str = "lifeboat.json";
 pub enum SpecWordError {
     /// The text cannot be a cluster's name.
     #[error(
-        "{0:?} cannot name a cluster: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, '.', '_' or '-', beginning with a letter or digit"
+        "{0:?} is not a valid cluster name: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, \
+         '.', '_' or '-', starting with a letter or digit"
     )]
     Cluster(String),
     /// The text cannot be an owner of files.
     #[error(
-        "{0:?} is no owner: write USER or USER:GROUP, as names of letters, digits, '.', '_' or '-', or as numbers"
+        "{0:?} is not a valid owner: use USER or USER:GROUP, as numeric IDs or names of letters, digits, '.', '_' or '-'"
     )]
     Owner(String),
     /// No data can be made for that version of etcd.
-    #[error("{0:?} is no version of etcd that data can be made for: write it as '3.5'")]
+    #[error("{0:?} is not a supported etcd version: use a value such as '3.5'")]
     Version(String),
 }
 

@@ -36,7 +36,7 @@ pub enum HostError {
     #[error("cannot run ssh")]
     NoSsh(#[source] io::Error),
     /// ssh did not reach the host, or the connection broke.
-    #[error("{label}: {destination} cannot be reached by ssh{}", format_stderr(stderr))]
+    #[error("{label}: {destination} cannot be reached over SSH{}", format_stderr(stderr))]
     Unreachable {
         label: String,
         destination: String,
@@ -46,7 +46,7 @@ pub enum HostError {
         stderr: String,
     },
     /// A command failed on the host.
-    #[error("{label}: it failed ({status}){}", format_stderr(stderr))]
+    #[error("{label}: command failed ({status}){}", format_stderr(stderr))]
     Failed {
         label: String,
         /// How the command ended: its exit code or signal, in words.
@@ -57,9 +57,7 @@ pub enum HostError {
         stderr: String,
     },
     /// The user is not root, and cannot become it.
-    #[error(
-        "{label}: {destination} is not root there, and may not use sudo without a password: {stderr}"
-    )]
+    #[error("{label}: {destination} is not root and does not have passwordless sudo: {stderr}")]
     NoRoot {
         label: String,
         destination: String,
@@ -67,10 +65,12 @@ pub enum HostError {
         stderr: String,
     },
     /// sudo wants a terminal. That would echo scripts with their secrets, and change the bytes of files.
-    #[error("{label}: sudo refuses {destination} without a terminal, as sudoers has `requiretty`")]
+    #[error(
+        "{label}: {destination} cannot use sudo without a terminal, because sudoers sets `requiretty`"
+    )]
     SudoNeedsTty { label: String, destination: String },
     /// The host did not answer in time, or a transfer stopped.
-    #[error("{label}: no answer for {seconds} s")]
+    #[error("{label}: no response for {seconds} s")]
     Silent {
         label: String,
         /// For how many seconds nothing came.
@@ -83,7 +83,9 @@ pub enum HostError {
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
     /// A file was damaged on its way.
-    #[error("{label}: what arrived of {file} has SHA-256 {arrived}, but {sent} was sent")]
+    #[error(
+        "{label}: checksum mismatch after transferring {file}: SHA-256 is {arrived}, expected {sent}"
+    )]
     Damaged {
         label: String,
         file: String,
@@ -93,7 +95,7 @@ pub enum HostError {
         sent: String,
     },
     /// A script's answer cannot be understood.
-    #[error("{label}: the answer {answer:?} cannot be understood")]
+    #[error("{label}: cannot parse the response {answer:?}")]
     AgentAnswer {
         label: String,
         /// The beginning of the answer.
@@ -133,28 +135,29 @@ impl Explain for HostError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::NoSsh(_) => advise!("install OpenSSH's client"),
+            Self::NoSsh(_) => advise!("install the OpenSSH client"),
             Self::Unreachable { line, .. } => advise!(
-                "try `{} true` yourself: it must work without a question; a key of an unknown host is to be accepted there first"
+                "check that `{} true` works without a prompt; if the host key is unknown, accept it first"
             )
             .about(line),
             Self::NoRoot { .. } => advise!(
-                "let that user use sudo without a password (NOPASSWD in sudoers), or name one who can: `ssh.user: root`, or another with `ssh.sudo: true`"
+                "grant that user passwordless sudo (NOPASSWD in sudoers), or set `ssh.user: \
+                 root`, or use another user with `ssh.sudo: true`"
             ),
             Self::SudoNeedsTty { .. } => advise!(
                 "add `Defaults:USER !requiretty` for that user with `visudo`, or log in as root: `ssh.user: root`"
             ),
             Self::Failed { .. } => advise!(
-                "put right what the host says, then run the same command again: it goes on from there"
+                "fix the error on the host, then run the same command to resume"
             ),
             Self::Silent { .. } | Self::Damaged { .. } => advise!(
-                "check the host and the network, then run the same command again: it goes on from there"
+                "check the host and the network, then run the same command to resume"
             ),
             Self::Write { .. } => {
-                advise!("free space there", "name another folder" => StateDir)
+                advise!("free up disk space", "use another directory" => StateDir)
             }
             Self::Read { .. } => advise!("check the disk and the file's permissions"),
-            Self::AgentAnswer { .. } => advise!("check that the host's shell prints nothing of its own"),
+            Self::AgentAnswer { .. } => advise!("check that the host's shell startup files print nothing"),
         }
     }
 }

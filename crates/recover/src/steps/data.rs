@@ -114,7 +114,7 @@ impl StepBuilder<'_> {
     fn handle_parent_dirs(&self, make: impl Fn(&str) -> String) -> String {
         let there = |folder: &str| {
             format!(
-                "[ -d {folder} ] || {{ echo {folder} 'is not there: is its disk mounted?' >&2; exit 1; }}"
+                "[ -d {folder} ] || {{ echo {folder} 'does not exist: check that its disk is mounted' >&2; exit 1; }}"
             )
         };
         let disks = self.required_disks().into_iter();

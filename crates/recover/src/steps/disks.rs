@@ -42,7 +42,7 @@ pub(super) fn test_mounted(point: &Path) -> String {
 pub(super) fn report_missing_disk(disk: &Path) -> String {
     let disk = disk.display();
     let message = format!(
-        "nothing is mounted any more on {disk}: mount it. If that disk is gone for good: mount --bind '{disk}' '{disk}'"
+        "{disk} is no longer mounted: mount it. If the disk is permanently lost, run: mount --bind '{disk}' '{disk}'"
     );
     format!("echo {} >&2", quote(&message))
 }

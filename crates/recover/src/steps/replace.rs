@@ -40,33 +40,30 @@ pub(super) fn list_replacement_steps(
 
     let mut steps = vec![new_step(
         CLAIM_STEP,
-        "Claim the hosts for this run",
+        "Lock the hosts for this run",
         StepKind::Script,
         builders.iter().map(StepBuilder::claim_host),
     )];
     if lost.clients_to_stop().next().is_some() {
-        let title = format!("Stop what uses etcd on {name}");
+        let title = format!("Stop the etcd clients on {name}");
         steps.push(on_lost("stop-clients", title, StepKind::Script, lost.stop_clients()));
     }
     steps.push(on_lost(
         "stop-etcd",
-        format!("Stop what is left of etcd on {name}"),
+        format!("Stop etcd on {name}"),
         StepKind::Script,
         lost.stop_etcd(),
     ));
     if let Some(old) = replace.old {
         steps.push(change(
             MemberChange::Remove,
-            format!("Remove the lost {name} from the cluster"),
+            format!("Remove the lost member {name} from the cluster"),
             format!("{etcdctl} member remove {old}"),
         ));
     }
     steps.push(change(
         MemberChange::Add,
-        format!(
-            "Add {name} to the cluster{}",
-            if replace.learner { ", without a vote yet" } else { "" }
-        ),
+        format!("Add {name} to the cluster{}", if replace.learner { " as a learner" } else { "" }),
         format!(
             "{etcdctl} member add {}{as_learner} --peer-urls={}",
             quote(name),
@@ -76,30 +73,30 @@ pub(super) fn list_replacement_steps(
     steps.extend([
         on_lost(
             SEND,
-            format!("Put beside {name}'s old data a log that says which cluster it joins"),
+            format!("Stage a WAL on {name} that identifies the cluster to join"),
             StepKind::Send,
             lost.finish_joining_log(),
         ),
-        on_lost("set-aside", format!("Set {name}'s old data aside"), StepKind::Script, lost.set_aside()),
-        on_lost("swap-in", "Put the new log in place".to_owned(), StepKind::Script, lost.swap_in()),
+        on_lost("set-aside", format!("Move {name}'s old data aside"), StepKind::Script, lost.set_aside()),
+        on_lost("swap-in", "Move the new WAL into place".to_owned(), StepKind::Script, lost.swap_in()),
         on_lost("start-etcd", format!("Start {name}"), StepKind::Script, lost.start_joining()),
         change(
             MemberChange::Promote,
-            format!("Wait until {name} has caught up{}", if replace.learner { ", and give it its vote" } else { "" }),
+            format!("Wait until {name} has caught up{}", if replace.learner { ", then promote it" } else { "" }),
             match replace.learner {
-                true => format!("{etcdctl} member list\n{etcdctl} member promote ID   # again, until it has caught up"),
+                true => format!("{etcdctl} member list\n{etcdctl} member promote ID   # retry until the member has caught up"),
                 false => format!("{etcdctl} endpoint status --cluster"),
             },
         ),
         new_step(
             "verify",
-            "Compare the members with each other",
+            "Verify that the members are consistent",
             StepKind::Verify,
             builders.iter().filter(|builder| replace.is_compared(&builder.host.label)).map(StepBuilder::verify_by_hand),
         ),
     ]);
     if let Some(settled) = lost.remove_start_limit() {
-        let title = format!("Give {name}'s unit its own time limit again");
+        let title = format!("Restore the start timeout of {name}'s unit");
         steps.push(on_lost("settle", title, StepKind::Script, settled));
     }
     // Clients that are only restarted, such as a kubelet, use the cluster through other members too, and have not lost it.
@@ -149,9 +146,9 @@ impl StepBuilder<'_> {
         let snap = self.dirs.new_snap_dir();
         let run = format!("mkdir -p {}\n{}", quote_path(&snap), sent.run);
         let by_hand = format!(
-            "# by hand, in place of this step and those up to the start: rename the old `member`, and start etcd once as it is started\n\
-             # otherwise, but with --initial-cluster-state=existing --initial-cluster=NAME=PEER-URL,… (as `member add` prints them)\n\
-             # lifeboat puts a log of a few hundred bytes into {}, and then:\n{run}",
+            "# manual alternative to the steps from here through the start: rename the old `member` directory, and start etcd once\n\
+             # as usual, but with --initial-cluster-state=existing --initial-cluster=NAME=PEER-URL,… (as `member add` prints them)\n\
+             # lifeboat writes a WAL of a few hundred bytes to {}, then runs:\n{run}",
             quote_path(&self.dirs.new_wal_dir())
         );
         HostCommands { run, by_hand: Some(by_hand), ..sent }

@@ -15,19 +15,19 @@ impl StepBuilder<'_> {
         let mut steps = Vec::new();
         if self.plan.rescue.as_ref().is_some_and(|rescue| rescue.etcd_runs) {
             let title = format!(
-                "Stop etcd on {label}: without quorum nobody can write to it, and its data are read next"
+                "Stop etcd on {label} to read its data (without quorum it accepts no writes)"
             );
             steps.push(one(rescue::HOLD, title, StepKind::Script, self.stop_etcd()));
         }
         let [take, fetch] = match self.is_gathered() {
             true => [
                 format!(
-                    "Fetch databases and logs of all members, and make {label}'s data of them and the backup"
+                    "Fetch all members' databases and WALs, and rebuild {label}'s data from them and the backup"
                 ),
-                format!("Clear up on {label}"),
+                format!("Clean up on {label}"),
             ],
             false => [
-                format!("Prove {label}'s data, and make a snapshot of them beside them"),
+                format!("Verify {label}'s data and save a snapshot next to it"),
                 format!("Fetch the snapshot of {label}'s data"),
             ],
         };
@@ -61,7 +61,7 @@ impl StepBuilder<'_> {
         }
         let check = format!("[ -e {file} ] && [ -e {report} ]");
         let run = format!(
-            "if {}; then echo 'the new data are in place: the old ones cannot be taken any more' >&2; return 1; fi\n\
+            "if {}; then echo 'cannot snapshot the old data: the new data is already in place' >&2; return 1; fi\n\
              if {}; then echo {} >&2; return 1; fi\n\
              {command} >{report}.part\n\
              mv {report}.part {report}\n\
@@ -69,7 +69,8 @@ impl StepBuilder<'_> {
             self.test_swapped(),
             self.etcd_shell().test_is_running(),
             quote(&format!(
-                "etcd runs here again: stop it and run the same command again, or begin anew after `lifeboat recover rollback {}`",
+                "etcd is running again on this host: stop it and run the same command again, or \
+                 run `lifeboat recover rollback {}` and start again",
                 self.plan.run
             ))
         );

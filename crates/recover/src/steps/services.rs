@@ -73,7 +73,7 @@ impl StepBuilder<'_> {
     }
 
     fn wait_until_db_unlocked(&self) -> String {
-        let what = "the process that has the database open to close it";
+        let what = "the database lock to be released";
         wait_until(&self.test_db_unlocked(), UNLOCKED_SECONDS, what)
     }
 
@@ -100,7 +100,7 @@ impl StepBuilder<'_> {
         let check = format!("{started} && {}", etcd.test_is_started());
         // Without data and a log, etcd would begin a new cluster.
         let run = format!(
-            "if ! {{ {} && {}; }}; then echo 'the new data are not in place any more' >&2; return 1; fi\n\
+            "if ! {{ {} && {}; }}; then echo 'the new data is no longer in place' >&2; return 1; fi\n\
              touch {mark}\n{}\n{}",
             self.test_swapped(),
             self.test_has_log(),

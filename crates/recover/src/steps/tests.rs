@@ -348,7 +348,10 @@ fn a_folder_that_was_there_and_is_gone_is_not_made_again() {
     assert!(scene.sh(&make).0);
     fs::remove_dir_all(scene.root()).unwrap();
     let (ok, text) = scene.sh(&make);
-    assert!(!ok && text.contains("is its disk mounted?") && !scene.root().exists(), "{text}");
+    assert!(
+        !ok && text.contains("check that its disk is mounted") && !scene.root().exists(),
+        "{text}"
+    );
 }
 
 #[test]
@@ -379,7 +382,7 @@ fn a_directory_that_appears_meanwhile_is_never_overwritten_or_filled() {
     let member = scene.root().join("my etcd/member");
     fs::create_dir_all(&member).unwrap();
     let (ok, text) = scene.run(&steps[swap]);
-    assert!(!ok && text.contains("is in the way"), "{text}");
+    assert!(!ok && text.contains("already exists"), "{text}");
     assert_eq!(fs::read_dir(&member).unwrap().count(), 0);
 }
 
@@ -413,7 +416,7 @@ fn a_host_that_another_run_holds_is_refused() {
     other.plan.spec = scene.plan.spec.clone();
     other.plan.run = "another".to_owned();
     let (ok, text) = other.run(&list_steps(&other.plan)[0]);
-    assert!(!ok && text.contains(&format!("held by the run {}", scene.plan.run)), "{text}");
+    assert!(!ok && text.contains(&format!("locked by run {}", scene.plan.run)), "{text}");
     assert!(scene.undo(lock).0);
     assert!(other.run(&list_steps(&other.plan)[0]).0);
 }
@@ -513,12 +516,12 @@ fn a_host_whose_disk_has_gone_is_left_as_it_is() {
     for step in list_steps(&scene.plan) {
         if [SEND, "set-aside", "swap-in", "start-etcd"].contains(&step.id.as_str()) {
             let (ok, text) = scene.run(&step);
-            let told = "nothing is mounted any more on /no such disk: mount it.";
+            let told = "/no such disk is no longer mounted: mount it.";
             assert!(!ok && text.contains(told), "{}: {text}", step.id);
         }
     }
     let (ok, text) = scene.sh(&make_parent_dirs(&scene.plan, &scene.plan.hosts()[0]));
-    assert!(!ok && text.contains("nothing is mounted any more"), "{text}");
+    assert!(!ok && text.contains("is no longer mounted"), "{text}");
     assert_eq!((scene.db().as_str(), scene.log().as_str()), ("old", "oldold"));
 }
 
@@ -534,7 +537,7 @@ fn no_etcd_is_started_without_a_log() {
     let gone = scene.log.with_extension("gone");
     fs::rename(&scene.log, &gone).unwrap();
     let (ok, text) = scene.run(&steps[start]);
-    assert!(!ok && text.contains("not in place any more") && !scene.up().0, "{text}");
+    assert!(!ok && text.contains("no longer in place") && !scene.up().0, "{text}");
     fs::rename(&gone, &scene.log).unwrap();
     fs::remove_dir_all(&scene.plan.host_dirs(&scene.plan.hosts()[0]).wal.unwrap().old).unwrap();
     for step in steps.iter().rev() {

@@ -78,7 +78,7 @@ fn kubeadms_growing_lists_are_no_contradiction_but_other_urls_are() {
     assert_eq!(
         texts(&discovery),
         [
-            "peer URLs of \"m1\" differ: h1 says http://h1:2380; initial-cluster of h1 says http://h1:2380; initial-cluster of h2 says http://old:2380"
+            "peer URLs of \"m1\" differ: h1 has http://h1:2380; initial-cluster of h1 has http://h1:2380; initial-cluster of h2 has http://old:2380"
         ]
     );
     assert!(discovery.findings[0].is_contradiction());
@@ -88,7 +88,7 @@ fn kubeadms_growing_lists_are_no_contradiction_but_other_urls_are() {
 fn two_hosts_with_the_same_member_are_named() {
     let twins = vec![with_flags("h1", "--name=m1"), with_flags("h2", "--name=m1")];
     let discovery = found(twins, None);
-    assert!(texts(&discovery).contains(&"h1 and h2 have the same member \"m1\"".to_owned()));
+    assert!(texts(&discovery).contains(&"h1 and h2 have the same member name \"m1\"".to_owned()));
     let missing = |f: &&Finding| matches!(f, Finding::NotFound { what: "peer-urls", .. });
     assert_eq!(discovery.findings.iter().filter(missing).count(), 2);
 }
@@ -99,8 +99,8 @@ fn a_member_that_is_not_in_its_own_cluster_and_one_without_a_host_are_named() {
     assert_eq!(
         texts(&found(vec![report], None)),
         [
-            "h1: its member \"m1\" is not in its own initial-cluster",
-            "initial-cluster of h1 knows a member \"m2\" at http://h2:2380, but no host with it was given",
+            "h1: member \"m1\" is missing from its own initial-cluster",
+            "initial-cluster of h1 lists member \"m2\" at http://h2:2380, but it was not found on the specified hosts",
         ]
     );
 }
@@ -117,7 +117,7 @@ fn a_member_list_counts_more_than_what_members_were_started_with() {
     assert_eq!(m3.peer_urls, ["http://10.0.9.3:2380"]);
     assert_eq!(discovery.findings.len(), 1);
     assert!(texts(&discovery)[0].starts_with(
-        "peer URLs of \"m3\" differ: the backup says http://10.0.9.3:2380; 10.0.0.3 says http://10.0.0.3:2380"
+        "peer URLs of \"m3\" differ: the backup has http://10.0.9.3:2380; 10.0.0.3 has http://10.0.0.3:2380"
     ));
 }
 
@@ -125,7 +125,7 @@ fn a_member_list_counts_more_than_what_members_were_started_with() {
 fn a_member_that_the_list_does_not_have_is_named_and_one_long_gone_is_not() {
     let known = known(&[("m1", "http://10.0.0.1:2380"), ("m2", "http://10.0.0.2:2380")]);
     let discovery = found(three(), Some(known));
-    assert_eq!(texts(&discovery), ["10.0.0.3: the backup knows no member \"m3\""]);
+    assert_eq!(texts(&discovery), ["10.0.0.3: the backup does not list member \"m3\""]);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_member_list_alone_gives_hosts_and_says_what_nobody_looked_at() {
     assert_eq!(discovery.spec.find_problems(), []);
     assert_eq!(texts(&discovery).len(), 3);
     let yaml = discovery.to_yaml();
-    assert!(yaml.contains("# not found: how etcd runs of 10.0.0.1"), "{yaml}");
+    assert!(yaml.contains("# not found: etcd configuration on 10.0.0.1"), "{yaml}");
     assert!(yaml.contains("# note: \"m2\" is a learner"), "{yaml}");
 }
 
@@ -150,7 +150,7 @@ fn an_empty_host_takes_the_place_of_the_member_whose_address_it_has() {
     let hosts = vec![three().remove(0), empty];
     let discovery = found(hosts, Some(known));
     assert_eq!(discovery.spec.hosts[1].member.as_ref().unwrap().name, "m2");
-    assert!(texts(&discovery)[0].starts_with("not found: etcd of 10.0.0.2"));
+    assert!(texts(&discovery)[0].starts_with("not found: etcd on 10.0.0.2"));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_cluster_without_a_name_asks_for_one() {
     let discovery =
         describe_cluster(&DiscoverySources { hosts: three(), ..DiscoverySources::default() });
     let yaml = discovery.to_yaml();
-    assert!(yaml.starts_with("# not found: the cluster's name (give --cluster"), "{yaml}");
+    assert!(yaml.starts_with("# not found: cluster name (pass --cluster"), "{yaml}");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn comments_stand_above_their_host_and_change_nothing() {
     assert_eq!(ClusterSpec::parse(&yaml).unwrap(), discovery.spec);
     let lines: Vec<_> = yaml.lines().map(str::trim).collect();
     let at = lines.iter().position(|line| *line == "- host: \"10.0.0.2\"").unwrap();
-    assert_eq!(lines[at - 1], "# not found: certificates of 10.0.0.2 (line one line two)");
+    assert_eq!(lines[at - 1], "# not found: certificates on 10.0.0.2 (line one line two)");
     assert!(!yaml.contains("{}"), "{yaml}");
 }
 

@@ -70,7 +70,7 @@ fn of_a_container_the_hosts_folders_are_found() {
         report
             .findings
             .iter()
-            .any(|f| f.to_string().contains("/var/lib/etcd is in no directory of the host"))
+            .any(|f| f.to_string().contains("/var/lib/etcd is not mounted from a host directory"))
     );
 }
 
@@ -123,9 +123,7 @@ fn what_only_the_host_can_tell_is_asked_for_and_taken_from_the_etcd_that_runs() 
     assert_eq!(report.etcd.as_ref().unwrap().config.name(), "");
     assert_eq!(
         report.findings.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        [
-            "not found: name of a ($(ip-of eth0) in flags in etcd.service: what that stands for is not known here)"
-        ]
+        ["not found: name on a (cannot resolve $(ip-of eth0) in flags in etcd.service)"]
     );
     let running = [
         ("process 7", "etcd\n--name\n10.0.0.1\n--data-dir\n/d"),

@@ -16,7 +16,7 @@ pub(super) fn find_pod_etcds(
         let pod = match StaticPod::parse(path, text) {
             Ok(pod) => pod,
             Err(error) => {
-                let why = format!("{path} cannot be understood: {error}");
+                let why = format!("cannot parse {path}: {error}");
                 report.add_finding(Finding::Unreadable { host: report.host.clone(), why });
                 continue;
             }

@@ -159,9 +159,7 @@ fn kubesprays_unit_and_file_are_found_with_etcdctls_certificates() {
     assert_eq!(certificates.cert, path("/etc/ssl/etcd/ssl/admin-n1.pem"));
     let told = texts(&report).join("\n");
     assert!(report.findings[0].is_contradiction() && report.findings.len() == 1, "{told}");
-    assert!(
-        told.contains("etcd.service was written into the file; for etcd-events.service, write")
-    );
+    assert!(told.contains("the file uses etcd.service; for etcd-events.service, use"));
     for part in [r#""data-dir":"/var/lib/etcd-events""#, r#""service":{"systemd":"etcd-events"}"#] {
         assert!(told.contains(part), "{told}");
     }
@@ -215,8 +213,8 @@ fn a_config_file_is_followed_and_one_that_is_missing_is_asked_for() {
     assert_eq!(
         texts(&report),
         [
-            "not found: certificates.ca of a (the CA that signed etcd's certificate)",
-            "a: etcd's own certificate is used as a client's; if etcd refuses it, name a client's",
+            "not found: certificates.ca on a (the CA that signed etcd's certificate)",
+            "a: etcd's server certificate is used as the client certificate; if etcd rejects it, specify a client certificate",
         ]
     );
 }
@@ -236,9 +234,7 @@ fn an_etcd_started_by_hand_is_found_by_its_process() {
     assert_eq!((etcd.version.as_deref(), &etcd.service), (Some("3.5.16"), &None));
     assert_eq!(
         texts(&report),
-        [
-            "not found: how etcd is started of a (process 7 was started by hand: give service.command)"
-        ]
+        ["not found: etcd service on a (process 7 was started manually: set service.command)"]
     );
 }
 
@@ -257,7 +253,9 @@ fn an_etcd_that_runs_with_other_settings_than_it_would_start_with_is_told() {
     assert!(report.findings[0].is_contradiction());
     assert_eq!(
         texts(&report),
-        ["a: the etcd that runs has data-dir /old, but it would start with /var/lib/etcd/default"]
+        [
+            "a: the running etcd has data-dir /old, but is configured to start with /var/lib/etcd/default"
+        ]
     );
 }
 
@@ -282,7 +280,7 @@ fn units_that_only_sound_like_etcd_are_none() {
     assert_eq!(
         texts(&report),
         [
-            "not found: etcd of a (no unit, static pod or process that was understood runs it; etcd-backup.service starts /usr/local/bin/etcd-backup.sh)"
+            "not found: etcd on a (no recognised systemd unit, static pod or process runs etcd; etcd-backup.service starts /usr/local/bin/etcd-backup.sh)"
         ]
     );
 }
@@ -320,10 +318,7 @@ fn openshifts_pod_is_known_by_its_namespace() {
 fn a_manifest_that_cannot_be_read_is_named() {
     let inventory = answer(&[("pod /etc/kubernetes/manifests/etcd.yaml", "spec: [")]);
     let report = examine_host("a", &inventory);
-    assert!(
-        texts(&report)[0]
-            .starts_with("a: /etc/kubernetes/manifests/etcd.yaml cannot be understood")
-    );
+    assert!(texts(&report)[0].starts_with("a: cannot parse /etc/kubernetes/manifests/etcd.yaml"));
 }
 
 #[test]

@@ -69,11 +69,11 @@ pub(super) fn scan_units(
 /// Says why no etcd was found on a host.
 pub(super) fn explain_absence(other_programs: &[(String, String)]) -> String {
     if other_programs.is_empty() {
-        return "no unit, static pod or process of it is there".to_owned();
+        return "no systemd unit, static pod or process runs etcd".to_owned();
     }
     let others = other_programs.iter().map(|(unit, program)| format!("{unit} starts {program}"));
     format!(
-        "no unit, static pod or process that was understood runs it; {}",
+        "no recognised systemd unit, static pod or process runs etcd; {}",
         others.collect::<Vec<_>>().join(", ")
     )
 }
