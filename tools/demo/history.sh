@@ -14,7 +14,7 @@ until_recorded() {
     if [[ $(lifeboat history status -w json 2>status.log) = *"\"latest\":{$revision,"* ]]; then return; fi
     sleep 0.2
   done
-  echo "the capture does not reach $revision" >&2
+  echo "timed out waiting for history to reach $revision" >&2
   return 1
 }
 
@@ -22,7 +22,7 @@ until_recorded() {
 dump_keys() { etcdctl get / --prefix -w fields | sed -n '/^"Key"/,$p'; }
 show_keys() { run etcdctl get /registry/ --prefix --keys-only | grep .; }
 
-tell "1. One etcd, and a capture beside it that records every change."
+tell "1. Start one etcd member and a continuous backup (history) that records every change."
 start_etcd
 until_healthy
 steadily etcdctl put /registry/namespaces/default '{"metadata":{"name":"default"}}'
@@ -31,30 +31,30 @@ setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
 pids+=($!)
 until_recorded
 
-tell "2. A shop is set up. No backup has it."
+tell "2. Create the namespace 'shop'. No snapshot contains it."
 steadily etcdctl put $namespace '{"metadata":{"name":"shop"}}'
 objects=(deployments/shop/web pods/shop/web-1 secrets/shop/payments)
-for object in "${objects[@]}"; do steadily etcdctl put "/registry/$object" "made at $(date +%T.%N)"; done
+for object in "${objects[@]}"; do steadily etcdctl put "/registry/$object" "created at $(date +%T.%N)"; done
 show_keys
 before=$(dump_keys)
 
-tell "3. Someone deletes the namespace. As in Kubernetes, it is marked, emptied and removed."
+tell "3. Delete the namespace as Kubernetes does: mark it, delete its objects, then remove it."
 steadily etcdctl put $namespace "{\"metadata\":{\"name\":\"shop\",\"deletionTimestamp\":\"$(date -u +%FT%TZ)\"}}"
 for object in "${objects[@]}" namespaces/shop; do steadily etcdctl del "/registry/$object"; done
 show_keys
 
-tell "4. History knows what has happened, and when."
+tell "4. History shows what changed and when."
 until_recorded
 run lifeboat log history --limit 6
 
-tell "5. etcd is stopped, and one command makes its data as they were one revision before."
+tell "5. Point-in-time recovery: stop etcd and restore the last revision before the deletion."
 stop_everything
 run mv data data.old
 run lifeboat restore --at before-delete:$namespace --name solo --data-dir data
 
-tell "6. The shop is back."
+tell "6. Start etcd. The namespace is restored."
 start_etcd
 until_healthy
 show_keys
-[[ $before = *payments* && $(dump_keys) = "$before" ]] || { echo "The data differ." >&2; exit 1; }
-echo "Every key has the value and the revisions that it had before the deletion."
+[[ $before = *payments* && $(dump_keys) = "$before" ]] || { echo "The restored keys differ from those before the deletion." >&2; exit 1; }
+echo "Every key has the same value and revisions as before the deletion."

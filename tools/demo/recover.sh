@@ -45,7 +45,7 @@ describe() {
   local n
   cat <<YAML
 cluster: prod
-ssh: {config: $folder/ssh/config, sudo: false}   # who starts this demo owns everything
+ssh: {config: $folder/ssh/config, sudo: false}   # the user running this demo owns all files
 etcd:
   version: '$(etcd --version | sed -nE 's/^etcd Version: ([0-9]+\.[0-9]+).*/\1/p')'
   owner: $(id -un):$(id -gn)
@@ -97,13 +97,13 @@ export ETCDCTL_API=3 ETCDCTL_ENDPOINTS ETCDCTL_CACERT=$folder/ca.pem ETCDCTL_CER
 export LIFEBOAT_STATE_DIR=$folder/operator
 shown=''
 
-tell "1. Three hosts, h1 to h3: sshds on 127.0.0.1, with keys of their own. On each, a member: $(etcd --version | head -n 1), TLS."
+tell "1. Start three hosts, h1 to h3 (SSH servers on 127.0.0.1 with temporary keys), with one member each: $(etcd --version | head -n 1), TLS."
 [ "${LIFEBOAT_SSHD:-}" != none ] || echo "   This machine has no sshd, so a stand-in for ssh runs the hosts' commands locally."
 make_hosts
 run ssh -F ssh/config -- h1 uname -n
 run lifeboat member list -w table
 
-tell "2. Data: 121 keys. A backup. And something that is written too late for it."
+tell "2. Write 121 keys and take a backup, then make one more write that the backup does not contain."
 write_data
 etcdctl get '' --prefix >keys.backed-up
 REPO=$folder/backups
@@ -111,32 +111,32 @@ BACKUP=$REPO
 run lifeboat backup --repo "$REPO" --cluster prod
 run etcdctl put /greeting "hello from after the backup"
 
-tell "3. The disaster: kill -9 to all three. Two data directories are deleted, the third database is overwritten."
+tell "3. Simulate a disaster: kill all three members, delete two data directories and corrupt the third database."
 kill_members
 run rm -r h1/data h2/data
 run dd if=/dev/zero of=h3/data/member/snap/db bs=4096 count=8 conv=notrunc status=none
 
-tell "4. Three in the morning. docs/runbook.md is opened, and from here on its commands are run. Is it dead?"
-! runbook dead || { echo "It lives." >&2; exit 1; }
+tell "4. Follow docs/runbook.md, running its commands as written. First, confirm that the cluster is down."
+! runbook dead || { echo "The cluster is still healthy, but should be down." >&2; exit 1; }
 
-tell "5. The cluster's file, written on an earlier day. (--discover finds systemd units and static pods; here are neither.)"
+tell "5. Use a prepared cluster file. (--discover finds systemd units and static pods, but this demo has neither.)"
 describe >prod.yaml
 run cat prod.yaml
 
-tell "6. Is a data directory left that holds more than the backup? Its database is what was overwritten:"
+tell "6. Check for a data directory that is newer than the backup. The only one left has the corrupted database:"
 runbook left >left.txt 2>&1 || { tail left.txt >&2; exit 1; }
 sed -n '/^What there is/,/^Before/p' left.txt | sed '$d'
 
-tell "7. What would be done. The plan has every command on every host; this is its beginning:"
+tell "7. Review the plan, which lists every command for every host. It starts with:"
 runbook plan >plan.txt 2>&1 || { tail plan.txt >&2; exit 1; }
 head -n 45 plan.txt
-echo "   … and $(($(wc -l <plan.txt) - 45)) lines more."
+echo "   … and $(($(wc -l <plan.txt) - 45)) more lines."
 
-tell "8. It is done. (--yes, as nobody is here to type the cluster's name.)"
+tell "8. Run the recovery. (--yes skips the confirmation prompt.)"
 runbook run --yes
 runbook status
 
-tell "9. The proof: members, keys, and the same HashKV in each of them."
+tell "9. Verify the members, the keys and each member's HashKV, then commit the run."
 runbook members
 etcdctl get '' --prefix >keys
 run cmp keys.backed-up keys
@@ -145,11 +145,11 @@ run lifeboat endpoint hashkv --cluster
 hash_of_all >/dev/null
 runbook commit
 
-tell "10. A cluster that works is not stopped by mistake:"
+tell "10. Lifeboat refuses to replace a healthy cluster:"
 run etcdctl put /greeting "hello from the cluster that came back"
-! run lifeboat recover run prod.yaml --backup "$BACKUP" --yes || { echo "It should have refused." >&2; exit 1; }
+! run lifeboat recover run prod.yaml --backup "$BACKUP" --yes || { echo "lifeboat should have refused to replace a healthy cluster." >&2; exit 1; }
 
-tell "   Who insists goes back to the backup, and can still think better of it, until the commit:"
+tell "   --even-though-healthy overrides that check. You can roll a run back until you commit it:"
 run lifeboat recover run prod.yaml --backup "$BACKUP" --yes --even-though-healthy 2>regret.log
 run etcdctl get /greeting
 runbook rollback --yes
@@ -161,4 +161,4 @@ run etcdctl get /greeting
 for name in $(sed -n 's/.*<!-- demo: \([a-z]*\) -->.*/\1/p' "$page"); do
   [[ " $shown " = *" $name "* ]] || { echo "docs/runbook.md marks $name, which this demo does not run" >&2; exit 1; }
 done
-tell "The cluster is back, with one command; and a command that was wrong was taken back."
+tell "One command recovered the cluster, and another rolled back an unwanted recovery."

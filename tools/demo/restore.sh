@@ -41,49 +41,49 @@ initial_cluster=m1=$(peer_url 0),m2=$(peer_url 1),m3=$(peer_url 2)
 ETCDCTL_ENDPOINTS=$(client_url 0),$(client_url 1),$(client_url 2)
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS ETCDCTL_CACERT=$folder/ca.pem ETCDCTL_CERT=$folder/client.pem ETCDCTL_KEY=$folder/client-key.pem
 
-tell "1. A cluster of three members: $(etcd --version | head -n 1), TLS, client certificates."
-tell "   Where it is and how to talk to it stands in etcdctl's own variables, which lifeboat reads too:"
+tell "1. Start a three-member cluster: $(etcd --version | head -n 1), TLS, client certificates."
+tell "   lifeboat reads the endpoints and certificates from etcdctl's environment variables:"
 env | grep '^ETCDCTL_' | sort
 start_members data
 run lifeboat member list -w table
 
-tell "2. Data: 121 keys; 100 of them are overwritten, some are deleted again."
+tell "2. Write 121 keys, overwriting 100 of them and deleting some."
 write_data
 
 export LIFEBOAT_REPO=$folder/backups
 
-tell "3. A backup of the live cluster, into a repository: here a folder, as well a bucket. It counts when it is proved."
+tell "3. Back up the running cluster to a repository (a directory here; object storage also works). Every backup is verified."
 run lifeboat backup --cluster demo
 run lifeboat list -w table
 run lifeboat verify
 revision=$(lifeboat list -w json | grep -o '"revision":[0-9]*' | cut -d: -f2)
 expected=$(lifeboat list -w json | grep -o '"hash_kv":{"hash":[0-9]*' | cut -d: -f3)
 
-tell "4. The disaster: kill -9 to all three members. Their data are set aside, as a careful administrator does."
+tell "4. Simulate a disaster: kill all three members and move their data aside."
 stop_everything
 run mv data data.lost
 
-tell "5. What would be restored, how old it is, and what is lost:"
+tell "5. A dry run shows the selected backup, its age and the data loss:"
 run lifeboat restore --dry-run
 
-tell "   All members are restored from it, in one pass. No etcd runs meanwhile. Names and URLs are those of the backup."
-tell "   (The revision is raised above what clients have seen, unless one says not to. Here it is left as it was, so
+tell "   Restore all members offline, in one pass. Member names and URLs come from the backup."
+tell "   (By default, the revision is bumped above any that clients have seen. This demo keeps it unchanged so
    that the hashes can be compared.)"
 run lifeboat restore --all-members data --bump-revision 0
 
-tell "6. The members start from what was restored."
+tell "6. Start the members on the restored data."
 start_members data
 run lifeboat member list -w table
 run lifeboat endpoint health --cluster
 run lifeboat endpoint hashkv --cluster --rev "$revision" -w json
 run etcdctl get /greeting
 
-tell "7. The proof: HashKV of revision $revision is $expected in the backup, and in each member:"
+tell "7. Verify the restore: the backup's HashKV at revision $revision is $expected. All members report:"
 hash=$(hash_of_all --rev "$revision")
 echo "$hash"
-[ "$hash" = "$expected" ] || { echo "They differ." >&2; exit 1; }
-tell "The cluster is back, and equal to the backup."
-[ "$keep" = yes ] || echo "The same over ssh, on every host at once and with one command: ./demo recover"
+[ "$hash" = "$expected" ] || { echo "The members' HashKV differs from the backup's." >&2; exit 1; }
+tell "The cluster is restored and matches the backup."
+[ "$keep" = yes ] || echo "To see one command recover all hosts over SSH, run: ./demo recover"
 
 if [ "$keep" = yes ]; then
   cat >stop <<STOP
@@ -96,6 +96,6 @@ export PATH=$PATH
 $(env | grep -E '^(ETCDCTL_|LIFEBOAT_REPO=)' | sed 's/^/export /')
 ENVIRONMENT
   trap - EXIT
-  tell "It goes on running. To talk to it:  . $folder/environment; lifeboat endpoint status -w table"
-  echo "To stop it and remove its folder:  sh $folder/stop"
+  tell "The cluster is still running. To connect:  . $folder/environment; lifeboat endpoint status -w table"
+  echo "To stop it and remove its directory:  sh $folder/stop"
 fi
