@@ -86,7 +86,9 @@ impl OperatorArgs {
         let listen = self.listen_address()?;
         let format = if self.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
         daemon::start_logging(&LogSettings { format, level: log_filter(&self.log_level) })
-            .map_err(|error| usage_failure(error.to_string(), "correct --log-level"))?;
+            .map_err(|error| {
+                usage_failure(error.to_string(), "pass a valid --log-level, such as info")
+            })?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let ended = runtime.block_on(self.run_operator(listen));
         runtime.shutdown_background();
@@ -125,8 +127,8 @@ impl OperatorArgs {
             "none" => Ok(None),
             text => text.parse().map(Some).map_err(|_| {
                 usage_failure(
-                    format!("--listen {text:?} is no address"),
-                    "write HOST:PORT, as 0.0.0.0:8080",
+                    format!("--listen {text:?} is not a valid address"),
+                    "use HOST:PORT, such as 0.0.0.0:8080",
                 )
             }),
         }
@@ -166,7 +168,9 @@ fn parse_kubernetes_name(name: &str) -> Result<String, &'static str> {
         && !name.ends_with('-');
     match is_label {
         true => Ok(name.to_owned()),
-        false => Err("a name has 1 to 63 of a-z, 0-9 and -, and begins and ends with none of -"),
+        false => Err(
+            "a name must be 1 to 63 characters (a-z, 0-9 and -) and must not start or end with -",
+        ),
     }
 }
 

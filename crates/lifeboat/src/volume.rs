@@ -49,8 +49,8 @@ enum VolumeStep {
 impl VolumeArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let order: VolumeRequest = serde_json::from_str(&self.order).map_err(|error| {
-            let message = format!("that is no order: {error}");
-            Failure::new(Exit::Usage, message, "this command is for the operator's Jobs")
+            let message = format!("invalid job request: {error}");
+            Failure::new(Exit::Usage, message, "this command is only for the operator's Jobs")
         })?;
         let interrupt = Interrupt::watch()?;
         let done = match self.step {
@@ -61,7 +61,7 @@ impl VolumeArgs {
             VolumeStep::Status => swap_data(&order, DataDirSwap::state),
         };
         let failed = |error: &VolumeError| {
-            Failure::caused(Exit::Failed, "the step failed", error, error.help())
+            Failure::caused(Exit::Failed, "the volume step failed", error, error.help())
         };
         let (answer, result) = match done {
             Ok(answer) => (answer, Ok(())),

@@ -124,7 +124,7 @@ pub(crate) async fn run_attempt<A: BackupAttempt>(
             if failure.reason == ConditionReason::Stopped && !*context.interrupt.borrow() =>
         {
             let (namespace, backup) = (attempt.object().namespace(), attempt.object().name_any());
-            tracing::info!(namespace, backup, "removed while its backup was being made");
+            tracing::info!(namespace, backup, "EtcdBackup deleted while its backup was running");
             Ok(Action::await_change())
         }
         Err(failure) => end_with_failure(attempt, status, failure).await,
@@ -143,7 +143,7 @@ pub(crate) async fn end_with_success<A: BackupAttempt>(
     context.publish_normal(object, "BackupSucceeded", &summary.note).await;
     if !summary.differing_members.is_empty() {
         let note = format!(
-            "the data of {} differ from the backup's; find out which member is right",
+            "the data on {} differs from the backup; check which member has the correct data",
             summary.differing_members.join(", ")
         );
         context.publish_warning(object, "MembersDiffer", &note).await;
@@ -163,7 +163,7 @@ pub(crate) async fn end_with_failure<A: BackupAttempt>(
     let next = attempt.retry_policy().decide_after(&failure, attempts, is_operator_ending, now);
     let note = attempt.record_failure(status, &failure, next).await?;
     if next != AfterFailure::HandOver {
-        count_failure(attempt, attempts, &failure, "a backup failed");
+        count_failure(attempt, attempts, &failure, "backup failed");
         context.publish_warning(attempt.object(), "BackupFailed", &note).await;
     }
     Ok(match next {
@@ -177,7 +177,7 @@ pub(crate) fn interrupted_failure(remedy: &str) -> Failure {
     Failure {
         reason: ConditionReason::Interrupted,
         retryable: false,
-        ..Failure::settings("the operator ended during the last attempt", remedy)
+        ..Failure::settings("the operator exited during the last attempt", remedy)
     }
 }
 

@@ -237,7 +237,7 @@ async fn report_spec_change(
         None => (
             ConditionStatus::False,
             "TakenBack",
-            "the spec is again as it was when the backup began",
+            "the spec again matches the one the backup started with",
         ),
     };
     let mut status = backup.status.clone().unwrap_or_default();
@@ -255,7 +255,7 @@ fn spec_change_message(backup: &EtcdBackup) -> Option<String> {
     if !has_spec_changed(backup) {
         return None;
     }
-    let mut text = "the spec was changed after the backup had begun, and the change is ignored: what counts stands in status.begunWith; make another EtcdBackup".to_owned();
+    let mut text = "spec changes are ignored after the backup has started: status.begunWith shows the spec in effect; create a new EtcdBackup to apply the change".to_owned();
     if backup.spec_in_force().deletion_policy == DeletionPolicy::Delete
         && backup.spec.deletion_policy == DeletionPolicy::Retain
     {
@@ -270,7 +270,7 @@ fn explain_missing_store(backup: &EtcdBackup, failure: Failure) -> Failure {
     let has_begun = backup.status.as_ref().is_some_and(|status| status.begun_with.is_some());
     match has_begun && failure.reason == ConditionReason::StoreMissing {
         true => Failure {
-            remedy: "create it again: the backup has begun with it, and another storeName does not count any more".to_owned(),
+            remedy: "recreate the BackupStore: the backup started with it, so changing storeName has no effect".to_owned(),
             ..failure
         },
         false => failure,

@@ -8,8 +8,8 @@ pub async fn create_client() -> Result<(Client, String), OperatorError> {
     // These errors print their causes themselves.
     let unknown = |error: &dyn std::error::Error| {
         Failure::settings(
-            format!("no Kubernetes is known here: {error}"),
-            "run it in a pod with a ServiceAccount, or set KUBECONFIG",
+            format!("cannot load the Kubernetes configuration: {error}"),
+            "run in a pod with a ServiceAccount, or set KUBECONFIG",
         )
     };
     let config = Config::infer().await.map_err(|error| unknown(&error))?;

@@ -81,14 +81,14 @@ pub async fn member_urls(
         }
         _ => Err(Failure::settings(
             "spec.cluster must have exactly one of endpoints, service and statefulSet",
-            "write one of them, and remove the others",
+            "set one of them and remove the others",
         )),
     }
 }
 
 fn missing_object(kind: &str, name: &str, namespace: &str) -> Failure {
     Failure::settings(
-        format!("there is no {kind} {name:?} in namespace {namespace:?}"),
+        format!("{kind} {name:?} not found in namespace {namespace:?}"),
         "create it, or correct its name in spec.cluster",
     )
 }
@@ -124,7 +124,7 @@ async fn find_service_addresses(
         Err(kube::Error::Api(told)) if !matches!(told.code, 403 | 404) => {
             return Err(kube::Error::Api(told).into());
         }
-        Err(error @ kube::Error::Api(_)) => tracing::debug!(%error, "EndpointSlices are not read"),
+        Err(error @ kube::Error::Api(_)) => tracing::debug!(%error, "cannot read EndpointSlices"),
         Err(error) => return Err(error.into()),
         Ok(_) => {}
     }
@@ -183,7 +183,7 @@ fn urls_of_service(
             reason: ConditionReason::Cluster,
             ..Failure::settings(
                 format!("Service {name:?} has no endpoints"),
-                "see whether its selector matches the pods of etcd, and whether they run",
+                "check that its selector matches the etcd pods and that they are running",
             )
         });
     }
@@ -208,8 +208,8 @@ fn urls_of_stateful_set(
     let (name, port, scheme) = (&set.name, set.port, scheme_name(set.scheme));
     let Some(service) = spec.service_name.as_deref().filter(|service| !service.is_empty()) else {
         return Err(Failure::settings(
-            format!("StatefulSet {name:?} has no serviceName, so its pods have no names"),
-            "name the members in spec.cluster.endpoints",
+            format!("StatefulSet {name:?} has no serviceName, so its pods have no DNS names"),
+            "list the members in spec.cluster.endpoints",
         ));
     };
     let first = spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0);
@@ -218,7 +218,7 @@ fn urls_of_stateful_set(
             reason: ConditionReason::Cluster,
             ..Failure::settings(
                 format!("StatefulSet {name:?} has no replicas"),
-                "scale it up: there is no etcd that could be asked",
+                "scale it up: no etcd member is running",
             )
         }),
         replicas => Ok((first..first.saturating_add(replicas))

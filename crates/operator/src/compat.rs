@@ -57,8 +57,8 @@ pub(crate) async fn check_rights(client: &Client, scope: &WatchScope) -> Result<
         Err(kube::Error::Api(status)) if status.code == 403 => Err(Failure {
             reason: ConditionReason::Kubernetes,
             ..Failure::settings(
-                format!("Kubernetes refused: {}", status.message),
-                "install it with that right: deploy/operator/coreos-compat, or coreosCompat: true in the chart",
+                format!("Kubernetes rejected the request: {}", status.message),
+                "install the operator with the required RBAC: deploy/operator/coreos-compat, or coreosCompat: true in the chart",
             )
         }),
         Err(error) => Err(error.into()),

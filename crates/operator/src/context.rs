@@ -164,7 +164,7 @@ impl OperatorContext {
         };
         if let Err(error) = self.recorder.publish(&event, &object.object_ref(&())).await {
             // The status says the same as the event.
-            tracing::debug!(error = etcd_live::one_line(&error), reason, "an event was not taken");
+            tracing::debug!(error = etcd_live::one_line(&error), reason, "cannot record event");
         }
     }
 

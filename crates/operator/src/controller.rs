@@ -100,7 +100,7 @@ pub(crate) async fn drive_controller<K, F, R>(
             error = failure.message,
             remedy = failure.remedy,
             again_in_s = wait.as_secs(),
-            "an object cannot be followed"
+            "reconciliation failed"
         );
         Action::requeue(wait)
     };

@@ -29,7 +29,7 @@ pub const SCHEMA_ANNOTATION: &str = "lifeboat.dev/schema";
 pub const SCHEMA: u32 = 1;
 
 /// The first line of every file with the definitions.
-const HEADER: &str = "# Lifeboat's kinds, as `lifeboat crds` prints them. The doc comments of crates/operator/src/api are their source.\n";
+const HEADER: &str = "# Lifeboat CRDs, as printed by `lifeboat crds`. Generated from the doc comments in crates/operator/src/api.\n";
 
 /// Which validation rules the definitions have besides their schemas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,10 +46,10 @@ pub enum ValidationRules {
 #[non_exhaustive]
 pub enum CrdProblem {
     /// The kind is not defined.
-    #[error("the API server does not know the kind {0}")]
+    #[error("CRD {0} is not installed")]
     Missing(String),
     /// The definition is older than this program.
-    #[error("the definition {name} {}, and this operator needs {SCHEMA}", describe_schema_version(*found))]
+    #[error("CRD {name} {}, but this operator requires schema {SCHEMA}", describe_schema_version(*found))]
     Older {
         /// The name of the definition.
         name: String,
@@ -57,7 +57,7 @@ pub enum CrdProblem {
         found: u32,
     },
     /// The definition has no such field, although its version is new enough.
-    #[error("the definition {name} lacks the field {field}")]
+    #[error("CRD {name} is missing the field {field}")]
     Lacks {
         /// The name of the definition.
         name: String,
@@ -79,10 +79,10 @@ impl CrdProblem {
         let (Self::Missing(name) | Self::Older { name, .. } | Self::Lacks { name, .. }) = self;
         match name == coreos_crd_name() {
             true => {
-                "apply the definitions of this version: lifeboat crds --coreos-compat | kubectl apply --server-side --force-conflicts -f -"
+                "apply the CRDs for this version: lifeboat crds --coreos-compat | kubectl apply --server-side --force-conflicts -f -"
             }
             false => {
-                "apply the definitions of this version: lifeboat crds | kubectl apply --server-side --force-conflicts -f -"
+                "apply the CRDs for this version: lifeboat crds | kubectl apply --server-side --force-conflicts -f -"
             }
         }
     }
@@ -177,14 +177,11 @@ fn build_definition(derived: &CustomResourceDefinition, rules: ValidationRules) 
     let spec = &mut schema["properties"]["spec"];
     match (rules, derived.spec.names.kind.as_str()) {
         (ValidationRules::Cel, "EtcdBackup") => {
-            add_immutable_rule(spec, "a backup's spec cannot be changed: make another EtcdBackup");
+            add_immutable_rule(spec, "spec is immutable: create a new EtcdBackup");
         }
         (ValidationRules::Cel, "EtcdRestore") => {
             let target = &mut spec["properties"]["target"];
-            add_immutable_rule(
-                target,
-                "a restore's target cannot be changed: make another EtcdRestore",
-            );
+            add_immutable_rule(target, "spec.target is immutable: create a new EtcdRestore");
         }
         _ => {}
     }

@@ -21,7 +21,7 @@ pub enum OperatorError {
         source: std::io::Error,
     },
     /// The folder for temporary files cannot be written to.
-    #[error("the spool folder {folder:?} cannot be used")]
+    #[error("cannot use the spool directory {folder:?}")]
     Spool {
         /// The folder.
         folder: std::path::PathBuf,
@@ -29,10 +29,10 @@ pub enum OperatorError {
         source: std::io::Error,
     },
     /// Signals cannot be received.
-    #[error("signals cannot be waited for")]
+    #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
     /// Another operator leads now.
-    #[error("this operator leads no more: {0}")]
+    #[error("this operator lost leadership: {0}")]
     Deposed(String),
 }
 
@@ -42,10 +42,12 @@ impl OperatorError {
         match self {
             Self::Crds(problem) => problem.remedy().to_owned(),
             Self::Kubernetes(failure) => failure.remedy.clone(),
-            Self::Listen { .. } => "give another --listen".to_owned(),
-            Self::Spool { .. } => "give --spool, a folder that can be written to".to_owned(),
-            Self::Signals(_) => "run it where signals can be received".to_owned(),
-            Self::Deposed(_) => "start it again: it waits until it may lead".to_owned(),
+            Self::Listen { .. } => "pass a different address with --listen".to_owned(),
+            Self::Spool { .. } => "pass a writable directory with --spool".to_owned(),
+            Self::Signals(_) => {
+                "run the operator in an environment that allows signal handlers".to_owned()
+            }
+            Self::Deposed(_) => "restart the operator: it will wait for the Lease".to_owned(),
         }
     }
 }

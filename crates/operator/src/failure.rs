@@ -81,17 +81,21 @@ impl From<kube::Error> for Failure {
     fn from(error: kube::Error) -> Self {
         let remedy = match &error {
             kube::Error::Api(status) if status.code == 403 => {
-                "give the operator's ServiceAccount that right; see its Role"
+                "grant that permission to the operator's ServiceAccount; check its Role"
             }
             kube::Error::Api(status) if status.code == 401 => {
-                "renew the credentials in KUBECONFIG, or see whether the pod's ServiceAccount is still there"
+                "renew the credentials in KUBECONFIG, or check that the pod's ServiceAccount still exists"
             }
             kube::Error::Api(_) => "",
-            _ => "see whether the API server runs, and whether KUBECONFIG, or the pod, leads to it",
+            _ => {
+                "check that the API server is running and reachable from the pod or through KUBECONFIG"
+            }
         };
         let message = match &error {
-            kube::Error::Api(status) => format!("Kubernetes refused: {}", status.message),
-            _ => format!("Kubernetes did not answer: {}", one_line(&error)),
+            kube::Error::Api(status) => {
+                format!("Kubernetes rejected the request: {}", status.message)
+            }
+            _ => format!("Kubernetes did not respond: {}", one_line(&error)),
         };
         Self {
             reason: ConditionReason::Kubernetes,

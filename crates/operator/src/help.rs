@@ -11,20 +11,20 @@ fn field(means: Means) -> Option<&'static str> {
     Some(match means {
         Means::Endpoints => "spec.cluster.endpoints",
         Means::User => {
-            "`username` and `password` in a Secret that spec.cluster.authSecretName names"
+            "`username` and `password` in the Secret named by spec.cluster.authSecretName"
         }
-        Means::Authority => "`ca.crt` in the Secret of spec.cluster.tls",
-        Means::ClientCertificate => "`tls.crt` and `tls.key` in the Secret of spec.cluster.tls",
-        Means::SpoolDir => "a larger spool volume, by the chart's spool.sizeLimit",
-        Means::StoreUrl => "s3://bucket/prefix, and endpoint and region in spec.options",
-        Means::Recipients => "spec.encryption.recipients of the BackupStore",
-        Means::Unencrypted => "`unencrypted: true` in the spec of the BackupStore",
-        Means::Identities => "spec.encryption.identities of the BackupStore",
-        Means::MakeRepository => "the first backup does",
-        Means::ListBackups => "`sync: true` in the spec of the BackupStore",
+        Means::Authority => "`ca.crt` in the spec.cluster.tls Secret",
+        Means::ClientCertificate => "`tls.crt` and `tls.key` in the spec.cluster.tls Secret",
+        Means::SpoolDir => "a larger spool volume, set by spool.sizeLimit in the chart",
+        Means::StoreUrl => "s3://bucket/prefix, with endpoint and region in spec.options",
+        Means::Recipients => "spec.encryption.recipients in the BackupStore",
+        Means::Unencrypted => "`unencrypted: true` in the BackupStore spec",
+        Means::Identities => "spec.encryption.identities in the BackupStore",
+        Means::MakeRepository => "the first backup creates it",
+        Means::ListBackups => "`sync: true` in the BackupStore spec",
         Means::PruneBackups => "an EtcdBackupSchedule with spec.retention",
-        Means::Members => "the names and peerUrls of `members`",
-        Means::TargetVersion => "spec.targetVersion, as 3.6",
+        Means::Members => "the names and peerUrls in `members`",
+        Means::TargetVersion => "spec.targetVersion, such as 3.6",
         Means::BumpRevision => "`bumpRevision: None`",
         // No object has these.
         Means::DialTimeout

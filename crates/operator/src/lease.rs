@@ -92,7 +92,7 @@ impl LeaderLease {
                     return Err(kube::Error::Api(status).into());
                 }
                 Err(error) => {
-                    tracing::warn!(error = etcd_live::one_line(&error), "the Lease cannot be read");
+                    tracing::warn!(error = etcd_live::one_line(&error), "cannot read the Lease");
                 }
             }
             sleep(POLL_INTERVAL).await;
@@ -159,10 +159,10 @@ impl LeaderLease {
             let left = RENEW_WITHIN.saturating_sub(renewed.elapsed());
             match timeout(left, self.renew()).await {
                 Ok(Ok(None)) => (renewed, pause) = (Instant::now(), RENEW_INTERVAL),
-                Ok(Ok(Some(holder))) => return format!("{holder:?} has taken the Lease"),
+                Ok(Ok(Some(holder))) => return format!("{holder:?} acquired the Lease"),
                 Ok(Err(error)) => {
                     let error = etcd_live::one_line(&error);
-                    tracing::warn!(error, "the Lease cannot be renewed");
+                    tracing::warn!(error, "cannot renew the Lease");
                     pause = POLL_INTERVAL;
                 }
                 Err(_) => pause = Duration::ZERO,

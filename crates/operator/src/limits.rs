@@ -23,10 +23,10 @@ pub struct ObjectLimits {
 
 /// Store options that name something of the operator, with what to use instead.
 const OPERATOR_OPTIONS: [(&str, &str); 4] = [
-    ("ca", "put the certificate into a Secret, and name that in spec.ca"),
-    ("credential-file", "put the file into a Secret, and name that in spec.credentials"),
-    ("sse-key-file", "leave it out; spec.encryption encrypts with keys of your own"),
-    ("sse-key-env", "leave it out; spec.encryption encrypts with keys of your own"),
+    ("ca", "store the certificate in a Secret and reference it in spec.ca"),
+    ("credential-file", "store the file in a Secret and reference it in spec.credentials"),
+    ("sse-key-file", "remove the option; use spec.encryption to encrypt with your own keys"),
+    ("sse-key-env", "remove the option; use spec.encryption to encrypt with your own keys"),
 ];
 
 impl ObjectLimits {
@@ -35,8 +35,9 @@ impl ObjectLimits {
         if let Some((option, instead)) =
             OPERATOR_OPTIONS.iter().find(|(option, _)| spec.options.contains_key(*option))
         {
-            let text =
-                format!("spec.options.{option} would name a file or a variable of the operator");
+            let text = format!(
+                "spec.options.{option} is not allowed: it refers to a file or environment variable of the operator"
+            );
             return Err(not_allowed(text, *instead));
         }
         if spec.url.starts_with("file:") {
@@ -51,8 +52,8 @@ impl ObjectLimits {
         match has_credentials || !self.no_ambient_credentials {
             true => Ok(()),
             false => Err(not_allowed(
-                "the store has no credentials, and this operator lends nobody its own identity (--no-ambient-credentials)",
-                "name a Secret in spec.credentials",
+                "the store has no credentials, and this operator does not allow use of its own cloud identity (--no-ambient-credentials)",
+                "reference a Secret in spec.credentials",
             )),
         }
     }
@@ -64,8 +65,8 @@ impl ObjectLimits {
         match path.is_some_and(is_within) {
             true => Ok(()),
             false => Err(not_allowed(
-                format!("{url} is no folder that this operator keeps stores in"),
-                "use a bucket, or have the operator started with --file-stores and that folder mounted",
+                format!("{url} is not in a directory that this operator allows for stores"),
+                "use a bucket, or mount the directory in the operator and pass it with --file-stores",
             )),
         }
     }

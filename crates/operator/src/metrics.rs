@@ -169,43 +169,48 @@ impl Metrics {
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("lifeboat");
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-        registry.register("build", "The version that runs", build);
+        registry.register("build", "Version of the running operator", build);
         let r = &mut registry;
         Self {
-            leader: register_metric(
-                r,
-                "operator_leader",
-                "1 while this process is the one that works",
-            ),
+            leader: register_metric(r, "operator_leader", "1 if this process is the leader"),
             running: register_metric(
                 r,
                 "operator_backups_running",
-                "Backups that run in the operator now",
+                "Number of backups currently running in the operator",
             ),
-            backups: register_metric(r, "backups", "Backups that were made"),
-            failures: register_metric(r, "backup_failures", "Attempts that failed, by reason"),
+            backups: register_metric(r, "backups", "Number of successful backups"),
+            failures: register_metric(
+                r,
+                "backup_failures",
+                "Number of failed backup attempts, by reason",
+            ),
             last_success: register_in_unit(
                 r,
                 "backup_last_success_timestamp",
-                "When the newest backup was whole",
+                "Completion time of the latest successful backup",
                 Unit::Seconds,
             ),
             last_revision: register_metric(
                 r,
                 "backup_last_success_revision",
-                "The newest backup's revision",
+                "Revision of the latest backup",
             ),
-            size: register_in_unit(r, "backup_size", "The newest backup's snapshot", Unit::Bytes),
+            size: register_in_unit(
+                r,
+                "backup_size",
+                "Snapshot size of the latest backup",
+                Unit::Bytes,
+            ),
             duration: register_in_unit(
                 r,
                 "backup_duration",
-                "How long the newest backup took",
+                "Duration of the latest backup",
                 Unit::Seconds,
             ),
             pruned: register_metric(
                 r,
                 "prune_removed_backups",
-                "Backups that were deleted by retention",
+                "Number of backups deleted by retention",
             ),
             store_up: register_metric(
                 r,
@@ -215,55 +220,51 @@ impl Metrics {
             store_key_fits: register_metric(
                 r,
                 "store_key_fits",
-                "1 if the BackupStore's private key opens what is encrypted now; 0 if it does not",
+                "1 if the BackupStore's private key can decrypt new backups; 0 if it cannot",
             ),
             store_backups: register_metric(
                 r,
                 "store_backups",
-                "Backups in the BackupStore when it was last looked at",
+                "Number of backups in the BackupStore at the last check",
             ),
             next_run: register_in_unit(
                 r,
                 "schedule_next_run_timestamp",
-                "When an EtcdBackupSchedule is due next",
+                "Next scheduled run of the EtcdBackupSchedule",
                 Unit::Seconds,
             ),
             schedule_success: register_in_unit(
                 r,
                 "schedule_last_success_timestamp",
-                "When a backup of an EtcdBackupSchedule was last whole",
+                "Completion time of the EtcdBackupSchedule's latest successful backup",
                 Unit::Seconds,
             ),
             schedule_created: register_in_unit(
                 r,
                 "schedule_created_timestamp",
-                "When an EtcdBackupSchedule was made",
+                "Creation time of the EtcdBackupSchedule",
                 Unit::Seconds,
             ),
             schedule_fallen: register_metric(
                 r,
                 "schedule_revision_fallen",
-                "1 if the newest backup of an EtcdBackupSchedule is of a lower revision than one before it",
+                "1 if the EtcdBackupSchedule's latest backup has a lower revision than an earlier one",
             ),
             schedule_ready: register_metric(
                 r,
                 "schedule_ready",
-                "1 if an EtcdBackupSchedule is followed; 0 if its spec or its store does not allow that, or its last backup failed",
+                "1 if the EtcdBackupSchedule is ready; 0 if its spec or store prevents backups, or its last backup failed",
             ),
             watch_failures: register_metric(
                 r,
                 "operator_watch_failures",
-                "Times that objects could not be watched",
+                "Number of failed watch requests",
             ),
-            reconciled: register_metric(
-                r,
-                "operator_reconciliations",
-                "Objects that were looked at",
-            ),
+            reconciled: register_metric(r, "operator_reconciliations", "Number of reconciliations"),
             reconcile_failures: register_metric(
                 r,
                 "operator_reconciliation_failures",
-                "Objects that could not be followed",
+                "Number of failed reconciliations",
             ),
             history: HistoryMetrics::register(r),
             registry,

@@ -26,7 +26,7 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
         let conditions = status.conditions.iter().flatten();
         conditions.filter(|c| c.status == "False").find_map(|c| c.message.clone())
     };
-    Some(waiting.or_else(unscheduled).unwrap_or_else(|| "it has not begun".to_owned()))
+    Some(waiting.or_else(unscheduled).unwrap_or_else(|| "the pod has not started".to_owned()))
 }
 
 /// Whether our container has started. A pod stays `Pending` until all its containers have.

@@ -63,8 +63,7 @@ const MIN_REQUEUE: Duration = Duration::from_millis(200);
 static TARGET_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// The message if no image is known for the pods.
-const NO_IMAGE: &str =
-    "no image is known for the pods; give the operator --image, or the object spec.job.image";
+const NO_IMAGE: &str = "no image is configured for the restore pods; set spec.job.image, or pass --image to the operator";
 
 /// Follows all EtcdRestores in `scope` until `stop`.
 pub async fn run_controller(
@@ -186,7 +185,7 @@ async fn report_progress(
         name = restore.name_any(),
         ?phase,
         text,
-        "a restore goes on"
+        "restore progress"
     );
     let reason = format!("{phase:?}");
     match phase {

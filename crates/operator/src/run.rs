@@ -67,7 +67,8 @@ pub async fn run_operator(
     ready(true);
     let lease = leader_lease(&context);
     if let Some(lease) = &lease {
-        let waiting = |holder: &str| tracing::info!(holder, "another operator leads; waiting");
+        let waiting =
+            |holder: &str| tracing::info!(holder, "another operator is the leader; waiting");
         tokio::select! {
             acquired = lease.acquire(waiting) => acquired?,
             _ = signals.recv() => return Ok(()),
@@ -99,7 +100,7 @@ pub async fn run_operator(
     tracing::info!(
         backups_running = context.metrics.running.get(),
         grace_s = context.settings.stop_grace.as_secs(),
-        "stopping: nothing new begins, what runs may go on for the grace"
+        "stopping: no new work is started; running work may continue for the grace period"
     );
     if deposed.is_none() {
         tokio::select! {
@@ -114,11 +115,11 @@ pub async fn run_operator(
     if context.metrics.running.get() > 0 {
         tracing::info!(
             backups_running = context.metrics.running.get(),
-            "what runs is given up; the next operator makes it anew"
+            "aborting running backups; the next operator will retry them"
         );
     }
     if tokio::time::timeout(CLEANUP_GRACE, controllers.wait_for_all()).await.is_err() {
-        tracing::warn!("what still runs is abandoned");
+        tracing::warn!("abandoning work that is still running");
     }
     if let Some(why) = deposed {
         return Err(OperatorError::Deposed(why));
@@ -126,7 +127,7 @@ pub async fn run_operator(
     if let Some(lease) = &lease
         && let Err(failure) = lease.release().await
     {
-        tracing::warn!(error = failure.message, "the Lease could not be given back");
+        tracing::warn!(error = failure.message, "cannot release the Lease");
     }
     tracing::info!("stopped");
     Ok(())
@@ -163,7 +164,7 @@ impl ControllerTasks {
     /// Waits for any controller to end. Controllers end only when told to, so this would be a bug.
     async fn wait_for_any(&mut self) {
         let _ = futures::future::select_all(&mut self.tasks).await;
-        tracing::error!("a controller has ended by itself");
+        tracing::error!("a controller exited unexpectedly");
     }
 
     async fn wait_for_all(&mut self) {

@@ -115,9 +115,9 @@ pub fn decide_next(
             if exists(&run) {
                 // An earlier operator created it and ended before it could write the status.
             } else if is_too_late(schedule, late) {
-                skipped = Some((slot, "the deadline for its start was missed".to_owned()));
+                skipped = Some((slot, "the starting deadline was missed".to_owned()));
             } else if let Some(before) = active.as_ref().or(create.as_ref()) {
-                let why = format!("the one before it, EtcdBackup {before}, has not ended");
+                let why = format!("the previous backup, EtcdBackup {before}, has not finished");
                 skipped = Some((slot, why));
             } else {
                 create = Some(run);
@@ -188,11 +188,11 @@ fn parse_schedule(schedule: &EtcdBackupSchedule) -> Result<Schedule, Failure> {
     let mut times = times.map_err(|error| {
         let (field, remedy) = match &error {
             ScheduleError::Zone { .. } => {
-                ("spec.timeZone", "write it as `Europe/Berlin`, or leave it out for UTC")
+                ("spec.timeZone", "use a name such as `Europe/Berlin`, or omit it for UTC")
             }
             _ => (
                 "spec.schedule",
-                "write minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly",
+                "specify minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), such as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly",
             ),
         };
         Failure { reason: ConditionReason::Invalid, ..Failure::of_setting(field, &error, remedy) }
@@ -352,7 +352,7 @@ async fn reject_schedule(
         context.write_status(schedule, &status).await?;
         let (name, namespace) = (schedule.name_any(), schedule.namespace().unwrap_or_default());
         let (error, remedy) = (&failure.message, &failure.remedy);
-        tracing::warn!(namespace, schedule = name, error, remedy, "a schedule cannot be followed");
+        tracing::warn!(namespace, schedule = name, error, remedy, "invalid schedule");
         context.publish_warning(schedule, failure.reason.as_str(), &text).await;
     }
     show_metrics(context, schedule, &status);

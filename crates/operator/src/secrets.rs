@@ -63,8 +63,8 @@ impl SecretContent {
         let secrets: Api<v1::Secret> = Api::namespaced(context.client.clone(), namespace);
         let Some(secret) = secrets.get_opt(name).await? else {
             return Err(Failure::settings(
-                format!("there is no Secret {name:?} in namespace {namespace:?}"),
-                "create it, or correct its name in the object",
+                format!("Secret {name:?} not found in namespace {namespace:?}"),
+                "create it, or correct its name in the spec",
             ));
         };
         let data = secret.data.unwrap_or_default();
@@ -103,8 +103,8 @@ impl SecretContent {
         match userfile::decode(bytes) {
             Ok(text) => Ok(Some(text.trim().to_owned())),
             Err(defect) => Err(Failure::settings(
-                format!("{:?} in Secret {:?} is no text: {defect}", keys[0], self.name),
-                "write it as text",
+                format!("{:?} in Secret {:?} is not valid text: {defect}", keys[0], self.name),
+                "store the value as UTF-8 text",
             )),
         }
     }
@@ -165,8 +165,8 @@ pub(crate) async fn get_store_by_client(
     stores.get_opt(store).await?.ok_or_else(|| Failure {
         reason: ConditionReason::StoreMissing,
         ..Failure::settings(
-            format!("there is no BackupStore {store:?} in namespace {namespace:?}"),
-            "create it, or correct the name of the store in the object's spec",
+            format!("BackupStore {store:?} not found in namespace {namespace:?}"),
+            "create it, or correct the store name in the spec",
         )
     })
 }
@@ -217,7 +217,7 @@ fn shared_bandwidth(
 ) -> Result<Option<Bandwidth>, Failure> {
     let Some(limit) = &spec.bandwidth_limit else { return Ok(None) };
     let parsed: Bandwidth = limit.parse().map_err(|error| {
-        Failure::of_setting("spec.bandwidthLimit", &error, "write it as 20MiB/s")
+        Failure::of_setting("spec.bandwidthLimit", &error, "use a rate such as 20MiB/s")
     })?;
     let key = (namespace.to_owned(), spec.url.clone(), limit.clone());
     let mut known = context.bandwidths.lock().unwrap_or_else(PoisonError::into_inner);
@@ -303,8 +303,8 @@ pub fn add_credentials(
             Ok(())
         }
         _ => Err(Failure::settings(
-            format!("Secret {:?} has no credentials of a store", secret.name),
-            "give it `access-key-id` and `secret-access-key`, or `credentials` as in ~/.aws",
+            format!("Secret {:?} has no store credentials", secret.name),
+            "add `access-key-id` and `secret-access-key`, or a `credentials` file as in ~/.aws",
         )),
     }
 }
@@ -344,8 +344,8 @@ pub async fn read_identities(
     let secret = SecretContent::read(context, namespace, &from.secret_name).await?;
     let text = userfile::decode(secret.require_key(&[&from.key])?).map_err(|defect| {
         Failure::settings(
-            format!("{:?} in Secret {:?} is no text: {defect}", from.key, from.secret_name),
-            "write it as age-keygen does",
+            format!("{:?} in Secret {:?} is not valid text: {defect}", from.key, from.secret_name),
+            "store the key in the format that age-keygen writes",
         )
     })?;
     let place = format!("{:?} in Secret {:?}", from.key, from.secret_name);
@@ -395,7 +395,7 @@ pub fn tls_from_secret(
     if ca.is_none() && identity.is_none() {
         return Err(incomplete_certificates(
             &secret.name,
-            "neither an authority nor a certificate",
+            "neither a CA certificate nor a client certificate",
         ));
     }
     Ok(TlsOptions {
@@ -409,7 +409,7 @@ pub fn tls_from_secret(
 fn incomplete_certificates(secret: &str, has: &str) -> Failure {
     Failure::settings(
         format!("Secret {secret:?} has {has}"),
-        "give it `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`",
+        "add `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`",
     )
 }
 
@@ -443,9 +443,9 @@ fn store_as_file(
     let path = files.add_file(content, &origin).map_err(|error| Failure {
         reason: ConditionReason::Internal,
         ..Failure::of_setting(
-            &format!("{origin} cannot be kept in memory"),
+            &format!("cannot hold {origin} in memory"),
             &error,
-            "see the limits of the operator's container",
+            "check the resource limits of the operator's container",
         )
     })?;
     Ok(Some(path))

@@ -179,7 +179,7 @@ async fn report_first_check(
     now: Timestamp,
 ) -> Result<(), Failure> {
     let mut status = status.clone();
-    let text = "the store is being looked at";
+    let text = "checking the store";
     let generation = store.meta().generation;
     conditions::set(
         &mut status.conditions,
@@ -207,12 +207,12 @@ async fn report_changes(context: &OperatorContext, store: &BackupStore, look: &S
                 reason,
                 error = message,
                 remedy,
-                "a store cannot be used"
+                "store is not usable"
             );
             context.publish_warning(store, reason, &failure.text()).await;
         }
         (Ok(_), was_ready) if was_ready != Some(true) => {
-            tracing::info!(namespace, store = name, "a store is ready");
+            tracing::info!(namespace, store = name, "store is ready");
             context.publish_normal(store, "Ready", "the store is reachable and writable").await;
         }
         _ => {}
@@ -226,7 +226,7 @@ async fn report_changes(context: &OperatorContext, store: &BackupStore, look: &S
             store = name,
             reason,
             error = text,
-            "a store's backups cannot be decrypted"
+            "cannot decrypt the store's backups"
         );
         context.publish_warning(store, reason, &text).await;
     }
@@ -392,7 +392,7 @@ fn build_status(
         Ok(found) => {
             match found.unlisted.first() {
                 None if look.keys.is_unfit() => {
-                    let text = "the store is reachable and writable, but what is stored now cannot be decrypted with the private key that is here; see the condition Decryptable";
+                    let text = "the store is reachable and writable, but the configured private key cannot decrypt new backups; see the Decryptable condition";
                     set("Ready", ConditionStatus::True, "KeyUnfit", text);
                 }
                 None => set(
@@ -410,13 +410,13 @@ fn build_status(
                     "CreateOnly",
                     ConditionStatus::True,
                     "Refused",
-                    "the store refuses to create an object a second time",
+                    "the store supports conditional writes and refuses to overwrite an object",
                 ),
                 false => set(
                     "CreateOnly",
                     ConditionStatus::False,
                     "Overwritten",
-                    "the store cannot refuse to overwrite; let no two writers back up one cluster into it",
+                    "the store does not support conditional writes; use only one writer per cluster",
                 ),
             }
             let (is, reason, text) = describe_lock(&found.lock);
@@ -426,7 +426,7 @@ fn build_status(
         }
         Err(failure) => {
             status.repository_id = KnownRepository::recorded_in(store).map(|known| known.id);
-            let text = format!("{}; looked at again every minute", failure.text());
+            let text = format!("{}; checking again every minute", failure.text());
             set("Ready", ConditionStatus::False, failure.reason.as_str(), &text);
         }
     }
@@ -445,7 +445,7 @@ fn describe_lock(lock: &Result<ObjectLock, Failure>) -> (ConditionStatus, &'stat
         Ok(ObjectLock::Locked(lock)) if lock.mode == Lock::LEGAL_HOLD => (
             ConditionStatus::True,
             "LegalHold",
-            "the newest object is under a legal hold: it cannot be deleted until that is lifted".to_owned(),
+            "the latest object is under a legal hold and cannot be deleted until the hold is removed".to_owned(),
         ),
         Ok(ObjectLock::Locked(lock)) => {
             let days = match lock.days() {
@@ -454,7 +454,7 @@ fn describe_lock(lock: &Result<ObjectLock, Failure>) -> (ConditionStatus, &'stat
                 Some(days) => format!(", {days} days"),
             };
             let text = format!(
-                "new objects are locked ({}{days}): what retention or a deletionPolicy would delete stays until then",
+                "new objects are locked ({}{days}): retention and deletionPolicy cannot delete them until the lock expires",
                 lock.mode
             );
             (ConditionStatus::True, "Enabled", text)
@@ -462,15 +462,15 @@ fn describe_lock(lock: &Result<ObjectLock, Failure>) -> (ConditionStatus, &'stat
         Ok(ObjectLock::Open) => (
             ConditionStatus::False,
             "Disabled",
-            "the newest object has no lock, or none that these credentials may see (s3:GetObjectRetention)".to_owned(),
+            "the latest object has no lock, or these credentials cannot read it (s3:GetObjectRetention)".to_owned(),
         ),
         Ok(ObjectLock::Untold) => (
             ConditionStatus::Unknown,
             UNTOLD,
-            "this kind of store does not tell; what it keeps from being deleted stays, and is told of then".to_owned(),
+            "this storage backend does not report locks; locked objects are reported and skipped on deletion".to_owned(),
         ),
         Err(failure) => {
-            (ConditionStatus::Unknown, failure.reason.as_str(), format!("{}; looked at again every minute", failure.text()))
+            (ConditionStatus::Unknown, failure.reason.as_str(), format!("{}; checking again every minute", failure.text()))
         }
     }
 }

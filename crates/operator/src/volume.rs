@@ -110,7 +110,7 @@ pub enum VolumeError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// The snapshot does not match its manifest.
-    #[error("the manifest says {what} {said}, but the snapshot has {found}")]
+    #[error("the manifest records {what} {said}, but the snapshot has {found}")]
     Differs {
         /// What differs: `revision` or `hash`.
         what: &'static str,
@@ -123,10 +123,10 @@ pub enum VolumeError {
     #[error(transparent)]
     Swap(#[from] SwapError),
     /// The file exists already.
-    #[error("{} exists", .0.display())]
+    #[error("{} already exists", .0.display())]
     Exists(PathBuf),
     /// The request lacks something that the step needs.
-    #[error("the order says nothing of {0}")]
+    #[error("the job request does not specify {0}")]
     Incomplete(&'static str),
     /// The file system refused.
     #[error("cannot {action} {}", path.display())]
@@ -163,25 +163,25 @@ impl VolumeError {
             Self::History(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
             Self::Restore(RestoreError::NoSpace { .. }) => {
-                advise!("enlarge the volume, or remove old data (member.lifeboat-*) from it")
+                advise!("expand the volume, or remove old data (member.lifeboat-*) from it")
             }
             Self::Restore(error) => error.advice(),
             Self::Differs { .. } => advise!(
-                "restore another backup; `lifeboat verify` tells what else differs in this one"
+                "restore a different backup; `lifeboat verify` reports any other differences in this one"
             ),
             Self::Swap(SwapError::UnexpectedNames { .. }) => {
-                advise!("look at the volume: somebody has renamed what lies there")
+                advise!("inspect the volume: its directories were renamed outside this restore")
             }
-            Self::Swap(SwapError::OutOfOrder { .. }) => advise!("begin a new restore"),
-            Self::Swap(SwapError::Locked(_)) => advise!("wait for the other pod to end"),
+            Self::Swap(SwapError::OutOfOrder { .. }) => advise!("start a new restore"),
+            Self::Swap(SwapError::Locked(_)) => advise!("wait for the other pod to finish"),
             Self::Exists(_) | Self::Swap(SwapError::Exists(_)) => {
-                advise!("name another file, or move that one aside")
+                advise!("use a different file name, or move the existing file")
             }
-            Self::Incomplete(_) => advise!("this command is for the operator's Jobs"),
+            Self::Incomplete(_) => advise!("this command is only for the operator's Jobs"),
             Self::Io { source, .. } | Self::Swap(SwapError::Io { source, .. })
                 if source.kind() == io::ErrorKind::PermissionDenied =>
             {
-                advise!("run the Job as the user that etcd runs as, or as root")
+                advise!("run the Job as the same user as etcd, or as root")
             }
             Self::Io { .. } | Self::Swap(_) => advise!("check the volume and its free space"),
         })

@@ -38,7 +38,7 @@ impl WatchFailures {
         let Some((failure, is_refusal)) = classify_error(error) else { return };
         if self.record_failure(&failure.message, is_refusal, now) {
             let (error, remedy) = (failure.message, failure.remedy);
-            tracing::warn!(error, remedy, "objects cannot be watched; trying again");
+            tracing::warn!(error, remedy, "cannot watch objects; retrying");
         }
     }
 
@@ -69,7 +69,7 @@ fn classify_error(error: watcher::Error) -> Option<(Failure, bool)> {
     let error = match error {
         InitialListFailed(error) | WatchStartFailed(error) | WatchFailed(error) => error,
         WatchError(status) => kube::Error::Api(status),
-        other => return Some((Failure::of_setting("a watch failed", &other, ""), false)),
+        other => return Some((Failure::of_setting("watch failed", &other, ""), false)),
     };
     let is_refusal = match &error {
         kube::Error::Api(status) if status.code == EXPIRED => return None,

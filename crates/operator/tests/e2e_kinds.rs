@@ -346,5 +346,5 @@ async fn the_rule_in_cel_holds_where_the_server_knows_it(client: &Client) {
     backups.create(&PostParams::default(), &object("EtcdBackup", "one", BACKUP)).await.unwrap();
     let change = json!({"spec": {"storeName": "other"}});
     let refused = backups.patch("one", &PatchParams::default(), &Patch::Merge(&change)).await;
-    assert!(refused.unwrap_err().to_string().contains("make another EtcdBackup"));
+    assert!(refused.unwrap_err().to_string().contains("create a new EtcdBackup"));
 }

@@ -95,7 +95,7 @@ pub(crate) fn read_identities(settings: &RepositorySettings) -> Result<Identitie
 
 fn read_passphrase(settings: &RepositorySettings) -> io::Result<SecretString> {
     let Some(file) = &settings.passphrase_file else {
-        let missing = "the identity has a passphrase, and passphrase-file is not set";
+        let missing = "the identity requires a passphrase, but passphrase-file is not set";
         return Err(io::Error::new(io::ErrorKind::NotFound, missing));
     };
     Ok(Secret::read(file)?.into())

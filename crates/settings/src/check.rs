@@ -69,8 +69,8 @@ impl Problems {
     }
 
     fn check_general(&mut self, settings: &Settings) {
-        self.require(!settings.clusters.is_empty(), "clusters", "there is none");
-        self.require(!settings.repositories.is_empty(), "repositories", "there is none");
+        self.require(!settings.clusters.is_empty(), "clusters", "must not be empty");
+        self.require(!settings.repositories.is_empty(), "repositories", "must not be empty");
         self.require(settings.parallel_backups > 0, "parallel-backups", "must be at least 1");
         self.require(settings.retries.attempts > 0, "retries.attempts", "must be at least 1");
         let names = settings.clusters.iter().map(|cluster| cluster.name.as_str());
@@ -81,14 +81,18 @@ impl Problems {
             self.add("log.level", error);
         }
         if let Some(spool) = &settings.spool {
-            self.require(spool.is_dir(), "spool", format_args!("{} is no folder", name_of(spool)));
+            self.require(
+                spool.is_dir(),
+                "spool",
+                format_args!("{} is not a directory", name_of(spool)),
+            );
         }
     }
 
     fn check_unique<'a>(&mut self, at: &str, names: impl Iterator<Item = &'a str>) {
         let mut seen = BTreeSet::new();
         for name in names {
-            self.require(seen.insert(name), at, format_args!("two have the name {name:?}"));
+            self.require(seen.insert(name), at, format_args!("duplicate name {name:?}"));
         }
     }
 
@@ -97,7 +101,7 @@ impl Problems {
         self.require(
             !cluster.endpoints.is_empty(),
             format_args!("{at}.endpoints"),
-            "there is none",
+            "must not be empty",
         );
         for endpoint in &cluster.endpoints {
             if let Err(error) = endpoint.parse::<Endpoint>() {
@@ -107,7 +111,7 @@ impl Problems {
         self.require(
             !cluster.repositories.is_empty(),
             format_args!("{at}.repositories"),
-            "there is none",
+            "must not be empty",
         );
         self.check_unique(
             &format!("{at}.repositories"),
@@ -115,12 +119,12 @@ impl Problems {
         );
         for name in &cluster.repositories {
             let known = settings.repository(name);
-            let unknown = || format!("no repository has the name {name:?}");
+            let unknown = || format!("unknown repository {name:?}");
             self.require(known.is_some(), format_args!("{at}.repositories"), unknown());
             let open =
                 known.is_some_and(|r| r.recipients.is_empty()) && !cluster.include.is_empty();
             self.require(!open || cluster.include_unencrypted, format_args!("{at}.include"), format_args!(
-                "repository {name:?} has no recipients, so keys among these files would lie there in the clear: give it recipients, or set include-unencrypted"
+                "repository {name:?} has no recipients, so private keys in these files would be stored unencrypted: add recipients, or set include-unencrypted"
             ));
         }
         if let Err(error) = cluster.schedule.schedule() {
@@ -135,7 +139,7 @@ impl Problems {
             self.require(
                 path.exists(),
                 format_args!("{at}.include"),
-                format_args!("{} is not there", name_of(path)),
+                format_args!("{} does not exist", name_of(path)),
             );
         }
     }
@@ -147,7 +151,7 @@ impl Problems {
         {
             self.add(
                 format_args!("{at}.repository"),
-                format_args!("{name:?} is none of the cluster's repositories"),
+                format_args!("{name:?} is not one of the cluster's repositories"),
             );
         }
         if let Err(invalid) = history.to_capture_options().check() {
@@ -159,7 +163,7 @@ impl Problems {
         self.require(
             history.wal_dir.is_none() || history.fill_from.is_some(),
             format_args!("{at}.wal-dir"),
-            "needs fill-from",
+            "requires fill-from",
         );
     }
 
@@ -171,20 +175,20 @@ impl Problems {
         self.require(
             tls.cert.is_some() == tls.key.is_some(),
             format_args!("{at}.tls"),
-            "cert and key are needed together",
+            "cert and key must be set together",
         );
         self.require(
             cluster.user.is_some() == cluster.password_file.is_some(),
             format_args!("{at}.user"),
-            "user and password-file are needed together",
+            "user and password-file must be set together",
         );
         self.check_secret(&format!("{at}.password-file"), cluster.password_file.as_ref());
     }
 
     fn check_repository(&mut self, repository: &RepositorySettings) {
         let at = format!("repositories.{}", repository.name);
-        self.require(!repository.name.is_empty(), "repositories", "one has no name");
-        self.require(!repository.url.is_empty(), format_args!("{at}.url"), "is empty");
+        self.require(!repository.name.is_empty(), "repositories", "a repository has an empty name");
+        self.require(!repository.url.is_empty(), format_args!("{at}.url"), "must not be empty");
         let credentials = match url::Url::parse(&repository.url) {
             Ok(url) => url.password().is_some() || !url.username().is_empty(),
             // A key with a slash in it makes the URL unreadable, and is a key all the same.
@@ -193,7 +197,7 @@ impl Problems {
         self.require(
             !credentials,
             format_args!("{at}.url"),
-            "has credentials in it: use credential-files",
+            "must not contain credentials: use credential-files",
         );
         if !credentials && !repository.url.is_empty() {
             self.check_store(&at, repository);
@@ -218,7 +222,7 @@ impl Problems {
         self.require(
             (1..=19).contains(&level),
             format_args!("{at}.compression-level"),
-            "must be 1 to 19",
+            "must be between 1 and 19",
         );
     }
 
@@ -245,13 +249,13 @@ impl Problems {
             self.require(
                 known,
                 at,
-                format_args!("{name:?} is none of {}", CREDENTIAL_NAMES.join(", ")),
+                format_args!("{name:?} is not one of {}", CREDENTIAL_NAMES.join(", ")),
             );
             self.check_secret(&format!("{at}.{name}"), Some(file));
         }
         let [id, key, token] = CREDENTIAL_NAMES.map(|name| files.contains_key(name));
         let whole = id == key && (id || !token);
-        self.require(whole, at, "access-key-id and secret-access-key are needed together");
+        self.require(whole, at, "access-key-id and secret-access-key must be set together");
     }
 
     fn check_http(&mut self, http: &HttpSettings) {
@@ -264,14 +268,14 @@ impl Problems {
         self.require(
             http.tls.is_some() && http.token_file.is_some(),
             "http.listen",
-            format_args!("{listen} can be reached from outside: set http.tls and http.token-file, or listen on 127.0.0.1"),
+            format_args!("{listen} is reachable from other hosts: set http.tls and http.token-file, or listen on 127.0.0.1"),
         );
     }
 
     fn check_hook(&mut self, at: &str, hook: &Hook) {
-        self.require(!hook.on.is_empty(), format_args!("{at}.on"), "names no event");
+        self.require(!hook.on.is_empty(), format_args!("{at}.on"), "must list at least one event");
         let one = hook.command.is_empty() == hook.webhook_file.is_some();
-        self.require(one, at, "needs either command or webhook-file");
+        self.require(one, at, "requires either command or webhook-file");
         if let Some(program) = hook.command.first() {
             self.check_program(&format!("{at}.command"), program);
         }
@@ -280,7 +284,7 @@ impl Problems {
         self.require(
             !hook.timeout.0.is_zero(),
             format_args!("{at}.timeout"),
-            "must be longer than nothing",
+            "must be greater than 0",
         );
     }
 
@@ -288,7 +292,7 @@ impl Problems {
     fn check_program(&mut self, at: &str, program: &str) {
         if program.contains(char::is_whitespace) && check_executable(Path::new(program)).is_err() {
             // It is not repeated: what follows a program's name can be a token.
-            self.add(at, "begins with a whole command line: write the program and each argument as an item of its own, as in [logger, -t, etcd]");
+            self.add(at, "the first item is a full command line: list the program and each argument separately, as in [logger, -t, etcd]");
             return;
         }
         if program.contains('/') {
@@ -300,11 +304,7 @@ impl Problems {
         let path = env::var_os("PATH").unwrap_or_default();
         let found =
             env::split_paths(&path).any(|folder| check_executable(&folder.join(program)).is_ok());
-        self.require(
-            found,
-            at,
-            format_args!("{:?} is in no folder of PATH", name_of(program.as_ref())),
-        );
+        self.require(found, at, format_args!("{:?} not found in PATH", name_of(program.as_ref())));
     }
 
     fn check_readable(&mut self, at: &str, file: Option<&PathBuf>) {
@@ -330,7 +330,10 @@ impl Problems {
         // Whoever did not read that a file is wanted has written the secret itself.
         let may_be_the_secret = error.kind() == io::ErrorKind::NotFound && !file.is_absolute();
         if may_be_the_secret {
-            self.add(at, "names no file: write the secret into a file of its own, and the file's absolute path here");
+            self.add(
+                at,
+                "file not found: store the secret in a file and specify its absolute path here",
+            );
         } else {
             self.add(at, format_args!("cannot read {}: {error}", name_of(file)));
         }
@@ -340,7 +343,7 @@ impl Problems {
 /// Fails if this process may not run that file.
 fn check_executable(file: &Path) -> io::Result<()> {
     if !file.metadata()?.is_file() {
-        return Err(io::Error::other("it is no file"));
+        return Err(io::Error::other("not a regular file"));
     }
     Ok(rustix::fs::access(file, rustix::fs::Access::EXEC_OK)?)
 }

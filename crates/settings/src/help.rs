@@ -6,19 +6,19 @@ use advice::{Advice, Means};
 pub fn in_settings(advice: &Advice) -> String {
     advice.text(|means| {
         Some(match means {
-            Means::Endpoints => "`endpoints` of the cluster",
-            Means::User => "`user` and `password-file` of the cluster",
-            Means::Authority => "`tls.ca` of the cluster",
-            Means::ClientCertificate => "`tls.cert` and `tls.key` of the cluster",
+            Means::Endpoints => "the cluster's `endpoints`",
+            Means::User => "the cluster's `user` and `password-file`",
+            Means::Authority => "the cluster's `tls.ca`",
+            Means::ClientCertificate => "the cluster's `tls.cert` and `tls.key`",
             Means::SpoolDir => "`spool`, or LIFEBOAT_SPOOL_DIR",
             Means::StoreUrl => {
-                "a folder, or a URL like s3://bucket/prefix, and endpoint and region in `options`"
+                "a directory, or a URL like s3://bucket/prefix with endpoint and region in `options`"
             }
-            Means::Recipients => "`recipients` of the repository",
-            Means::Unencrypted => "`unencrypted: true` of the repository",
-            Means::IncludeUnencrypted => "`include-unencrypted: true` of the cluster",
-            Means::Identities => "`identities` of the repository",
-            Means::Passphrase => "`passphrase-file` of the repository",
+            Means::Recipients => "the repository's `recipients`",
+            Means::Unencrypted => "`unencrypted: true` on the repository",
+            Means::IncludeUnencrypted => "`include-unencrypted: true` on the cluster",
+            Means::Identities => "the repository's `identities`",
+            Means::Passphrase => "the repository's `passphrase-file`",
             Means::MakeRepository => "`lifeboat backup --repo URL`",
             Means::ListBackups => "`lifeboat list`",
             Means::PruneBackups => "`retention`, or `lifeboat prune`",

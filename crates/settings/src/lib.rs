@@ -463,7 +463,7 @@ pub enum SettingsError {
     #[error("cannot read {}", name_of(path))]
     Read { path: PathBuf, source: std::io::Error },
     /// It is no YAML, or has other fields.
-    #[error("the settings cannot be read")]
+    #[error("cannot parse the configuration")]
     Syntax { source: YamlError },
     /// It can be read, but some settings are wrong.
     #[error("{}", describe_problems(.0))]
@@ -481,13 +481,13 @@ impl Explain for SettingsError {
                 advise!("save the file as UTF-8")
             }
             Self::Read { .. } => advise!(
-                "check the file's name and permissions; `lifeboat config example` prints one to begin with"
+                "check the file name and permissions; `lifeboat config example` prints an example file"
             ),
             Self::Syntax { .. } => {
                 advise!("correct that line; `lifeboat config example` shows every setting")
             }
             Self::Problems(_) => {
-                advise!("correct what is listed, then run `lifeboat config check`")
+                advise!("correct the listed settings, then run `lifeboat config check`")
             }
         }
     }
@@ -496,10 +496,10 @@ impl Explain for SettingsError {
 fn describe_problems(problems: &[Problem]) -> String {
     let lines: Vec<_> = problems.iter().map(|problem| format!("\n  {problem}")).collect();
     let count = match lines.len() {
-        1 => "one thing is".to_owned(),
-        several => format!("{several} things are"),
+        1 => "1 problem".to_owned(),
+        several => format!("{several} problems"),
     };
-    format!("{count} wrong in the settings:{}", lines.concat())
+    format!("{count} in the configuration:{}", lines.concat())
 }
 
 fn default_true() -> bool {

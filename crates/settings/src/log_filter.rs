@@ -8,12 +8,10 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum LogFilterError {
     /// It cannot be understood.
-    #[error("{level:?} is no level of logging: use error, warn, info, debug or trace")]
+    #[error("{level:?} is not a log level: use error, warn, info, debug or trace")]
     Malformed { level: String, source: tracing_subscriber::filter::ParseError },
     /// `tracing` would take the word for the name of a part, and log nothing of all others.
-    #[error(
-        "{word:?} is no level of logging: use error, warn, info, debug or trace, or PART=LEVEL"
-    )]
+    #[error("{word:?} is not a log level: use error, warn, info, debug or trace, or MODULE=LEVEL")]
     UnknownWord { word: String },
 }
 

@@ -21,7 +21,9 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no length of time: write it as 30s, 5m, 1h30m or 2d");
+        let wrong = || {
+            format!("{text:?} is not a valid duration: use a value such as 30s, 5m, 1h30m or 2d")
+        };
         let days = |text: &str| {
             text.parse::<jiff::Span>()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours())
         };
@@ -56,7 +58,8 @@ impl FromStr for Share {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let of = text.strip_prefix("1/").and_then(|of| of.parse().ok());
-        of.map(|of| Self { of }).ok_or_else(|| format!("{text:?} is no share: write it as 1/7"))
+        of.map(|of| Self { of })
+            .ok_or_else(|| format!("{text:?} is not a valid fraction: use a value such as 1/7"))
     }
 }
 

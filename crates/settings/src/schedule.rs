@@ -39,13 +39,13 @@ pub struct Schedule {
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum ScheduleError {
     /// Not a cron expression.
-    #[error("{expression:?} is no cron expression of five fields")]
+    #[error("{expression:?} is not a valid five-field cron expression")]
     Cron { expression: String, source: croner::errors::CronError },
     /// No such instant will come.
-    #[error("{0:?} names no instant in the years to come")]
+    #[error("{0:?} never matches a future date")]
     Never(String),
     /// Not a time zone.
-    #[error("{zone:?} is no time zone")]
+    #[error("{zone:?} is not a known time zone")]
     Zone { zone: String, source: jiff::Error },
 }
 

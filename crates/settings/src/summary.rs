@@ -94,7 +94,7 @@ impl Settings {
             repository: name.clone(),
             keeps: match self.retention(cluster, name) {
                 Some(policy) if cluster.prune => describe_retention(policy),
-                _ => "all, as prune is false".to_owned(),
+                _ => "all (prune is false)".to_owned(),
             },
         });
         ClusterSummary {
@@ -103,7 +103,10 @@ impl Settings {
             next_verification,
             history: cluster.history.as_ref().zip(cluster.history_repository()).map(
                 |(history, repository)| {
-                    format!("every change is in {repository} within {:?}", history.segment_age.0)
+                    format!(
+                        "every change is stored in {repository} within {:?}",
+                        history.segment_age.0
+                    )
                 },
             ),
             repositories: repositories.collect(),
@@ -150,7 +153,7 @@ impl Settings {
             let is_sealed = repository.readable_here != Some(true);
             if let Some(cluster) = self.clusters.iter().find(verified).filter(|_| is_sealed) {
                 notes.push(format!(
-                    "repositories.{name}.identities: none fits the recipients, so `verify` of cluster {} cannot read its backups there",
+                    "repositories.{name}.identities: no identity matches the recipients, so `verify` of cluster {} cannot read its backups there",
                     cluster.name
                 ));
             }
@@ -189,7 +192,7 @@ fn to_zone(at: Timestamp, zone: &str) -> Zoned {
 fn describe_retention(policy: &Policy) -> String {
     let mut kept = Vec::new();
     let rules = [
-        (policy.keep_last, "the newest"),
+        (policy.keep_last, "the latest"),
         (policy.keep_hourly, "hourly"),
         (policy.keep_daily, "daily"),
         (policy.keep_weekly, "weekly"),
@@ -197,22 +200,22 @@ fn describe_retention(policy: &Policy) -> String {
         (policy.keep_yearly, "yearly"),
     ];
     for (count, kind) in rules.into_iter().filter(|(count, _)| *count > 0) {
-        kept.push(if kind == "the newest" {
+        kept.push(if kind == "the latest" {
             format!("{kind} {count}")
         } else {
             format!("{count} {kind}")
         });
     }
-    kept.extend(policy.keep_within.map(|within| format!("all of the last {within}")));
+    kept.extend(policy.keep_within.map(|within| format!("all from the last {within}")));
     let mut text = if kept.is_empty() { "all".to_owned() } else { kept.join(", ") };
     if let Some(size) = policy.max_total_size {
-        text += &format!("; as far as they fit into {size}");
+        text += &format!("; up to {size} in total");
     }
     if policy.min_backups > 1 {
-        text += &format!("; {} at least", policy.min_backups);
+        text += &format!("; at least {}", policy.min_backups);
     }
     if let Some(span) = policy.keep_history {
-        text += &format!("; history of the last {span}");
+        text += &format!("; history for the last {span}");
     }
     text
 }
@@ -235,17 +238,22 @@ impl fmt::Display for SettingsSummary {
         }
         for repository in &self.repositories {
             writeln!(f, "\nrepository {}", repository.name)?;
-            writeln!(f, "  lies at       {}", repository.url)?;
+            writeln!(f, "  location      {}", repository.url)?;
             let keys = &repository.encrypted_to;
             if keys.is_empty() {
-                writeln!(f, "  not encrypted: whoever reads the repository can read all of etcd")?;
+                writeln!(
+                    f,
+                    "  not encrypted: anyone who can read the repository can read all etcd data"
+                )?;
                 continue;
             }
             writeln!(f, "  encrypted to  {}", keys.join(", "))?;
             let readers = match repository.readable_here {
-                Some(true) => "an identity of these settings, and whoever has another one",
-                Some(false) => "whoever has the identity of that key; these settings name none",
-                None => "not known: the identities cannot be read",
+                Some(true) => {
+                    "an identity in this configuration, and anyone else with a matching identity"
+                }
+                Some(false) => "anyone with a matching identity; none is configured here",
+                None => "unknown: cannot read the identities",
             };
             writeln!(f, "  readable by   {readers}")?;
         }

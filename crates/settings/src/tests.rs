@@ -37,7 +37,7 @@ fn the_example_is_read_and_only_misses_files_and_a_key_of_ones_own() {
     assert_eq!(problems.iter().filter(of_keys).count(), 2, "no placeholder is a key: {problems:?}");
     for problem in problems.iter().filter(|problem| !of_keys(problem)) {
         assert!(
-            problem.what.contains("cannot read") || problem.what.contains("is not there"),
+            problem.what.contains("cannot read") || problem.what.contains("does not exist"),
             "{problem}"
         );
     }
@@ -81,11 +81,11 @@ fn everything_that_is_wrong_is_told_at_once() {
     });
     let problems = problems(&wrong).join("\n");
     for part in [
-        "clusters.prod.repositories: no repository has the name \"s3\"",
+        "clusters.prod.repositories: unknown repository \"s3\"",
         "clusters.prod.schedule",
         "http.listen",
         "hooks[0].on",
-        "hooks[0]: needs either",
+        "hooks[0]: requires either",
         "spool: ",
         "retries.attempts",
     ] {
@@ -98,14 +98,14 @@ fn two_of_one_name_are_refused() {
     let cluster = "- {name: prod, endpoints: [x], repositories: [disk], schedule: {cron: '@daily', time-zone: Mars/X}}\n";
     let wrong = yaml(|y| y.replace("repositories:\n-", &format!("{cluster}repositories:\n-")));
     let problems = problems(&wrong).join("\n");
-    assert!(problems.contains("two have the name \"prod\""), "{problems}");
+    assert!(problems.contains("duplicate name \"prod\""), "{problems}");
     assert!(problems.contains("Mars/X"), "{problems}");
 }
 
 #[test]
 fn keys_are_not_put_in_the_clear_unless_told_so() {
     let wrong = yaml(|y| y.replace("  schedule", "  include: [/]\n  schedule"));
-    assert!(problems(&wrong)[0].contains("in the clear"));
+    assert!(problems(&wrong)[0].contains("stored unencrypted"));
     let right = yaml(|y| {
         y.replace("  schedule", "  include: [/]\n  include-unencrypted: true\n  schedule")
     });
@@ -172,9 +172,9 @@ fn credentials_of_a_store_are_whole_and_have_their_names() {
     };
     assert_eq!(of(&["access-key-id", "secret-access-key"]), "");
     assert_eq!(of(&["access-key-id", "secret-access-key", "session-token"]), "");
-    assert!(of(&["access-key-id"]).contains("needed together"));
-    assert!(of(&["session-token"]).contains("needed together"));
-    assert!(of(&["access_key_id"]).contains("\"access_key_id\" is none of access-key-id, "));
+    assert!(of(&["access-key-id"]).contains("must be set together"));
+    assert!(of(&["session-token"]).contains("must be set together"));
+    assert!(of(&["access_key_id"]).contains("\"access_key_id\" is not one of access-key-id, "));
 }
 
 #[test]
@@ -190,9 +190,9 @@ fn a_hook_that_could_not_be_run_is_told() {
     assert!(command(script_text).contains("hooks[0].command: cannot run "), "not executable");
     std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     assert_eq!(command(script_text), "");
-    assert!(command(folder.path().to_str().unwrap()).contains("no file"));
+    assert!(command(folder.path().to_str().unwrap()).contains("not a regular file"));
     assert!(command("/nowhere/program").contains("hooks[0].command: cannot run /nowhere/program"));
-    assert!(command("lifeboat-no-such-program").contains("is in no folder of PATH"));
+    assert!(command("lifeboat-no-such-program").contains("not found in PATH"));
     // What belongs into a file of its own, or into further items, may be a secret.
     for secret in
         ["curl -H hunter2", "/nowhere/curl -H hunter2", "https://hooks.example.com/hunter2"]
@@ -207,7 +207,7 @@ fn a_hook_that_could_not_be_run_is_told() {
 fn a_word_that_is_no_level_is_refused_as_it_would_silence_all_logs() {
     let level =
         |level: &str| problems(&yaml(|y| format!("{y}log: {{level: '{level}'}}\n"))).join("\n");
-    assert!(level("loud").contains("log.level: \"loud\" is no level of logging"));
+    assert!(level("loud").contains("log.level: \"loud\" is not a log level"));
     assert!(level("info,repository").contains("\"repository\""));
     assert!(level("info,repository=loud").contains("log.level"));
     for right in ["info", "WARN", "off", "info,repository=debug"] {
@@ -279,10 +279,10 @@ fn the_summary_says_when_where_what_is_kept_and_who_reads_it() {
     for part in [
         "Sat 2026-12-19 03:00 Europe/Berlin, then Sun 2026-12-20 03:00 Europe/Berlin",
         "Sat 2026-12-19 04:30 UTC",
-        "kept in disk: the newest 3, 7 daily, all of the last 6mo",
+        "kept in disk: the latest 3, 7 daily, all from the last 6mo",
         "/tmp/x",
         public,
-        "an identity of these settings",
+        "an identity in this configuration",
     ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
@@ -509,10 +509,10 @@ fn an_emptied_history_section_records_into_the_first_repository() {
             .to_string()
     };
     for line in ["history:", "history: {}", "history: {segment-age: }"] {
-        assert!(summarize(line).contains("every change is in disk within 10s"), "{line}");
+        assert!(summarize(line).contains("every change is stored in disk within 10s"), "{line}");
     }
     assert!(!summarize("").contains("history"));
-    assert!(summarize("retention: {keep-history: 7d}").contains("all; history of the last 7d"));
+    assert!(summarize("retention: {keep-history: 7d}").contains("all; history for the last 7d"));
 }
 
 #[test]
@@ -520,9 +520,9 @@ fn wrong_settings_of_history_are_named() {
     assert_eq!(
         problems(&with_setting("History", "repository: tape, segment-age: 6m, wal-dir: /wal")),
         [
-            "clusters.prod.history.repository: \"tape\" is none of the cluster's repositories",
+            "clusters.prod.history.repository: \"tape\" is not one of the cluster's repositories",
             "clusters.prod.history.segment-age: must be between 1s and 5m",
-            "clusters.prod.history.wal-dir: needs fill-from",
+            "clusters.prod.history.wal-dir: requires fill-from",
         ]
     );
 }

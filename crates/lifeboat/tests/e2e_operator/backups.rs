@@ -111,7 +111,7 @@ async fn what_is_missing_is_named_and_waited_for_and_who_made_nothing_goes_witho
     let down = json!({ "attempts": 1, "deletionPolicy": "Delete" });
     world.make::<EtcdBackup>("down", backup_of("http://127.0.0.1:1", "nowhere", down)).await;
     let down = world.wait_for_phase("down", BackupPhase::Failed).await;
-    assert!(why(&down).contains("given up"), "{down:#?}");
+    assert!(why(&down).contains("gave up"), "{down:#?}");
     world.remove::<BackupStore>("nowhere").await;
     world.remove::<EtcdBackup>("down").await;
     assert!(!world.told().await.contains("pass-word-of-etcd"));
@@ -200,7 +200,7 @@ async fn who_is_removed_while_its_backup_is_made_leaves_nothing_of_it() {
         world.wait_for_phase(name, BackupPhase::Running).await;
         world.wait_until_stalled_times(&proxy, times).await;
         world.remove::<EtcdBackup>(name).await;
-        operator.wait_for_logs("removed while its backup was being made", times).await;
+        operator.wait_for_logs("deleted while its backup was running", times).await;
     }
     let manifests = world.manifests("cut");
     let content = |path: &String| String::from_utf8(world.s3.get(path)).unwrap();

@@ -140,7 +140,9 @@ async fn one_file_is_made_where_it_was_made_before_and_nothing_is_overwritten() 
 
     cluster.put("more", "data");
     let said = refused(&world, "again", once.clone()).await;
-    assert!(said.starts_with("spec.s3.path: there is an object at backups/prod/etcd.backup; "));
+    assert!(
+        said.starts_with("spec.s3.path: an object already exists at backups/prod/etcd.backup; ")
+    );
     assert_eq!(world.s3.get("prod/etcd.backup"), bytes);
 
     // A spec that is corrected is another order.
@@ -165,7 +167,11 @@ async fn one_file_is_made_where_it_was_made_before_and_nothing_is_overwritten() 
     assert_eq!((status.etcd_revision, status.writing), (Some(Revision(revision)), None));
     assert_eq!(world.s3.get("cut/etcd.backup"), bytes);
     let junk = until(&world, "junk", "refused", |status| !status.reason.is_empty()).await;
-    assert!(junk.reason.contains("there is an object at backups/cut/other"), "{}", junk.reason);
+    assert!(
+        junk.reason.contains("an object already exists at backups/cut/other"),
+        "{}",
+        junk.reason
+    );
 
     let told = world.told().await
         + &serde_json::to_string(&all.list(&kube::api::ListParams::default()).await.unwrap().items)
@@ -239,14 +245,14 @@ async fn what_is_wrong_with_an_object_is_named_with_its_field_and_what_to_do() {
     let said = refused(&world, "unknown", with(json!({ "storageType": "Swift" }))).await;
     assert_eq!(
         said,
-        "spec.storageType is \"Swift\"; write S3, ABS, GCS or OSS, and the field of that name"
+        "spec.storageType is \"Swift\"; use S3, ABS, GCS or OSS, and set the matching field"
     );
     let said = refused(&world, "missing", with(json!({ "storageType": "ABS" }))).await;
-    assert!(said.starts_with("spec.storageType is ABS, and spec.abs is missing; "), "{said}");
+    assert!(said.starts_with("spec.storageType is ABS, but spec.abs is missing; "), "{said}");
     let said = refused(&world, "nowhere", with(json!({ "etcdEndpoints": [] }))).await;
     assert!(said.starts_with("spec.etcdEndpoints is empty; "), "{said}");
     let said = refused(&world, "bucket", with(json!({ "s3": { "path": "backups" } }))).await;
-    assert!(said.starts_with("spec.s3.path is \"backups\"; write it as BUCKET/FILE"), "{said}");
+    assert!(said.starts_with("spec.s3.path is \"backups\"; use BUCKET/FILE"), "{said}");
     assert_eq!(world.wait_for_event("unknown", "Refused").await, ["Refused"]);
 
     // What a Secret may mend is tried again first, with the reason in the condition.
@@ -267,7 +273,7 @@ async fn what_is_wrong_with_an_object_is_named_with_its_field_and_what_to_do() {
         ("google", ["spec.gcs.gcpSecret: ", "`credentials.json`"]),
         ("azure", ["spec.abs.absSecret: ", "AzurePublicCloud"]),
         ("region", ["the region of the bucket in spec.s3.path", "spec.s3.awsSecret"]),
-        ("tls", ["spec.clientTLSSecret: there is no Secret \"lost\"", "create it"]),
+        ("tls", ["spec.clientTLSSecret: Secret \"lost\" not found", "create it"]),
     ] {
         let is_told = |status: &CoreosBackupStatus| {
             let why = conditions::get(&status.conditions, "Succeeded");

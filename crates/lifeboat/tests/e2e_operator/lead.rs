@@ -12,7 +12,7 @@ async fn without_its_kinds_the_operator_says_what_to_apply() {
     let mut operator = world.start_operator("a");
     assert!(!operator.end().await.success());
     let log = operator.log();
-    assert!(log.contains("does not know the kind") && log.contains("lifeboat crds"), "{log}");
+    assert!(log.contains("is not installed") && log.contains("lifeboat crds"), "{log}");
 }
 
 #[tokio::test]
@@ -24,7 +24,7 @@ async fn an_operator_that_may_not_watch_is_not_ready_and_says_once_which_right_i
     operator.wait_for_log(lacks).await;
     let ready = operator.answers("/readyz").await;
     assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("cannot list resource"), "{ready}");
-    operator.wait_for_log("give the operator's ServiceAccount that right").await;
+    operator.wait_for_log("grant that permission to the operator's ServiceAccount").await;
     // So that each was told of twice, if it was not told once.
     let look = async || {
         let metrics = operator.answers("/metrics").await;
@@ -50,7 +50,7 @@ async fn of_two_operators_one_works_and_the_other_takes_over_when_it_stops() {
     let first = world.start_elected_operator("first", &[]).await;
     first.wait_for_log("\"message\":\"leading\"").await;
     let second = world.start_elected_operator("second", &[]).await;
-    second.wait_for_log("another operator leads").await;
+    second.wait_for_log("another operator is the leader").await;
     assert!(!second.log().contains("leading\""), "{}", second.log());
     assert!(first.stop().await.success());
     second.wait_for_log("\"message\":\"leading\"").await;

@@ -45,7 +45,7 @@ async fn a_command_shows_the_backups_of_a_repository_once_and_no_operator_takes_
     back_up("a");
     back_up("b");
     let namespace = &world.namespace;
-    let missing = format!("no BackupStore \"s3\" in namespace \"{namespace}\"");
+    let missing = format!("BackupStore \"s3\" not found in namespace \"{namespace}\"");
     list("s3").code_is(1).stderr_has(&[&missing]);
     world.store("s3", "lost", json!({})).await;
     world.store("other", "elsewhere", json!({})).await;
@@ -117,7 +117,7 @@ async fn keys_are_compared_and_secrets_are_named_but_not_kept(world: &World) {
     assert!(ready.contains("\"ca.crt\" in Secret \"garbage\""), "{ready}");
     assert!(!ready.contains("/proc") && !ready.contains("/tmp"), "{ready}");
     let logs = world.logs();
-    assert!(logs.contains("a store cannot be used") && !logs.contains("SECRET-KEY"), "{logs}");
+    assert!(logs.contains("store is not usable") && !logs.contains("SECRET-KEY"), "{logs}");
     let left = std::fs::read_dir(world.folder()).unwrap().map(|entry| entry.unwrap().file_name());
     let left: Vec<_> = left.filter(|name| name.to_string_lossy().contains("secret")).collect();
     assert!(left.is_empty(), "{left:?}");

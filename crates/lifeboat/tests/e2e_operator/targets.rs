@@ -72,13 +72,13 @@ async fn a_restore_that_cannot_be_is_refused_or_waits_while_etcd_runs() {
     let mut of_folder = into_set(&world, "x");
     of_folder["source"] = json!({ "store": { "name": "here", "cluster": "prod" } });
     world.make::<EtcdRestore>("folder", of_folder).await;
-    wait_until_told(&world, "folder", "which the pods of a restore do not have").await;
+    wait_until_told(&world, "folder", "which restore pods cannot access").await;
 
     let mut typo = into_set(&world, "x");
     typo["source"] = json!({ "backupName": "zzz" });
     world.make::<EtcdRestore>("typo", typo).await;
-    let waits = wait_until_told(&world, "typo", "there is no EtcdBackup \"zzz\"").await;
-    assert!(told(&waits).contains("looked at again every 20 s"), "{}", told(&waits));
+    let waits = wait_until_told(&world, "typo", "EtcdBackup \"zzz\" not found").await;
+    assert!(told(&waits).contains("retrying every 20 s"), "{}", told(&waits));
     assert_eq!(phase(&waits), RestorePhase::Checking);
 
     // It is in nobody's way.
@@ -125,7 +125,7 @@ async fn one_restore_at_a_time_has_a_target_and_keeps_it_whatever_is_written_mea
     let lead = lead.as_str();
 
     patch(&world, lead, json!({ "target": { "statefulSet": { "name": "victim" } } })).await;
-    wait_until_told(&world, lead, "SpecChanged=Ignored: spec.target was changed after").await;
+    wait_until_told(&world, lead, "SpecChanged=Ignored: spec.target changed after").await;
     remove_pod_of_set(&world).await;
     let build = job(&world, "build").await;
     assert_eq!(image(&build), Some("nowhere/lifeboat:x"));

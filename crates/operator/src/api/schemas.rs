@@ -28,32 +28,32 @@ macro_rules! declare_schema {
 declare_schema!(TimeSchema, { "type": "string", "format": "date-time" });
 
 declare_schema!(ConditionSchema, {
-    "description": "One aspect of the object's state.",
+    "description": "A condition of the object.",
     "type": "object",
     "required": ["lastTransitionTime", "message", "reason", "status", "type"],
     "properties": {
         "lastTransitionTime": { "description": "When the status last changed.", "type": "string", "format": "date-time" },
-        "message": { "description": "The details, for people. It may be empty.", "type": "string" },
+        "message": { "description": "Human-readable details. May be empty.", "type": "string" },
         "observedGeneration": {
-            "description": "The generation of the object that this condition describes.", "type": "integer", "format": "int64",
+            "description": "The object generation that this condition describes.", "type": "integer", "format": "int64",
         },
-        "reason": { "description": "The cause of the status, as one word for programs.", "type": "string" },
+        "reason": { "description": "Machine-readable reason for the status.", "type": "string" },
         "status": { "description": "`True`, `False` or `Unknown`.", "type": "string" },
-        "type": { "description": "The name of the condition.", "type": "string" },
+        "type": { "description": "Condition type.", "type": "string" },
     },
 });
 
 declare_schema!(TolerationSchema, {
-    "description": "A toleration, as in the spec of a pod.",
+    "description": "A pod toleration.",
     "type": "object",
     "properties": {
-        "effect": { "description": "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all of them.", "type": "string" },
-        "key": { "description": "The key of the taint. Default: all keys, which needs the operator `Exists`.", "type": "string" },
+        "effect": { "description": "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all effects.", "type": "string" },
+        "key": { "description": "Taint key. Default: all keys, which requires operator `Exists`.", "type": "string" },
         "operator": { "description": "`Equal` for one value, `Exists` for any. Default: `Equal`.", "type": "string" },
         "tolerationSeconds": {
-            "description": "How long a `NoExecute` taint is tolerated. Default: for ever.", "type": "integer", "format": "int64",
+            "description": "How long a `NoExecute` taint is tolerated. Default: forever.", "type": "integer", "format": "int64",
         },
-        "value": { "description": "The value of the taint, for the operator `Equal`.", "type": "string" },
+        "value": { "description": "Taint value, for operator `Equal`.", "type": "string" },
     },
 });
 
@@ -61,8 +61,8 @@ declare_schema!(TolerationSchema, {
 declare_schema!(ResourcesSchema, {
     "type": "object",
     "properties": {
-        "limits": describe_amounts("The most that a pod may use of each resource."),
-        "requests": describe_amounts("What is reserved for a pod of each resource. Default: its limit."),
+        "limits": describe_amounts("Resource limits for each pod."),
+        "requests": describe_amounts("Resource requests for each pod. Default: the limits."),
     },
 });
 
@@ -71,7 +71,7 @@ fn describe_amounts(description: &str) -> Schema {
         "description": description,
         "type": "object",
         "additionalProperties": {
-            "description": "An amount, in quotes: `\"1\"`, `250m`, `512Mi`.", "type": "string", "pattern": QUANTITY,
+            "description": "A quantity, as a string: `\"1\"`, `250m`, `512Mi`.", "type": "string", "pattern": QUANTITY,
         },
     })
 }

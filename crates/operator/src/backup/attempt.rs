@@ -56,7 +56,7 @@ impl RepositoryAttempt<'_> {
         }
         match number {
             None => {
-                let failure = interrupted_failure("see the operator's memory limit and its logs");
+                let failure = interrupted_failure("check the operator's memory limit and logs");
                 end_with_failure(self, status, failure).await
             }
             Some(number) if backup.spec_in_force().run_as == RunAs::Job => {
@@ -165,9 +165,9 @@ impl RepositoryAttempt<'_> {
                 self,
                 Self::count_attempts(&status),
                 &failure,
-                "a backup waits for what is missing",
+                "backup is waiting for a missing dependency",
             );
-            let text = format!("waits for up to an hour: {text}");
+            let text = format!("waiting for up to an hour: {text}");
             self.context.publish_warning(self.backup, "BackupWaits", &text).await;
         }
         Ok(requeue_at(now, again))
@@ -214,7 +214,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
     async fn record_queued(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
         let others = self.context.settings.parallel_backups.max(1);
         let text = format!(
-            "waits for its turn: {others} others run, which is as many as the operator makes at once (--parallel-backups)"
+            "queued: {others} other backups are running, which is the operator's limit (--parallel-backups)"
         );
         status.phase = Some(BackupPhase::Pending);
         status.observed_generation = self.backup.meta().generation;
@@ -229,7 +229,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         match live::prepare_task(self.context, self.backup).await {
             Ok(task) => {
                 let number = Self::count_attempts(status) + 1;
-                self.record_running(status, number, "the backup is being made").await?;
+                self.record_running(status, number, "backup in progress").await?;
                 Ok(ControlFlow::Continue(task))
             }
             Err(failure) => {
@@ -272,7 +272,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         self.write_status(&mut status).await?;
         let size = status.size.unwrap_or_default();
         Ok(BackupSummary {
-            note: format!("{} of revision {}, {size}", manifest.id, manifest.etcd.revision),
+            note: format!("{} at revision {}, {size}", manifest.id, manifest.etcd.revision),
             revision: manifest.etcd.revision,
             database_bytes: manifest.db.bytes,
             started: manifest.started,
@@ -293,7 +293,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
             revision = manifest.etcd.revision.0,
             bytes = manifest.db.bytes,
             took_ms = i64::try_from(took.as_millis()).unwrap_or(i64::MAX),
-            "a backup is stored"
+            "backup stored"
         );
         if let Some(other) = &notes.other_cluster {
             context
@@ -322,14 +322,14 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         let outlook = match next {
             AfterFailure::HandOver => {
                 status.attempts = Some(attempts.saturating_sub(1));
-                let text = "the operator was stopped during the attempt, which has left nothing; the next operator makes it anew";
+                let text = "the operator was stopped during the attempt and nothing was stored; the next operator will retry the backup";
                 self.set_succeeded(&mut status, ConditionStatus::False, "HandedOver", text, now);
                 self.write_status(&mut status).await?;
                 return Ok(text.to_owned());
             }
             AfterFailure::RetryAt(time) => {
                 let time = status.retry_at.insert(whole_seconds(time)).0;
-                format!("attempt {attempts} of {of}; it is tried again at {time}")
+                format!("attempt {attempts} of {of}; retrying at {time}")
             }
             AfterFailure::GiveUp => {
                 status.phase = Some(BackupPhase::Failed);
@@ -359,12 +359,12 @@ impl BackupAttempt for RepositoryAttempt<'_> {
 /// Why no further attempt follows.
 fn explain_giving_up(attempts: u32, of: u32) -> String {
     match attempts {
-        0 => "given up before the first attempt; make another EtcdBackup".to_owned(),
+        0 => "gave up before the first attempt; create a new EtcdBackup".to_owned(),
         _ if attempts >= of => {
-            format!("attempt {attempts} of {of}, given up; make another EtcdBackup")
+            format!("attempt {attempts} of {of}, gave up; create a new EtcdBackup")
         }
         _ => format!(
-            "attempt {attempts} of {of}, given up, as another would end the same; make another EtcdBackup"
+            "attempt {attempts} of {of}, gave up because a retry would fail the same way; create a new EtcdBackup"
         ),
     }
 }
@@ -372,8 +372,8 @@ fn explain_giving_up(attempts: u32, of: u32) -> String {
 /// Sets the condition `Ended` once the backup has succeeded or failed, so that `kubectl wait` returns in both cases.
 fn set_ended(status: &mut EtcdBackupStatus, generation: Option<i64>, now: Timestamp) {
     let (reason, text) = match status.phase {
-        Some(BackupPhase::Succeeded) => ("Succeeded", "the backup is made"),
-        Some(BackupPhase::Failed) => ("Failed", "the condition Succeeded says why"),
+        Some(BackupPhase::Succeeded) => ("Succeeded", "backup completed"),
+        Some(BackupPhase::Failed) => ("Failed", "see the Succeeded condition for the reason"),
         _ => return,
     };
     conditions::set(&mut status.conditions, "Ended", true, reason, text, generation, now);

@@ -89,7 +89,7 @@ pub(super) async fn delete_with_backup(
     let again = why.until.map_or(look, |until| until.min(look));
     let when = why.until.map_or_else(String::new, |until| format!(" until {until}"));
     let text = format!(
-        "the store keeps the backup{when}, and the object stays with it; {}",
+        "the backup is locked in the store{when}, so the EtcdBackup cannot be deleted yet; {}",
         retain_hint(backup)
     );
     report_blocked_deletion(context, backup, LOCKED, &text, Some(again)).await?;
@@ -100,7 +100,7 @@ pub(super) async fn delete_with_backup(
 pub(super) fn retain_hint(backup: &EtcdBackup) -> String {
     let name = backup.name_any();
     format!(
-        "to let the object go and keep the backup: kubectl annotate etcdbackups.lifeboat.dev {name} {RETAIN_ANNOTATION}=true"
+        "to delete the EtcdBackup and keep the backup: kubectl annotate etcdbackups.lifeboat.dev {name} {RETAIN_ANNOTATION}=true"
     )
 }
 
@@ -190,20 +190,25 @@ async fn refuse_to_break_history(
         .marks
         .iter()
         .any(|(_, mark)| mark.held_base == Some(id) && !mark.has_expired(Timestamp::now()));
-    let message =
-        match catalog.stretches(&listing).iter().find(|stretch| stretch.bases[0].id() == id) {
-            Some(stretch) => format!(
-                "the history of {cluster} after revision {} cannot be restored without backup {id}",
-                stretch.revisions.after
-            ),
-            None if is_held => {
-                format!("a restore of the last day has chosen to replay history on backup {id}")
-            }
-            None => return Ok(()),
-        };
+    let message = match catalog
+        .stretches(&listing)
+        .iter()
+        .find(|stretch| stretch.bases[0].id() == id)
+    {
+        Some(stretch) => format!(
+            "the history of {cluster} after revision {} cannot be restored without backup {id}",
+            stretch.revisions.after
+        ),
+        None if is_held => {
+            format!(
+                "a restore in the last day selected backup {id} as its base for replaying history"
+            )
+        }
+        None => return Ok(()),
+    };
     Err(Failure {
         reason: ConditionReason::HistoryBase,
-        ..Failure::settings(message, "it is deleted when history no longer needs it")
+        ..Failure::settings(message, "the backup will be deleted when history no longer needs it")
     })
 }
 
@@ -218,6 +223,10 @@ pub(crate) fn earliest_unlock(locked: &[StoreError]) -> Option<Timestamp> {
 
 fn parse_backup_id(id: &str) -> Result<BackupId, Failure> {
     id.parse().map_err(|error| {
-        Failure::of_setting("status.backup", &error, "see `lifeboat list` for the backup's name")
+        Failure::of_setting(
+            "status.backup",
+            &error,
+            "run `lifeboat list` to find the backup's name",
+        )
     })
 }

@@ -64,7 +64,7 @@ pub(super) async fn start_attempt(
     if let Err(failure) = prepare_job(context, backup, &job_name(backup, number)).await {
         return attempt.wait_for_missing(status, failure).await;
     }
-    attempt.record_running(&mut status, number, "a Job makes the backup").await?;
+    attempt.record_running(&mut status, number, "backup running in a Job").await?;
     check_attempt(context, backup, status, number).await
 }
 
@@ -131,8 +131,9 @@ pub(super) async fn check_attempt(
         None => {
             let failure = Failure {
                 reason: ConditionReason::Store,
-                message: format!("Job {name} has ended well, but its backup is not in the store"),
-                remedy: "see whether the BackupStore was changed meanwhile".to_owned(),
+                message: format!("Job {name} succeeded, but its backup is not in the store"),
+                remedy: "check whether the BackupStore changed while the Job was running"
+                    .to_owned(),
                 retryable: true,
             };
             end_with_failure(&attempt, status, failure).await
@@ -170,7 +171,7 @@ async fn check_pod_start(
     }
     let newest = pods.iter().max_by_key(|pod| pod.creation_timestamp());
     let waits = match newest {
-        None => Some(format!("it has no pod; see `kubectl describe job {name}`")),
+        None => Some(format!("no pod was created; see `kubectl describe job {name}`")),
         Some(pod) => pending_reason(pod),
     };
     let Some(why) = waits else {
@@ -179,7 +180,7 @@ async fn check_pod_start(
                 &mut status,
                 ConditionStatus::False,
                 "Running",
-                "a Job makes the backup",
+                "backup running in a Job",
                 now,
             );
             attempt.write_status(&mut status).await?;
@@ -200,7 +201,7 @@ async fn check_pod_start(
     if waited < soon {
         return Ok(requeue_at(now, now.saturating_add(soon - waited).unwrap_or(now)));
     }
-    let text = format!("Job {name} has not begun: {why}; it is given up after 10 minutes");
+    let text = format!("Job {name} has not started: {why}; it times out after 10 minutes");
     if current_condition(&status) != Some((POD_WAITS, &text)) {
         attempt.set_succeeded(&mut status, ConditionStatus::False, POD_WAITS, &text, now);
         attempt.write_status(&mut status).await?;
@@ -223,8 +224,8 @@ fn current_condition(status: &EtcdBackupStatus) -> Option<(&str, &str)> {
 fn not_started_failure(job: &str, why: &str) -> Failure {
     Failure {
         reason: ConditionReason::JobNotStarted,
-        message: format!("Job {job} did not begin within 10 minutes: {why}"),
-        remedy: "see that its image can be pulled (spec.job.image, or the operator's --image) and that a node takes it".to_owned(),
+        message: format!("Job {job} did not start within 10 minutes: {why}"),
+        remedy: "check that the image can be pulled (spec.job.image, or the operator's --image) and that the pod can be scheduled".to_owned(),
         retryable: true,
     }
 }
@@ -277,7 +278,7 @@ async fn list_pods(
 fn pod_failure(pods: &[Pod], job: &str) -> Failure {
     pods.iter().find_map(read_failure).unwrap_or_else(|| Failure {
         reason: ConditionReason::Job,
-        message: format!("Job {job} failed, and its pod says nothing"),
+        message: format!("Job {job} failed, and its pod reported no reason"),
         remedy: format!("see `kubectl describe job {job}`"),
         retryable: true,
     })

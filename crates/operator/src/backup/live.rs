@@ -73,11 +73,13 @@ impl StoreCleanup {
     /// Says what was done, for an event.
     pub(super) fn describe(&self) -> String {
         match (&self.why_not, self.removed) {
-            (Some(why), _) => format!("the store was full, and nothing could be deleted: {why}"),
-            (None, 0) => "the store was full, and retention keeps all that is there".to_owned(),
+            (Some(why), _) => format!("the store was full, and pruning failed: {why}"),
+            (None, 0) => {
+                "the store was full, and the retention policy keeps every backup in it".to_owned()
+            }
             (None, removed) => {
                 format!(
-                    "the store was full, and {removed} backups that retention does not keep were deleted"
+                    "the store was full, so {removed} backups outside the retention policy were deleted"
                 )
             }
         }
@@ -126,7 +128,7 @@ impl OtherCluster {
     pub(super) fn describe(&self, name: &str) -> String {
         let Self { first, found } = self;
         format!(
-            "backups of {name:?} were of another cluster before: the first is of {first}, this one of {found}; that is so once after a restore, else two clusters share a name: `latest` and retention mix them, so give one another spec.cluster.name"
+            "earlier backups of {name:?} came from a different cluster: the first from {first}, this one from {found}; this is expected once after a restore; otherwise two clusters share a name and `latest` and retention mix their backups, so change spec.cluster.name for one of them"
         )
     }
 }

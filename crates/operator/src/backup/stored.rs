@@ -71,7 +71,7 @@ fn find_loss(
         Some(Some(LostBackup {
             reason: "Missing",
             text: format!(
-                "{cluster}/{id} is not in the store any more: retention or somebody has deleted it"
+                "{cluster}/{id} is no longer in the store: it was pruned or deleted manually"
             ),
         }))
     };
@@ -88,12 +88,12 @@ fn find_loss(
         State::Whole if !found.is_damaged => None,
         State::Whole => Some(LostBackup {
             reason: "Damaged",
-            text: format!("a check has found {cluster}/{id} damaged"),
+            text: format!("verification found that {cluster}/{id} is damaged"),
         }),
         _ => Some(LostBackup {
             reason: "Damaged",
             text: format!(
-                "objects of {cluster}/{id} are missing in the store, or have another size"
+                "objects of {cluster}/{id} are missing from the store or have the wrong size"
             ),
         }),
     })
@@ -122,8 +122,10 @@ pub(crate) async fn report_pruned_backups(
             && shows_backup_in(&backup, store)
             && backup.spec_in_force().cluster.name == cluster
         {
-            let lost =
-                LostBackup { reason: "Pruned", text: format!("retention of {by} has deleted it") };
+            let lost = LostBackup {
+                reason: "Pruned",
+                text: format!("deleted by the retention policy of {by}"),
+            };
             write_stored_condition(context, &backup, Some(&lost)).await?;
         }
     }

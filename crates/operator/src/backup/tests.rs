@@ -230,5 +230,5 @@ fn of_a_store_that_is_missing_is_told_what_helps() {
     assert_eq!(explain_missing_store(&begun, failure.clone()), failure);
     begun.status =
         Some(EtcdBackupStatus { begun_with: Some(begun.spec.clone()), ..Default::default() });
-    assert!(explain_missing_store(&begun, failure).remedy.contains("does not count any more"));
+    assert!(explain_missing_store(&begun, failure).remedy.contains("has no effect"));
 }

@@ -88,7 +88,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
             status.attempts = self.number;
             status.retry_at = None;
             status.last_execution_date = Some(whole_seconds(begun));
-            let text = "the backup is being made";
+            let text = "backup in progress";
             set_succeeded(self.object, status, ConditionStatus::Unknown, "Running", text, begun);
             self.context.write_status(self.object, status).await?;
         }
@@ -109,7 +109,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
             }
             if self.number.is_none() {
                 return Err(interrupted_failure(
-                    "see the operator's memory limit and its logs, then make another EtcdBackup",
+                    "check the operator's memory limit and logs, then create a new EtcdBackup",
                 ));
             }
             status.writing = Some(destination.path.clone());
@@ -146,7 +146,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
         }
         self.context.write_status(self.object, &status).await?;
         Ok(BackupSummary {
-            note: format!("{path} of revision {}", facts.etcd.revision),
+            note: format!("{path} at revision {}", facts.etcd.revision),
             revision: facts.etcd.revision,
             database_bytes: facts.content.bytes,
             started: *begun,
@@ -164,7 +164,7 @@ impl BackupAttempt for PlainFileAttempt<'_> {
             revision = facts.etcd.revision.0,
             bytes = facts.content.bytes,
             took_s = now.duration_since(*begun).as_secs_f64(),
-            "a backup is stored as a plain file"
+            "backup stored as a plain snapshot file"
         );
         self.plan.interval.map_or_else(Action::await_change, |interval| {
             requeue_at(now, begun.saturating_add(interval).unwrap_or(Timestamp::MAX))
@@ -221,7 +221,7 @@ impl PlainFileAttempt<'_> {
             }
             Err(error) => {
                 let error = etcd_live::one_line(&error);
-                tracing::warn!(error, file, "what is at the path is no sound snapshot");
+                tracing::warn!(error, file, "the object at the path is not a valid snapshot");
                 Err(self.path_taken_failure())
             }
         }
@@ -233,8 +233,11 @@ impl PlainFileAttempt<'_> {
             reason: ConditionReason::Exists,
             retryable: false,
             ..Failure::settings(
-                format!("{}.path: there is an object at {}", destination.field, destination.path),
-                "write another path, or remove that object: backups are never overwritten",
+                format!(
+                    "{}.path: an object already exists at {}",
+                    destination.field, destination.path
+                ),
+                "use a different path or delete that object: backups are never overwritten",
             )
         }
     }
@@ -324,9 +327,7 @@ impl PlainFileAttempt<'_> {
             Ok(0) => {}
             Ok(files) => {
                 context.metrics.pruned.get_or_create(&self.metric_labels()).inc_by(files);
-                context
-                    .publish_normal(object, "Pruned", &format!("{files} files were deleted"))
-                    .await;
+                context.publish_normal(object, "Pruned", &format!("deleted {files} files")).await;
             }
             Err(_) => context.publish_warning(object, "PruneFailed", &text).await,
         }
@@ -351,8 +352,8 @@ fn timeout_failure(timeout: Duration) -> Failure {
     Failure {
         reason: ConditionReason::TimedOut,
         ..Failure::settings(
-            format!("it took longer than spec.backupPolicy.timeoutInSecond, {limit} s"),
-            "raise that, or leave it out: then it takes as long as it goes on",
+            format!("the backup exceeded spec.backupPolicy.timeoutInSecond ({limit} s)"),
+            "increase the timeout, or omit it for no limit",
         )
     }
 }

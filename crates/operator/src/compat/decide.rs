@@ -71,22 +71,22 @@ impl CoreosBackupPlan {
         let interval = amount(
             "backupIntervalInSecond",
             policy.backup_interval_in_second,
-            "write seconds, or 0 for one backup alone",
+            "specify seconds, or 0 for a single backup",
         )?;
         let timeout = amount(
             "timeoutInSecond",
             policy.timeout_in_second,
-            "write seconds, or 0 for as long as it takes",
+            "specify seconds, or 0 for no limit",
         )?;
         let keep = amount(
             "maxBackups",
             policy.max_backups,
-            "write how many backups are kept, or 0 to keep all",
+            "specify the number of backups to keep, or 0 to keep all",
         )?;
         if spec.etcd_endpoints.is_empty() {
             return Err(invalid_spec(
                 "spec.etcdEndpoints is empty",
-                "write the URLs of the members, as https://etcd-client.prod.svc:2379",
+                "list the member URLs, such as https://etcd-client.prod.svc:2379",
             ));
         }
         let endpoints = spec.etcd_endpoints.iter().map(|url| {

@@ -48,8 +48,8 @@ impl BackupDestination {
     pub(super) fn from_spec(spec: &CoreosBackupSpec) -> Result<Self, Failure> {
         let missing = |field: &str| {
             invalid_spec(
-                format!("spec.storageType is {}, and spec.{field} is missing", spec.storage_type),
-                format!("write spec.{field}, or the storageType that you mean"),
+                format!("spec.storageType is {}, but spec.{field} is missing", spec.storage_type),
+                format!("set spec.{field}, or correct spec.storageType"),
             )
         };
         match spec.storage_type.as_str() {
@@ -59,7 +59,7 @@ impl BackupDestination {
             "OSS" => oss_destination(spec.oss.as_ref().ok_or_else(|| missing("oss"))?),
             other => Err(invalid_spec(
                 format!("spec.storageType is {other:?}"),
-                "write S3, ABS, GCS or OSS, and the field of that name",
+                "use S3, ABS, GCS or OSS, and set the matching field",
             )),
         }
     }
@@ -73,7 +73,7 @@ impl BackupDestination {
         let Some((bucket, key)) = whole else {
             return Err(invalid_spec(
                 format!("{field}.path is {path:?}"),
-                "write it as BUCKET/FILE or BUCKET/FOLDER/FILE, without ?, # and empty parts",
+                "use BUCKET/FILE or BUCKET/PREFIX/FILE, without ?, # or empty segments",
             ));
         };
         let (folder, file) = key.rsplit_once('/').unwrap_or(("", key));
@@ -157,7 +157,7 @@ impl BackupDestination {
             }
             "spec.gcs" if secret.text(&["credentials.json"])?.is_none() => Err(Failure::settings(
                 "the Secret has no `credentials.json`",
-                "put a service account's key there; an `access-token` is not taken, as it ends within an hour",
+                "add a service account key under that name; `access-token` is not supported because it expires within an hour",
             )),
             _ => Ok(()),
         }
@@ -173,8 +173,8 @@ impl BackupDestination {
         match is_known {
             true => Ok(()),
             false => Err(Failure::settings(
-                "the region of the bucket in spec.s3.path is not known",
-                "write `region = …` below `[default]` into `config` of the Secret in spec.s3.awsSecret",
+                "cannot determine the region of the bucket in spec.s3.path",
+                "add `region = …` under `[default]` in the `config` key of the Secret in spec.s3.awsSecret",
             )),
         }
     }
@@ -237,8 +237,8 @@ fn azure_endpoint(account: &str, cloud: &str) -> Result<String, Failure> {
     match known {
         Some((_, domain)) => Ok(format!("https://{account}.blob.{domain}")),
         None => Err(Failure::settings(
-            "`cloud` in the Secret names no cloud of Azure",
-            "write AzurePublicCloud, AzureChinaCloud, AzureGermanCloud or AzureUSGovernmentCloud",
+            "`cloud` in the Secret is not a known Azure cloud",
+            "use AzurePublicCloud, AzureChinaCloud, AzureGermanCloud or AzureUSGovernmentCloud",
         )),
     }
 }
@@ -284,11 +284,11 @@ mod tests {
             let found = destination(storage, field, json!({ "path": "b/p/f" })).unwrap();
             assert_eq!((found.url.as_str(), found.file.as_str()), (url, "f"));
             let failure = destination(storage, "other", json!({})).unwrap_err();
-            let expected = format!("spec.storageType is {storage}, and spec.{field} is missing");
+            let expected = format!("spec.storageType is {storage}, but spec.{field} is missing");
             assert_eq!(failure.message, expected);
         }
         let failure = destination("s3", "s3", json!({ "path": "b/p" })).unwrap_err();
-        assert!(failure.text().contains("\"s3\"; write S3, ABS, GCS or OSS"), "{failure}");
+        assert!(failure.text().contains("\"s3\"; use S3, ABS, GCS or OSS"), "{failure}");
     }
 
     #[test]

@@ -124,9 +124,9 @@ fn a_failure_is_never_waited_for_longer_than_the_interval() {
 #[test]
 fn what_is_wrong_is_named() {
     for (field, remedy) in [
-        ("backupIntervalInSecond", "write seconds, or 0 for one backup alone"),
-        ("timeoutInSecond", "write seconds, or 0 for as long as it takes"),
-        ("maxBackups", "write how many backups are kept, or 0 to keep all"),
+        ("backupIntervalInSecond", "specify seconds, or 0 for a single backup"),
+        ("timeoutInSecond", "specify seconds, or 0 for no limit"),
+        ("maxBackups", "specify the number of backups to keep, or 0 to keep all"),
     ] {
         let message = refused(&object(json!({ field: -1 }), json!(null)));
         assert_eq!(message, format!("spec.backupPolicy.{field} is -1; {remedy}"));

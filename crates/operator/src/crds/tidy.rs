@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 /// Tidies the schema of a kind.
 pub(super) fn tidy_schema(schema: &mut Value) {
     let spec = &mut schema["properties"]["spec"];
-    let about_kind = std::mem::replace(&mut spec["description"], json!("What is wanted."));
+    let about_kind = std::mem::replace(&mut spec["description"], json!("The desired state."));
     schema["description"] = about_kind;
     tidy_fields(schema);
 }
@@ -91,7 +91,7 @@ mod tests {
         let expected = json!({
             "description": "A thing, in two lines.", "type": "object",
             "properties": { "spec": {
-                "description": "What is wanted.", "type": "object",
+                "description": "The desired state.", "type": "object",
                 "properties": {
                     "port": {"type": "integer", "format": "int32", "minimum": 1, "maximum": 65535},
                     "share": {"type": "number", "minimum": 0.5},

@@ -289,10 +289,10 @@ impl DecisionBuilder<'_> {
         }
         match phase {
             Pending | Checking if deleted => {
-                PhaseOutcome::Refuse("Deleted", "the object was deleted".to_owned())
+                PhaseOutcome::Refuse("Deleted", "the EtcdRestore was deleted".to_owned())
             }
             Stopping | Building | Swapping | Starting | Verifying if deleted => {
-                PhaseOutcome::Fail("Deleted", "the object was deleted".to_owned())
+                PhaseOutcome::Fail("Deleted", "the EtcdRestore was deleted".to_owned())
             }
             Pending => self.await_confirmation(),
             Checking => self
@@ -354,7 +354,7 @@ impl DecisionBuilder<'_> {
                 self.enter_phase(RollingBack);
                 (
                     reason.to_owned(),
-                    format!("{message}; the old data are put back"),
+                    format!("{message}; rolling back to the old data"),
                     Some(Duration::ZERO),
                 )
             }
@@ -382,10 +382,10 @@ impl DecisionBuilder<'_> {
         let run = self.run_name();
         match &self.restore.spec.target.stateful_set {
             Some(_) => format!(
-                "{} members serve the backup's data{revision}; the old data are kept in each volume as member.lifeboat-{run}",
+                "{} members are serving the restored data{revision}; the old data is kept in each volume as member.lifeboat-{run}",
                 self.status.volumes.len()
             ),
-            None => "the volume has what was asked for".to_owned(),
+            None => "the backup was restored to the volume".to_owned(),
         }
     }
 
@@ -437,8 +437,8 @@ impl DecisionBuilder<'_> {
             return;
         }
         let text = format!(
-            "{} was changed after the restore had begun, and the change is ignored: only job and readySeconds count from then on; \
-             to stop a restore delete it, to restore anything else make another EtcdRestore",
+            "{} changed after the restore started, and the change is ignored: only job and readySeconds can still be changed; \
+             delete the EtcdRestore to stop it, or create a new EtcdRestore to restore something else",
             fields.join(", ")
         );
         let conditions = &mut self.status.conditions;
@@ -460,12 +460,12 @@ fn wanted_replicas(set: &StatefulSet) -> i32 {
 
 fn phase_message(phase: RestorePhase) -> &'static str {
     match phase {
-        Checking => "source and target are looked at",
-        Stopping => "etcd is stopped",
-        Building => "new data are made beside the old",
-        Swapping => "new and old data change places",
-        Starting => "etcd is started",
-        Verifying => "membership, health and HashKV are asked",
+        Checking => "checking the source and target",
+        Stopping => "stopping etcd",
+        Building => "building the new data next to the old data",
+        Swapping => "swapping the new data into place",
+        Starting => "starting etcd",
+        Verifying => "verifying membership, health and HashKV",
         Pending | RollingBack | Succeeded | Failed => "",
     }
 }

@@ -71,7 +71,7 @@ impl RestoreJobBuilder<'_> {
     /// Why the Job cannot be built.
     pub(super) fn build_job(&self, step: VolumeStep, index: usize) -> Result<Job, String> {
         let run = self.status.run.clone().unwrap_or_default();
-        let volume = self.status.volumes.get(index).ok_or("there is no such volume")?;
+        let volume = self.status.volumes.get(index).ok_or("volume not found")?;
         let mount = self.volume_mount(index);
         let mut secrets = SecretMounts::default();
         let fetches = matches!(step, VolumeStep::Probe | VolumeStep::Build);
@@ -113,7 +113,7 @@ impl RestoreJobBuilder<'_> {
         });
         let mut pod = self.pod_spec(options, container, volumes);
         pod["securityContext"] = json!(security.pod);
-        let owner = self.restore.controller_owner_ref(&()).ok_or("the object has no uid")?;
+        let owner = self.restore.controller_owner_ref(&()).ok_or("the EtcdRestore has no UID")?;
         serde_json::from_value(json!({
             "metadata": {
                 "name": job_name(self.restore, &run, step, index),
@@ -192,13 +192,14 @@ impl RestoreJobBuilder<'_> {
     fn store_access(&self, secrets: &mut SecretMounts) -> Result<StoreAccess, String> {
         let source = self.status.source.clone().unwrap_or_default();
         if let Some(url) = &source.url {
-            let (url, _) = split_object_url(url).ok_or_else(|| format!("{url} names no object"))?;
+            let (url, _) =
+                split_object_url(url).ok_or_else(|| format!("{url} is not an object URL"))?;
             let credentials = source.url_credentials.as_ref();
             let credentials =
                 credentials.map(|from| secrets.mount_secret("credentials", &from.secret_name));
             return Ok(StoreAccess { url, credentials, ..StoreAccess::default() });
         }
-        let store = self.store.ok_or("the BackupStore is gone")?;
+        let store = self.store.ok_or("the BackupStore no longer exists")?;
         let key = |secrets: &mut SecretMounts, name, from: &crate::api::SecretKey| {
             secrets.mount_secret(name, &from.secret_name).join(&from.key)
         };
@@ -215,7 +216,7 @@ impl RestoreJobBuilder<'_> {
 
     fn data_to_build(&self) -> Result<DataToBuild, String> {
         let source = self.status.source.clone().unwrap_or_default();
-        let parse = |text: &str, what: &str| format!("{what} {text:?} is not one of ours");
+        let parse = |text: &str, what: &str| format!("invalid {what} name {text:?}");
         let backup = match &source.store {
             Some(point) => {
                 let cluster =

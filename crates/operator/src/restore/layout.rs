@@ -62,7 +62,7 @@ impl<'a> StatefulSetLayout<'a> {
         {
             let wal = wal.replace(POD_NAME, "$(POD_NAME)");
             return Err(format!(
-                "etcd has its WAL apart from its data ({wal}), which is not restored in place; restore to spec.target.pvc instead"
+                "etcd uses a separate WAL directory ({wal}), which an in-place restore does not support; restore to spec.target.pvc instead"
             ));
         }
         let mount = find_data_mount(container, &data_dir)?;
@@ -125,12 +125,15 @@ fn find_etcd_container<'a>(
     let named = |name: &str| pod.containers.iter().find(|container| container.name == name);
     match (wanted, pod.containers.as_slice()) {
         (Some(name), _) => named(name).ok_or_else(|| {
-            format!("spec.target.statefulSet.container is {name:?}, but the pods have: {}", names())
+            format!(
+                "spec.target.statefulSet.container is {name:?}, but the pods' containers are: {}",
+                names()
+            )
         }),
         (None, [only]) => Ok(only),
         (None, _) => named("etcd").ok_or_else(|| {
             format!(
-                "say in spec.target.statefulSet.container which of these runs etcd: {}",
+                "set spec.target.statefulSet.container to the container that runs etcd, one of: {}",
                 names()
             )
         }),
@@ -139,17 +142,16 @@ fn find_etcd_container<'a>(
 
 /// Checks etcd's data directory, which must be certain.
 fn read_data_dir(found: Option<&str>) -> Result<String, String> {
-    const FIELD: &str =
-        "say in spec.target.statefulSet.dataDir what etcd's --data-dir is in its container";
+    const FIELD: &str = "set spec.target.statefulSet.dataDir to etcd's --data-dir in its container";
     let found = found
-        .ok_or_else(|| format!("nothing in the pod template names a data directory; {FIELD}"))?;
+        .ok_or_else(|| format!("the pod template does not specify a data directory; {FIELD}"))?;
     let shown = found.replace(POD_NAME, "$(POD_NAME)");
     if found.contains(['$', '`', '"', '\'', '*', ';', '&', '|']) {
-        return Err(format!("the data directory {shown:?} is not understood; {FIELD}"));
+        return Err(format!("cannot resolve the data directory {shown:?}; {FIELD}"));
     }
     if !found.starts_with('/') {
         return Err(format!(
-            "the data directory {shown:?} depends on where etcd is started; {FIELD}, from / on"
+            "the data directory {shown:?} is relative to etcd's working directory; {FIELD}, as an absolute path"
         ));
     }
     Ok(found.trim_end_matches('/').to_owned())
@@ -166,7 +168,7 @@ fn find_data_mount<'a>(
     let mounts = container.volume_mounts.iter().flatten().filter(covers);
     mounts.max_by_key(|mount| mount.mount_path.len()).ok_or_else(|| {
         format!(
-            "no volume is mounted at the data directory {data_dir}; correct spec.target.statefulSet.dataDir, or give the pods a volume"
+            "no volume is mounted at the data directory {data_dir}; correct spec.target.statefulSet.dataDir, or add a volume to the pods"
         )
     })
 }
@@ -189,10 +191,10 @@ fn find_claim(
     match of_claim {
         Some(claim) if replicas == 1 => Ok(DataClaim::Named(claim.claim_name.clone())),
         Some(_) => {
-            Err(format!("all pods share the volume {volume:?}; a member needs one of its own"))
+            Err(format!("all pods share the volume {volume:?}; each member needs its own volume"))
         }
         None => Err(format!(
-            "the data are on volume {volume:?}, which is of no PersistentVolumeClaim: it would be gone before it was restored"
+            "the data is on volume {volume:?}, which is not backed by a PersistentVolumeClaim and would be lost when the pod stops"
         )),
     }
 }

@@ -12,28 +12,28 @@ pub(super) fn check_members(field: &str, members: &[RestoredMember]) -> Result<(
         let splits = |text: &str| text.contains(|c: char| c == ',' || c.is_whitespace());
         if splits(name) || name.contains(['=', '/']) || matches!(name.as_str(), "" | "." | "..") {
             return Err(format!(
-                "{field}[{at}].name is {name:?}, which cannot be a member's name: write etcd's --name, without `,`, `=`, `/` and blanks"
+                "{field}[{at}].name is {name:?}, which is not a valid member name: use etcd's --name, without `,`, `=`, `/` or spaces"
             ));
         }
         if let Some(first) = names.insert(name, at) {
             return Err(format!(
-                "{field}[{first}] and {field}[{at}] are both called {name:?}; correct one"
+                "{field}[{first}] and {field}[{at}] are both named {name:?}; rename one"
             ));
         }
         if peer_urls.is_empty() {
             return Err(format!(
-                "{field}[{at}].peerUrls is empty; write etcd's --initial-advertise-peer-urls"
+                "{field}[{at}].peerUrls is empty; set it to etcd's --initial-advertise-peer-urls"
             ));
         }
         for url in peer_urls {
             if splits(url) {
                 return Err(format!(
-                    "{field}[{at}].peerUrls has {url:?}; write one URL in each entry"
+                    "{field}[{at}].peerUrls contains {url:?}; specify one URL in each entry"
                 ));
             }
             if let Some(other) = owners.insert(url, name) {
                 return Err(format!(
-                    "{field}: {url} is a URL of {other:?} and of {name:?}; give each member peer URLs of its own"
+                    "{field}: {url} is used by both {other:?} and {name:?}; each member needs its own peer URLs"
                 ));
             }
         }
@@ -71,10 +71,10 @@ mod tests {
                 "spec.members[1].name is \"a/b\"",
             ),
             (vec![member("..", url)], "spec.members[0].name"),
-            (vec![member("m1", url), member("m1", &["http://b:1"])], "are both called \"m1\""),
+            (vec![member("m1", url), member("m1", &["http://b:1"])], "are both named \"m1\""),
             (
                 vec![member("m1", url), member("m2", url)],
-                "http://a:1 is a URL of \"m1\" and of \"m2\"",
+                "http://a:1 is used by both \"m1\" and \"m2\"",
             ),
             (vec![member("m1", &["http://a:1,http://b:1"])], "one URL in each entry"),
             (vec![member("m1", &["http://a"])], "not of the form host:port"),

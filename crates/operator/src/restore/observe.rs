@@ -199,7 +199,7 @@ async fn resolve_source(
         _ => {
             return Err(SourceError::Permanent(Failure::settings(
                 "spec.source must have exactly one of backupName, store and url",
-                "make an EtcdRestore with one of them",
+                "create an EtcdRestore that sets one of them",
             )));
         }
     };
@@ -208,10 +208,10 @@ async fn resolve_source(
     if store.spec.url.starts_with("file:") {
         return Err(SourceError::Permanent(Failure::settings(
             format!(
-                "BackupStore {:?} is a folder of the operator ({}), which the pods of a restore do not have",
+                "BackupStore {:?} is a directory in the operator's pod ({}), which restore pods cannot access",
                 point.name, store.spec.url
             ),
-            "put the backup into an object store, or restore by hand with `lifeboat restore`",
+            "copy the backup to object storage, or restore manually with `lifeboat restore`",
         )));
     }
     resolve_point(context, restore, point).await
@@ -225,8 +225,8 @@ async fn resolve_url(
 ) -> Result<ResolvedSource, SourceError> {
     if split_object_url(url).is_none() {
         return Err(SourceError::Permanent(Failure::settings(
-            format!("spec.source.url {url:?} names no object"),
-            "write it as s3://BUCKET/PATH",
+            format!("spec.source.url {url:?} is not an object URL"),
+            "use the form s3://BUCKET/PATH",
         )));
     }
     if let Some(from) = &restore.spec.source.url_credentials {
@@ -249,8 +249,8 @@ async fn resolve_backup_object(
     let backups: Api<EtcdBackup> = context.api_beside(restore);
     let found = backups.get_opt(name).await?.ok_or_else(|| {
         Failure::settings(
-            format!("there is no EtcdBackup {name:?}"),
-            "correct spec.source.backupName; `spec.source.store` finds backups without their objects",
+            format!("EtcdBackup {name:?} not found"),
+            "correct spec.source.backupName, or use `spec.source.store` for a backup that has no EtcdBackup",
         )
     })?;
     // The backup is where it was stored, whatever the spec says now.
@@ -263,15 +263,15 @@ async fn resolve_backup_object(
         (Some(BackupPhase::Failed), _) => Err(SourceError::Permanent(Failure {
             reason: ConditionReason::BackupFailed,
             ..Failure::settings(
-                format!("EtcdBackup {name:?} has failed: there is no backup of it"),
-                "make an EtcdRestore that names another; `kubectl get etcdbackups.lifeboat.dev` shows them",
+                format!("EtcdBackup {name:?} failed, so it has no backup to restore"),
+                "create an EtcdRestore for a different backup; `kubectl get etcdbackups.lifeboat.dev` lists them",
             )
         })),
         (phase, _) => Err(SourceError::Temporary(Failure {
             reason: ConditionReason::BackupNotReady,
             ..Failure::settings(
                 format!("EtcdBackup {name:?} is {:?}", phase.unwrap_or_default()),
-                "wait until it has succeeded, or name another in spec.source.backupName",
+                "wait until it has succeeded, or set spec.source.backupName to a different backup",
             )
         })),
     }
@@ -363,7 +363,7 @@ fn read_job_progress(job: &Job, pods: &ObjectList<Pod>) -> (JobProgress, bool) {
         waits_for: match newest {
             Some(pod) => pending_reason(pod),
             None => Some(format!(
-                "Kubernetes has made no pod of it yet; if it stays so, `kubectl describe job {}` tells why",
+                "no pod has been created yet; if this persists, see `kubectl describe job {}`",
                 job.name_any()
             )),
         },

@@ -104,7 +104,7 @@ fn refuse_field(field: &str, error: &(dyn std::error::Error + 'static)) -> Sourc
     SourceError::Permanent(Failure::of_setting(
         &format!("spec.source.store.{field}"),
         error,
-        "make an EtcdRestore with another",
+        "create an EtcdRestore with a valid value",
     ))
 }
 
@@ -125,7 +125,9 @@ fn classify_error(error: &HistoryError) -> SourceError {
         }
         _ => return Failure::caused_by(error).into(),
     };
-    let remedy = format!("make an EtcdRestore of another; `{command}` shows what is in the store");
+    let remedy = format!(
+        "create an EtcdRestore for a different point; `{command}` shows what is in the store"
+    );
     SourceError::Permanent(Failure {
         reason: ConditionReason::BackupMissing,
         ..Failure::of_setting("spec.source", error, remedy)
@@ -139,10 +141,12 @@ fn missing_key(manifest: &Manifest, store: &str) -> Failure {
         reason: ConditionReason::KeyMissing,
         ..Failure::settings(
             format!(
-                "backup {} is encrypted to {recipients}, and no such key is known",
+                "backup {} is encrypted to {recipients}, and no matching private key is configured",
                 manifest.id
             ),
-            format!("name its private key in spec.encryption.identities of BackupStore {store:?}"),
+            format!(
+                "reference the private key in spec.encryption.identities of BackupStore {store:?}"
+            ),
         )
     }
 }

@@ -62,7 +62,7 @@ impl StartupCheck<'_> {
         match cures.is_empty() {
             true => Ok(()),
             false => Err(format!(
-                "etcd would stay down once all its pods were stopped: a pod is ready when {asks}, which a member cannot do alone, {}",
+                "etcd could not restart after all its pods are stopped: a pod is only ready when {asks}, which requires a quorum, {}",
                 cures.join("; and ")
             )),
         }
@@ -75,10 +75,10 @@ impl StartupCheck<'_> {
         }
         let (namespace, name) = self.namespace_and_name();
         Some(format!(
-            "and StatefulSet {name:?} makes the next pod only then (podManagementPolicy: OrderedReady); have them made at once, by a new \
-             StatefulSet that takes over pods and volumes as they are: kubectl -n {namespace} get statefulset {name} -o yaml | \
-             sed 's/podManagementPolicy: OrderedReady/podManagementPolicy: Parallel/' | \
-             kubectl -n {namespace} replace --force --cascade=orphan -f -"
+            "and StatefulSet {name:?} only creates the next pod when the previous one is ready (podManagementPolicy: \
+             OrderedReady); to start the pods in parallel, replace the StatefulSet (its pods and volumes are kept): kubectl \
+             -n {namespace} get statefulset {name} -o yaml | sed 's/podManagementPolicy: OrderedReady/podManagementPolicy: \
+             Parallel/' | kubectl -n {namespace} replace --force --cascade=orphan -f -"
         ))
     }
 
@@ -94,7 +94,7 @@ impl StartupCheck<'_> {
             return None;
         }
         Some(format!(
-            "and Service {service:?} names pods to each other only then; have it name them at once: kubectl -n {namespace} \
+            "and Service {service:?} only publishes DNS names for ready pods; to publish them immediately: kubectl -n {namespace} \
              patch service {service} --type merge -p '{{\"spec\": {{\"publishNotReadyAddresses\": true}}}}'"
         ))
     }
@@ -119,7 +119,7 @@ impl StartupCheck<'_> {
             return Some(format!("`{shortened}` succeeds"));
         }
         if probe.grpc.is_some() {
-            return Some("etcd answers by gRPC".to_owned());
+            return Some("etcd passes the gRPC probe".to_owned());
         }
         // All other probes only open a connection, which works as soon as etcd is running.
         let get = probe.http_get.as_ref()?;
@@ -129,7 +129,7 @@ impl StartupCheck<'_> {
         // On the client port etcd answers only after the member has joined the others. On other ports it answers at
         // once.
         let is_for_clients = self.port_number(&get.port) == Some(i32::from(self.client_port));
-        (!is_local || is_for_clients).then(|| format!("etcd answers {path}"))
+        (!is_local || is_for_clients).then(|| format!("etcd responds on {path}"))
     }
 
     /// The number of a port that may be given by name.

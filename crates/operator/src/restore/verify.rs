@@ -68,7 +68,7 @@ async fn resolve_target_cluster(
     restore: &EtcdRestore,
 ) -> Result<ResolvedCluster, Failure> {
     let target = restore.spec.target.stateful_set.as_ref();
-    let target = target.ok_or_else(|| Failure::settings("there is no StatefulSet to ask", ""))?;
+    let target = target.ok_or_else(|| Failure::settings("the target is not a StatefulSet", ""))?;
     let namespace = restore.namespace().unwrap_or_default();
     cluster::resolve_cluster(context, &namespace, &target.cluster).await
 }
@@ -115,7 +115,7 @@ async fn compare_members(
         .member_ids
         .iter()
         .filter(|(_, id)| !asked.iter().any(|member| member.answer.member_id == **id))
-        .map(|(name, _)| format!("{name}: none of the endpoints is this member"))
+        .map(|(name, _)| format!("{name}: no endpoint belongs to this member"))
         .collect();
     let answers: Vec<_> = asked.into_iter().map(|member| (member.label, member.answer)).collect();
     let mut faults = find_cluster_faults(built, expected, &answers);

@@ -46,12 +46,12 @@ impl ScheduleActions<'_> {
         }
         if let Some((slot, why)) = &decision.skipped {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
-            tracing::warn!(namespace, schedule = name, %slot, why, "a backup is skipped");
+            tracing::warn!(namespace, schedule = name, %slot, why, "backup skipped");
             context
                 .publish_warning(
                     schedule,
                     "Skipped",
-                    &format!("the backup of {slot} is skipped: {why}"),
+                    &format!("skipped the backup scheduled for {slot}: {why}"),
                 )
                 .await;
         }
@@ -86,7 +86,7 @@ impl ScheduleActions<'_> {
                     Err(failure) => tracing::warn!(
                         schedule = schedule.name_any(),
                         error = failure.message,
-                        "whether the revision has fallen is not known"
+                        "cannot check whether the revision has decreased"
                     ),
                 }
             }
@@ -120,13 +120,14 @@ impl ScheduleActions<'_> {
                 reason: ConditionReason::NameTaken,
                 ..Failure::settings(
                     format!(
-                        "there are EtcdBackups {name} and {other}, and neither is this schedule's"
+                        "EtcdBackups {name} and {other} already exist, and neither belongs to this schedule"
                     ),
-                    "remove one of them, or rename the schedule",
+                    "delete one of them, or rename the schedule",
                 )
             });
         }
-        let text = format!("EtcdBackup {name} is not this schedule's; it makes {other} instead");
+        let text =
+            format!("EtcdBackup {name} does not belong to this schedule; creating {other} instead");
         context.publish_warning(schedule, "NameTaken", &text).await;
         Ok(other)
     }
@@ -190,7 +191,7 @@ impl ScheduleActions<'_> {
                 // Only the first failure is reported: writing the status triggers a reconcile, and the message may be
                 // different each time.
                 if !was_unretained {
-                    let text = format!("{text}; tried again every minute");
+                    let text = format!("{text}; retrying every minute");
                     set(false, reason, &text);
                     context.publish_warning(schedule, "PruneFailed", &text).await;
                 }
@@ -200,7 +201,7 @@ impl ScheduleActions<'_> {
         match kept {
             None if keeps_all => {
                 let text = format!(
-                    "no rule of spec.retention is above 0, so that everything is kept: the cluster has {left} backups in the store; write keepLast, keepDaily or another, or leave spec.retention out"
+                    "spec.retention has no rule above 0, so all backups are kept: the cluster has {left} backups in the store; set a rule such as keepLast or keepDaily, or omit spec.retention"
                 );
                 set(true, "KeepsAll", &text);
             }
@@ -209,14 +210,14 @@ impl ScheduleActions<'_> {
                     format!("; spec.retention.keepWithin: {text}")
                 });
                 let text = format!(
-                    "what the policy does not keep is deleted: the cluster has {left} backups in the store, whoever made them{ambiguity}"
+                    "backups outside the retention policy are deleted: the cluster has {left} backups in the store, from all sources{ambiguity}"
                 );
                 set(true, "Pruned", &text);
             }
             Some(LockedObjects { objects, until }) => {
                 let first = until.map_or_else(String::new, |at| format!(", the first until {at}"));
                 let text = format!(
-                    "{objects} objects that the policy does not keep are locked in the store{first}; they go with a later backup, when their lock has ended"
+                    "{objects} objects outside the retention policy are locked in the store{first}; they will be deleted after a later backup, once their locks expire"
                 );
                 set(true, LOCKED, &text);
                 if before.as_deref() != Some(LOCKED) {
@@ -225,7 +226,7 @@ impl ScheduleActions<'_> {
             }
         }
         if !removed.is_empty() {
-            let text = format!("{} backups were deleted, and {left} are left", removed.len());
+            let text = format!("deleted {} backups, {left} remain", removed.len());
             context.publish_normal(schedule, "Pruned", &text).await;
         }
         let shows = |child: &&EtcdBackup| {
@@ -249,7 +250,7 @@ impl ScheduleActions<'_> {
         {
             tracing::warn!(
                 error = failure.message,
-                "who shows a backup that was pruned is not told yet"
+                "cannot update the EtcdBackups of pruned backups yet"
             );
         }
         ours
@@ -269,7 +270,7 @@ impl ScheduleActions<'_> {
         let conditions = &mut status.conditions;
         let Some(fallen) = fallen else {
             if had_fallen {
-                let text = "the newest backup is of the highest revision again";
+                let text = "the latest backup has the highest revision again";
                 conditions::set(conditions, REVISION_FALLEN, false, "Risen", text, generation, now);
             }
             return;
@@ -278,7 +279,7 @@ impl ScheduleActions<'_> {
         conditions::set(conditions, REVISION_FALLEN, true, REVISION_FALLEN, &text, generation, now);
         if !had_fallen {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
-            tracing::warn!(namespace, schedule = name, text, "the revision has fallen");
+            tracing::warn!(namespace, schedule = name, text, "the revision has decreased");
             context.publish_warning(schedule, REVISION_FALLEN, &text).await;
         }
     }

@@ -85,7 +85,7 @@ pub(super) fn choose_capture_options(
     parse_schedule(schedule)?;
     parse_options(history).map(Some).map_err(|what| Failure {
         reason: ConditionReason::Invalid,
-        ..Failure::settings(format!("spec.history.{what}"), "correct it, or leave it out")
+        ..Failure::settings(format!("spec.history.{what}"), "correct or omit it")
     })
 }
 

@@ -36,10 +36,10 @@ pub(super) fn describe_readiness(
     if let Some(text) = last_failure_message(schedule, status, children) {
         return (false, BACKUP_FAILED, text);
     }
-    let mut text = "backups are made when they are due".to_owned();
+    let mut text = "backups run on schedule".to_owned();
     if delay >= SHORT_DELAY {
         text += &format!(
-            "; each begins {delay:#} after its time, which is this schedule's share of jitterSeconds"
+            "; each starts {delay:#} after its scheduled time (this schedule's fixed offset within jitterSeconds)"
         );
     }
     (true, "Scheduled", text)
@@ -72,7 +72,7 @@ fn last_failure_message(
     let why = conditions.clone().find(|condition| condition.type_ == "Succeeded");
     let why = why.map_or("", |why| why.message.as_str());
     Some(format!(
-        "EtcdBackup {} failed: {why}; none is made before the next is due: for one at once, kubectl annotate etcdbackupschedule {} lifeboat.dev/run-now=\"$(date +%s)\" --overwrite",
+        "EtcdBackup {} failed: {why}; no backup runs until the next scheduled time; to run one now: kubectl annotate etcdbackupschedule {} lifeboat.dev/run-now=\"$(date +%s)\" --overwrite",
         child.name_any(),
         schedule.name_any()
     ))

@@ -80,9 +80,9 @@ fn judge_capture(
         Some(summary) if summary.is_behind(now) => (
             ConditionStatus::False,
             "Behind",
-            "the newest changes cannot be restored: they are not stored, or have no base yet",
+            "the latest changes cannot be restored: they are not stored yet, or have no base backup",
         ),
-        _ => (ConditionStatus::Unknown, "Starting", "the capture is starting"),
+        _ => (ConditionStatus::Unknown, "Starting", "history capture is starting"),
     };
     let troubles = summary.iter().flat_map(|summary| &summary.troubles);
     (is, reason, troubles.fold(text.to_owned(), |text, trouble| format!("{text}; {trouble}")))

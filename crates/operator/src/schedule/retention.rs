@@ -191,6 +191,6 @@ pub(super) async fn open_repository(
 
 pub(super) fn parse_cluster_name(schedule: &EtcdBackupSchedule) -> Result<ClusterName, Failure> {
     schedule.spec.template.spec.cluster.name.parse().map_err(|error| {
-        Failure::of_setting("spec.template.spec.cluster.name", &error, "write another name")
+        Failure::of_setting("spec.template.spec.cluster.name", &error, "use a different name")
     })
 }

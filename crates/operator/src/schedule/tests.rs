@@ -79,7 +79,7 @@ fn a_slot_is_skipped_while_the_backup_before_it_runs() {
     let running = [child("hourly-20261123-090000", BackupPhase::Running, None)];
     let decision = decided(&schedule(json!({})), &running, "10:00:00");
     assert_eq!(decision.create, None);
-    assert!(decision.skipped.unwrap().1.contains("hourly-20261123-090000, has not ended"));
+    assert!(decision.skipped.unwrap().1.contains("hourly-20261123-090000, has not finished"));
     assert_eq!(decision.status.active.as_deref(), Some("hourly-20261123-090000"));
     assert_eq!(decision.status.last_schedule_time, Some(Time(at("10:00:00"))));
 }
@@ -126,7 +126,7 @@ fn jitter_delays_the_start_and_not_the_slot() {
     assert_eq!(begun.create.as_deref(), Some("hourly-20261123-100000"));
     let day = decided(&schedule(json!({ "jitterSeconds": 86400 })), &[], "09:31:00");
     let ready = conditions::get(&day.status.conditions, "Ready").unwrap();
-    assert!(ready.message.contains("after its time"), "{}", ready.message);
+    assert!(ready.message.contains("after its scheduled time"), "{}", ready.message);
 }
 
 #[test]

@@ -57,27 +57,27 @@ impl DecryptionKeys {
             Self::Elsewhere => (
                 ConditionStatus::Unknown,
                 "KeyElsewhere",
-                "no private key is named in spec.encryption.identities; a restore needs one"
+                "spec.encryption.identities is not set; a restore requires a private key"
                     .to_owned(),
             ),
             Self::Fit => (
                 ConditionStatus::True,
                 "KeyFits",
-                "the private key opens what is encrypted now".to_owned(),
+                "the private key can decrypt new backups".to_owned(),
             ),
             Self::Unfit { secret, found } => {
                 let found = match &found[..] {
                     [] => "no key".to_owned(),
-                    found => format!("the private key of {}", found.join(", ")),
+                    found => format!("the private key for {}", found.join(", ")),
                 };
                 let text = format!(
-                    "Secret {secret:?} has {found}, which is none of spec.encryption.recipients: what is backed up now cannot be restored with it; put the right private key there, or correct the recipients"
+                    "Secret {secret:?} has {found}, which matches none of spec.encryption.recipients: new backups cannot be restored with it; store the correct private key in the Secret, or correct the recipients"
                 );
                 (ConditionStatus::False, "KeyUnfit", text)
             }
             Self::Unreadable(failure) => {
                 let text = format!(
-                    "{}; backups need no private key, restores do; looked at again within {} minutes",
+                    "{}; backups need no private key, but restores do; checking again within {} minutes",
                     failure.text(),
                     CHECK_INTERVAL.as_secs() / 60
                 );

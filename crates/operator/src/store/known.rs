@@ -65,10 +65,10 @@ impl KnownRepository {
         Failure {
             reason: ConditionReason::RepositoryGone,
             message: format!(
-                "there is no repository at {url}, though this BackupStore had one ({id}); none is made in its place"
+                "there is no repository at {url}, but this BackupStore had one ({id}); refusing to create a new one in its place"
             ),
             remedy: format!(
-                "mount the disk, bring the bucket back, or correct spec.url; if a new one is meant: {}",
+                "mount the disk, restore the bucket, or correct spec.url; to create a new repository: {}",
                 self.forget_command()
             ),
             // The disk may be mounted later.
@@ -81,10 +81,10 @@ impl KnownRepository {
         Failure {
             reason: ConditionReason::RepositoryReplaced,
             message: format!(
-                "the repository at {url} is another one: its id is {found}, and this BackupStore had {id}"
+                "the repository at {url} has changed: its ID is {found}, but this BackupStore had {id}"
             ),
             remedy: format!(
-                "mount the right disk, or correct spec.url; if this one is meant: {}",
+                "mount the correct disk, or correct spec.url; to use this repository: {}",
                 self.forget_command()
             ),
             retryable: false,

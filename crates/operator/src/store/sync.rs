@@ -95,8 +95,8 @@ pub async fn show_once(
     // The folder may be mounted elsewhere in the operator.
     if here != there && !there.starts_with("file:") {
         return Err(Failure::settings(
-            format!("BackupStore {name:?} in namespace {namespace:?} is {there}, not {here}"),
-            "name the BackupStore of this repository, or give its --repo",
+            format!("BackupStore {name:?} in namespace {namespace:?} points to {there}, not {here}"),
+            "specify the BackupStore for this repository, or pass the BackupStore's URL with --repo",
         )
         .into());
     }
@@ -199,7 +199,7 @@ async fn create_object(
     if !made.labels().contains_key(SYNCED_LABEL) {
         tracing::warn!(
             name,
-            "an EtcdBackup of that name is somebody's own; its backup is not shown"
+            "an EtcdBackup with this name exists and was not created by sync; skipping the backup"
         );
         return Ok(());
     }

@@ -114,7 +114,7 @@ fn a_store_that_fails_says_why_and_keeps_what_is_known_of_it() {
     let ready = conditions::get(&bad.conditions, "Ready").unwrap();
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Settings"));
     assert!(ready.message.contains("no Secret") && ready.message.contains("make it"));
-    assert!(ready.message.contains("looked at again every minute"), "{}", ready.message);
+    assert!(ready.message.contains("checking again every minute"), "{}", ready.message);
     assert_eq!(bad.backups, Some(0));
 }
 

@@ -51,7 +51,8 @@ impl StoreAccess {
         }
         let mut identities = Identities::none();
         if let Some(file) = &self.identities {
-            let with_passphrase = |_: &Path| Err(io::Error::other("it has a passphrase"));
+            let with_passphrase =
+                |_: &Path| Err(io::Error::other("the identity is protected by a passphrase"));
             identities.add_file(file, with_passphrase).map_err(|error| {
                 Failure::of_setting(
                     "spec.encryption.identities",

@@ -50,7 +50,11 @@ async fn make_backup(
 ) -> Result<FinishedBackup, Failure> {
     let request: BackupRequest = serde_json::from_str(request).map_err(|error| Failure {
         retryable: false,
-        ..Failure::of_setting("the order", &error, "use the image of the operator's version")
+        ..Failure::of_setting(
+            "invalid job request",
+            &error,
+            "use the same image version as the operator",
+        )
     })?;
     let spool = std::env::temp_dir();
     let files = SecretFiles::default();
@@ -69,7 +73,11 @@ impl BackupRequest {
     ) -> Result<backup::Job, Failure> {
         let mounted = |folder: &PathBuf| {
             SecretContent::read_mounted(folder).map_err(|error| {
-                Failure::of_setting("a mounted Secret cannot be read", &error, "see the pod")
+                Failure::of_setting(
+                    "cannot read a mounted Secret",
+                    &error,
+                    "check the pod's volumes with `kubectl describe pod`",
+                )
             })
         };
         let tls = match self.tls.as_ref().zip(self.tls_folder.as_ref()) {
@@ -91,7 +99,11 @@ impl BackupRequest {
         });
         let endpoints = endpoints.collect::<Result<_, _>>()?;
         let (store, _) = self.store.open_store(files).map_err(|error| {
-            Failure::of_setting("the store", &error, "see the BackupStore's conditions")
+            Failure::of_setting(
+                "cannot open the store",
+                &error,
+                "check the BackupStore's conditions",
+            )
         })?;
         let mut recipients = Recipients::none();
         for key in &self.recipients {
@@ -105,10 +117,10 @@ impl BackupRequest {
         }
         let bandwidth = self.bandwidth_limit.as_ref().map(|limit| limit.parse()).transpose();
         let bandwidth = bandwidth.map_err(|error| {
-            Failure::of_setting("spec.bandwidthLimit", &error, "write it as 20MiB/s")
+            Failure::of_setting("spec.bandwidthLimit", &error, "use a rate such as 20MiB/s")
         })?;
         let cluster = self.cluster.parse().map_err(|error| {
-            Failure::of_setting("spec.cluster.name", &error, "write another name")
+            Failure::of_setting("spec.cluster.name", &error, "use a different name")
         })?;
         Ok(backup::Job {
             cluster,

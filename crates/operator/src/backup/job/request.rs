@@ -120,12 +120,13 @@ pub(super) fn build_job(
     request: &RequestWithSecrets,
     name: &str,
 ) -> Result<Job, Failure> {
-    let broken = |error: serde_json::Error| Failure::of_setting("the Job", &error, "");
+    let broken =
+        |error: serde_json::Error| Failure::of_setting("cannot create the Job", &error, "");
     let defaults = JobOptions::default();
     let options = backup.spec_in_force().job.as_ref().unwrap_or(&defaults);
     let image = options.image.as_ref().or(context.settings.image.as_ref()).ok_or_else(|| {
         Failure::settings(
-            "no image is known for Jobs",
+            "no image is configured for Jobs",
             "set spec.job.image, or the operator's --image or LIFEBOAT_IMAGE",
         )
     })?;

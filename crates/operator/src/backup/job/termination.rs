@@ -34,12 +34,12 @@ pub(super) fn read_failure(pod: &Pod) -> Option<Failure> {
     let last = text.lines().last().unwrap_or_default();
     Some(Failure {
         reason: ConditionReason::Job,
-        message: format!("the pod ended with code {} ({reason}) {last}", ended.exit_code)
+        message: format!("the pod exited with code {} ({reason}) {last}", ended.exit_code)
             .trim_end()
             .to_owned(),
         remedy: match reason {
-            "OOMKilled" => "give it more memory in spec.job.resources".to_owned(),
-            _ => "see its logs".to_owned(),
+            "OOMKilled" => "increase the memory limit in spec.job.resources".to_owned(),
+            _ => "check the pod's logs".to_owned(),
         },
         retryable: true,
     })
@@ -67,7 +67,7 @@ mod tests {
             (ConditionReason::StoreDenied, "no; ask")
         );
         let killed = read_failure(&pod(json!({ "exitCode": 137, "reason": "OOMKilled" }))).unwrap();
-        assert!(killed.retryable && killed.text().contains("more memory"), "{killed:?}");
+        assert!(killed.retryable && killed.text().contains("increase the memory"), "{killed:?}");
         let strange = r#"{"reason":"Weather","message":"no","remedy":"","retryable":false}"#;
         let failure = read_failure(&pod(json!({ "exitCode": 1, "message": strange }))).unwrap();
         assert_eq!(

@@ -54,12 +54,12 @@ impl DecisionBuilder<'_> {
             None => {
                 let what = describe_effect(&self.restore.spec.target, kind, name);
                 let from = self.describe_chosen_backup();
-                let text = format!("nothing is done until spec.confirm is {name:?}: {what}{from}");
+                let text = format!("waiting until spec.confirm is {name:?}: {what}{from}");
                 return stay_in_phase("NotConfirmed", &text, Some(SOURCE_REFRESH_INTERVAL));
             }
             Some(other) => {
                 let text = format!(
-                    "spec.confirm is {other:?}, but the target is {kind}/{name}: nothing is done until it is {name:?}"
+                    "spec.confirm is {other:?}, but the target is {kind}/{name}: set it to {name:?} to start the restore"
                 );
                 return stay_in_phase("NotConfirmed", &text, None);
             }
@@ -82,7 +82,7 @@ impl DecisionBuilder<'_> {
             Some(Err(SourceError::Temporary(failure) | SourceError::Permanent(failure))) => {
                 (self.status.backup, self.status.revision, self.status.history) =
                     (None, None, None);
-                return format!("; but now it could not be: {}", failure.text());
+                return format!("; the source is currently unavailable: {}", failure.text());
             }
             None => return String::new(),
         };
@@ -94,10 +94,10 @@ impl DecisionBuilder<'_> {
         let revision = found.revision.map_or_else(String::new, |at| format!(", revision {at}"));
         let name = found.backup.clone().unwrap_or_default();
         (self.status.backup, self.status.revision) = (found.backup, found.revision);
-        let mut text = format!("; now it would be backup {name}{point}{revision}");
+        let mut text = format!("; the source is currently backup {name}{point}{revision}");
         if let Some(history) = &found.history {
             text.extend(
-                history.time.iter().map(|time| format!(" of its history, recorded {}", time.0)),
+                history.time.iter().map(|time| format!(" from history, recorded at {}", time.0)),
             );
             text.extend(history.warnings.iter().map(|warning| format!("; {warning}")));
         }
@@ -110,7 +110,7 @@ impl DecisionBuilder<'_> {
         let other = self.seen.other.as_ref()?;
         let target = self.status.target.as_deref().unwrap_or_default();
         let text = format!(
-            "EtcdRestore {other} is at work on {target}: this one begins when that has ended; delete it if it is not wanted any more"
+            "EtcdRestore {other} is in progress on {target}: this restore starts when that one finishes; delete this one if it is no longer needed"
         );
         Some(stay_in_phase("Waiting", &text, Some(SLOW_POLL_INTERVAL)))
     }
@@ -129,18 +129,14 @@ impl DecisionBuilder<'_> {
             }
             Some(Err(SourceError::Temporary(failure))) => {
                 let text = format!(
-                    "{}; nothing is changed, and it is looked at again every {} s",
+                    "{}; nothing was changed, retrying every {} s",
                     failure.text(),
                     SLOW_POLL_INTERVAL.as_secs()
                 );
                 return Ok(stay_in_phase(failure.reason.as_str(), &text, Some(SLOW_POLL_INTERVAL)));
             }
             None => {
-                return Ok(stay_in_phase(
-                    "Checking",
-                    "the source is looked for",
-                    Some(POLL_INTERVAL),
-                ));
+                return Ok(stay_in_phase("Checking", "looking up the source", Some(POLL_INTERVAL)));
             }
         };
         let spec_target = self.restore.spec.target.clone();
@@ -179,31 +175,29 @@ impl DecisionBuilder<'_> {
         match self.seen.jobs.get(&PLACE) {
             None => {
                 self.actions.push(RestoreAction::StartJob(VolumeStep::Probe, 0));
-                waits("a pod looks at the source, before etcd is stopped")
+                waits("checking the source in a probe pod before stopping etcd")
             }
-            Some(JobProgress::Terminating) => {
-                waits("the pod that looks at the source is made anew")
-            }
+            Some(JobProgress::Terminating) => waits("recreating the probe pod"),
             Some(_) if is_outdated => {
                 self.actions.push(RestoreAction::DeleteJob(VolumeStep::Probe, 0));
-                waits("the pod that looks at the source is made anew")
+                waits("recreating the probe pod")
             }
             Some(JobProgress::Failed(why)) => {
                 self.delete_lingering_job(PLACE);
-                let text = format!("the pod that looks at the source failed: {why}");
+                let text = format!("the pod that checks the source failed: {why}");
                 Some(PhaseOutcome::Refuse("ProbeFailed", text))
             }
             Some(JobProgress::Running { waits_for: Some(why), since, .. }) => {
-                let text = format!("the pod that looks at the source has not begun: {why}");
+                let text = format!("the pod that checks the source has not started: {why}");
                 match self.seconds_since(*since) > POD_TIMEOUT_SECONDS {
                     true => Some(PhaseOutcome::Refuse("ProbeFailed", text)),
                     false => waits(&format!(
-                        "{text}; nothing is changed until it has; spec.job may be corrected"
+                        "{text}; nothing is changed until it starts; spec.job may be corrected"
                     )),
                 }
             }
             Some(JobProgress::Running { waits_for: None, .. }) => {
-                waits("a pod looks at the source, before etcd is stopped")
+                waits("checking the source in a probe pod before stopping etcd")
             }
             Some(JobProgress::Succeeded(answer)) => {
                 if let Some(text) =
@@ -237,8 +231,8 @@ impl DecisionBuilder<'_> {
             let shortage = RestoreError::NoSpace { path, needed, available };
             (available < needed).then(|| {
                 format!(
-                    "{shortage}, as the old data stay beside the new; enlarge the claim, and it goes on; if its storage does not hold it to its \
-                     size: kubectl -n {} annotate etcdrestores.lifeboat.dev {} {ANY_SIZE}=true; nothing is changed",
+                    "{shortage}, because the old data is kept next to the new data; expand the claim and the restore continues; if the storage does not \
+                     enforce the claim's size: kubectl -n {} annotate etcdrestores.lifeboat.dev {} {ANY_SIZE}=true; nothing was changed",
                     self.restore.namespace().unwrap_or_default(),
                     self.restore.name_any()
                 )
@@ -248,7 +242,7 @@ impl DecisionBuilder<'_> {
 
     /// Refuses a StatefulSet that would not start again after a stop.
     fn check_startup(&self, target: &StatefulSetTarget) -> Result<(), String> {
-        let set = self.seen.set.as_ref().ok_or("there is no StatefulSet")?;
+        let set = self.seen.set.as_ref().ok_or("StatefulSet not found")?;
         let layout = StatefulSetLayout::read(set, target, self.member_count())?;
         let members = target.cluster.stateful_set.as_ref().or(target.cluster.service.as_ref());
         StartupCheck {
@@ -262,20 +256,21 @@ impl DecisionBuilder<'_> {
     }
 
     fn check_volume(&mut self, spec_target: &RestoreTarget) -> Result<(), String> {
-        let (_, claim) = target_kind_and_name(self.restore).ok_or("spec.target names no volume")?;
+        let (_, claim) =
+            target_kind_and_name(self.restore).ok_or("spec.target does not specify a volume")?;
         let Some(seen) = self.seen.claims.get(claim) else {
-            return Err(format!(
-                "there is no PersistentVolumeClaim {claim:?}, which spec.target names"
-            ));
+            return Err(format!("PersistentVolumeClaim {claim:?} not found; check spec.target"));
         };
         if seen.is_ending || seen.is_lost {
             return Err(format!(
-                "PersistentVolumeClaim {claim:?} of spec.target is being deleted, or its volume is gone; name another"
+                "PersistentVolumeClaim {claim:?} in spec.target is being deleted or has lost its volume; use a different claim"
             ));
         }
         if !self.seen.users.is_empty() {
             let users = self.seen.users.join(", ");
-            return Err(format!("the claim {claim:?} of spec.target is in use by {users}"));
+            return Err(format!(
+                "PersistentVolumeClaim {claim:?} in spec.target is in use by {users}"
+            ));
         }
         let member = match &spec_target.pvc {
             Some(pvc) => {
@@ -303,19 +298,21 @@ impl DecisionBuilder<'_> {
     ) -> Result<(), String> {
         let name = &target.name;
         let set = self.seen.set.as_ref().ok_or_else(|| {
-            format!("there is no StatefulSet {name:?}, which spec.target.statefulSet.name names")
+            format!("StatefulSet {name:?} not found; check spec.target.statefulSet.name")
         })?;
         let had = wanted_replicas(set);
         let replicas = target.replicas.unwrap_or(had);
         if replicas < 1 {
             return Err(format!(
-                "StatefulSet {name:?} has no replicas; say in spec.target.statefulSet.replicas how many members there shall be"
+                "StatefulSet {name:?} has no replicas; set spec.target.statefulSet.replicas to the number of members"
             ));
         }
         if target.suspend_deployment.is_some() {
             let seen = self.seen.deployment.ok_or_else(|| {
                 let name = target.suspend_deployment.as_deref().unwrap_or_default();
-                format!("there is no Deployment {name:?}, which spec.target.statefulSet.suspendDeployment names")
+                format!(
+                    "Deployment {name:?} not found; check spec.target.statefulSet.suspendDeployment"
+                )
             })?;
             self.status.suspended_replicas = Some(seen.wanted);
         }
@@ -328,15 +325,15 @@ impl DecisionBuilder<'_> {
             let pod = layout.pod_name(index);
             let seen = self.seen.claims.get(&claim).ok_or_else(|| {
                 format!(
-                    "there is no PersistentVolumeClaim {claim:?} of pod {pod}; create it first: an empty one will do"
+                    "PersistentVolumeClaim {claim:?} not found for pod {pod}; create it first (it can be empty)"
                 )
             })?;
             check_claim(&claim, seen, &pod, &self.restore.namespace().unwrap_or_default())?;
             let RestoredMember { name: member, peer_urls } = member;
             if let Some(own) = layout.member_name(index).filter(|own| *own != member) {
                 return Err(format!(
-                    "pod {pod} runs etcd as {own:?}, but its member would be {member:?}; write in {MEMBERS_FIELD} all members, each named as \
-                     etcd's --name in its pod, in the order of the pods"
+                    "pod {pod} runs etcd as {own:?}, but would be restored as member {member:?}; list all members in \
+                     {MEMBERS_FIELD} in pod order, using each pod's etcd --name"
                 ));
             }
             volumes.push(VolumeStatus {
@@ -358,20 +355,20 @@ impl DecisionBuilder<'_> {
 fn check_claim(claim: &str, seen: &ClaimState, pod: &str, namespace: &str) -> Result<(), String> {
     if seen.is_lost {
         return Err(format!(
-            "PersistentVolumeClaim {claim:?} of pod {pod} has lost its volume; remove the claim, and create it again: an empty one will do"
+            "PersistentVolumeClaim {claim:?} of pod {pod} has lost its volume; delete and recreate the claim (it can be empty)"
         ));
     }
     if seen.is_ending {
         let volume = seen.volume.as_deref().unwrap_or("NAME");
         return Err(format!(
-            "PersistentVolumeClaim {claim:?} is being deleted, and its data go as soon as pod {pod} ends; make a backup, and {}",
+            "PersistentVolumeClaim {claim:?} is being deleted, and its data will be lost when pod {pod} stops; take a backup, and {}",
             retain_volume_hint(volume)
         ));
     }
     match &seen.of_pod {
         Some(owner) => Err(format!(
-            "PersistentVolumeClaim {claim:?} belongs to pod {owner}, and Kubernetes deletes it with that; have it kept: kubectl -n {namespace} \
-             patch pvc {claim} --type json -p '[{{\"op\": \"remove\", \"path\": \"/metadata/ownerReferences\"}}]'"
+            "PersistentVolumeClaim {claim:?} is owned by pod {owner}, so Kubernetes deletes it with the pod; to keep it: kubectl -n \
+             {namespace} patch pvc {claim} --type json -p '[{{\"op\": \"remove\", \"path\": \"/metadata/ownerReferences\"}}]'"
         )),
         None => Ok(()),
     }
@@ -380,9 +377,9 @@ fn check_claim(claim: &str, seen: &ClaimState, pod: &str, namespace: &str) -> Re
 /// Says what happens to the current data of the target.
 fn describe_effect(spec_target: &RestoreTarget, kind: &str, name: &str) -> String {
     match &spec_target.stateful_set {
-        Some(_) => format!("what {kind}/{name} has now gives way to the backup"),
+        Some(_) => format!("the current data of {kind}/{name} will be replaced by the backup"),
         None => format!(
-            "the backup is written into {kind}/{name}; nothing that lies there is overwritten"
+            "the backup will be written to {kind}/{name}; no existing files are overwritten"
         ),
     }
 }
@@ -402,12 +399,12 @@ fn choose_members(
     if let Some(members) = pods.iter().map(by_name).collect::<Option<Vec<_>>>() {
         if let Some(member) = members.iter().find(|member| member.peer_urls.is_empty()) {
             return Err(format!(
-                "the backup knows no peer URL of {:?}; say all members in {MEMBERS_FIELD}",
+                "the backup has no peer URL for {:?}; list all members in {MEMBERS_FIELD}",
                 member.name
             ));
         }
         members::check_members("the backup's members", &members)
-            .map_err(|text| format!("{text}; say all members in {MEMBERS_FIELD}"))?;
+            .map_err(|text| format!("{text}; list all members in {MEMBERS_FIELD}"))?;
         return Ok(members);
     }
     match given {
@@ -418,8 +415,8 @@ fn choose_members(
             pods.len()
         )),
         false => Err(format!(
-            "the backup's members ({}) are not the pods ({}); say the members' names and peer URLs, in the order of the pods, in {MEMBERS_FIELD}",
-            if known.is_empty() { "none known".to_owned() } else { member_names(known) },
+            "the backup's members ({}) do not match the pods ({}); list the member names and peer URLs in {MEMBERS_FIELD}, in pod order",
+            if known.is_empty() { "unknown".to_owned() } else { member_names(known) },
             pods.join(", ")
         )),
     }

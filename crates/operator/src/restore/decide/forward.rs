@@ -22,22 +22,22 @@ impl DecisionBuilder<'_> {
         {
             if deployment.wanted != 0 {
                 self.actions.push(RestoreAction::ScaleDeployment(0));
-                return Some("the Deployment that is suspended".to_owned());
+                return Some("the suspended Deployment to be scaled to 0".to_owned());
             }
             if deployment.there != 0 {
-                return Some("the pods of the Deployment that is suspended".to_owned());
+                return Some("the pods of the suspended Deployment to terminate".to_owned());
             }
         }
         let set = self.seen.set.as_ref()?;
         if wanted_replicas(set) != 0 {
             if let Some(why) = self.find_deletion_on_scale_down() {
-                return Some(format!("the StatefulSet to be one that can be stopped: {why}"));
+                return Some(format!("the StatefulSet to be safe to stop: {why}"));
             }
             self.actions.push(RestoreAction::ScaleStatefulSet(0));
         }
         let pods: Vec<_> = self.seen.pods.keys().cloned().collect();
         match pods.is_empty() {
-            false => Some(format!("the end of {}", pods.join(", "))),
+            false => Some(format!("{} to terminate", pods.join(", "))),
             true if wanted_replicas(set) != 0 => {
                 Some("the StatefulSet to be scaled to 0".to_owned())
             }
@@ -47,7 +47,10 @@ impl DecisionBuilder<'_> {
 
     pub(super) fn stop_etcd(&mut self) -> PhaseOutcome {
         if self.seen.set.is_none() {
-            return PhaseOutcome::Fail("StatefulSetGone", "the StatefulSet is gone".to_owned());
+            return PhaseOutcome::Fail(
+                "StatefulSetGone",
+                "the StatefulSet no longer exists".to_owned(),
+            );
         }
         if self.seen.set.as_ref().is_some_and(|set| wanted_replicas(set) != 0)
             && let Some(why) = self.find_deletion_on_scale_down()
@@ -58,10 +61,10 @@ impl DecisionBuilder<'_> {
             None => PhaseOutcome::Go(Building),
             Some(what) if self.seconds_in_phase() > POD_TIMEOUT_SECONDS => PhaseOutcome::Fail(
                 "NotStopped",
-                format!("waited {POD_TIMEOUT_SECONDS} s for {what}"),
+                format!("timed out after {POD_TIMEOUT_SECONDS} s waiting for {what}"),
             ),
             Some(what) => {
-                stay_in_phase("Stopping", &format!("waits for {what}"), Some(POLL_INTERVAL))
+                stay_in_phase("Stopping", &format!("waiting for {what}"), Some(POLL_INTERVAL))
             }
         }
     }
@@ -72,7 +75,7 @@ impl DecisionBuilder<'_> {
         if self.stateful_set_target().is_some() && set.is_none() {
             return Some(PhaseOutcome::Fail(
                 "StatefulSetGone",
-                "the StatefulSet is gone".to_owned(),
+                "the StatefulSet no longer exists".to_owned(),
             ));
         }
         let set = set?;
@@ -82,8 +85,8 @@ impl DecisionBuilder<'_> {
         Some(PhaseOutcome::Fail(
             "ScaledUp",
             format!(
-                "somebody has scaled StatefulSet {:?} up meanwhile; if that is another operator, name its Deployment in \
-                 spec.target.statefulSet.suspendDeployment",
+                "StatefulSet {:?} was scaled up during the restore; if another operator manages it, set \
+                 spec.target.statefulSet.suspendDeployment to that operator's Deployment",
                 set.name_any()
             ),
         ))
@@ -108,7 +111,7 @@ impl DecisionBuilder<'_> {
                 Some(_) if self.status.volumes[index].phase == done && lingers => {
                     self.actions.push(RestoreAction::DeleteJob(step, index));
                     waits.push(format!(
-                        "{claim} (its pod is ended, as another container runs on in it)"
+                        "{claim} (terminating its pod because another container is still running)"
                     ));
                 }
                 _ if self.status.volumes[index].phase == done => {}
@@ -124,11 +127,11 @@ impl DecisionBuilder<'_> {
                 }
                 Some(JobProgress::Running { waits_for: Some(_), .. }) if is_outdated => {
                     self.actions.push(RestoreAction::DeleteJob(step, index));
-                    waits.push(format!("{claim} (its pod is made anew, as spec.job was changed)"));
+                    waits.push(format!("{claim} (recreating its pod because spec.job changed)"));
                 }
                 Some(JobProgress::Running { waits_for: Some(why), since, .. }) => {
                     if self.seconds_since(*since) > POD_TIMEOUT_SECONDS {
-                        let text = format!("volume {claim}: its pod has not begun: {why}");
+                        let text = format!("volume {claim}: its pod has not started: {why}");
                         return Err(PhaseOutcome::Fail(failure_reason(step), text));
                     }
                     waits.push(format!("{claim} ({why}; spec.job may be corrected)"));
@@ -165,7 +168,8 @@ impl DecisionBuilder<'_> {
         let built = (Some(built.revision), Some(built.hash_kv));
         let known = (self.status.restored_revision, self.status.hash_kv);
         if known != (None, None) && known != built {
-            let text = "the members' new data differ: the source was changed while they were built";
+            let text =
+                "the restored data differs between members: the source changed during the restore";
             return Err(PhaseOutcome::Fail("BuildFailed", text.to_owned()));
         }
         (self.status.restored_revision, self.status.hash_kv) = built;
@@ -225,7 +229,10 @@ impl DecisionBuilder<'_> {
 
     pub(super) fn start_etcd(&mut self) -> PhaseOutcome {
         let Some(set) = &self.seen.set else {
-            return PhaseOutcome::Fail("StatefulSetGone", "the StatefulSet is gone".to_owned());
+            return PhaseOutcome::Fail(
+                "StatefulSetGone",
+                "the StatefulSet no longer exists".to_owned(),
+            );
         };
         let members = self.member_count();
         if wanted_replicas(set) == 0
@@ -240,7 +247,7 @@ impl DecisionBuilder<'_> {
         if running >= self.status.volumes.len() {
             return PhaseOutcome::Go(Verifying);
         }
-        let text = format!("{running} of {members} pods run");
+        let text = format!("{running} of {members} pods are running");
         match self.is_past_deadline() {
             true => PhaseOutcome::Fail(
                 "NotStarted",
@@ -257,7 +264,7 @@ impl DecisionBuilder<'_> {
                     self.actions.push(scale);
                     return stay_in_phase(
                         "Verifying",
-                        "the Deployment that was suspended is started",
+                        "resuming the suspended Deployment",
                         Some(POLL_INTERVAL),
                     );
                 }
@@ -270,9 +277,9 @@ impl DecisionBuilder<'_> {
             }
             Some(faults) => stay_in_phase("Verifying", &faults.join("; "), Some(POLL_INTERVAL)),
             None if self.is_past_deadline() => {
-                PhaseOutcome::Fail("NotVerified", "the members could not be asked".to_owned())
+                PhaseOutcome::Fail("NotVerified", "cannot query the members".to_owned())
             }
-            None => stay_in_phase("Verifying", "the members are asked", Some(POLL_INTERVAL)),
+            None => stay_in_phase("Verifying", "querying the members", Some(POLL_INTERVAL)),
         }
     }
 

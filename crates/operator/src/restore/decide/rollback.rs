@@ -27,20 +27,20 @@ impl DecisionBuilder<'_> {
     pub(super) fn roll_back(&mut self) -> PhaseOutcome {
         self.record_started_builds();
         if self.delete_running_jobs() {
-            return self.keep_rolling_back("pods that write are ended", POLL_INTERVAL);
+            return self.keep_rolling_back("terminating the restore pods", POLL_INTERVAL);
         }
         if self.stateful_set_target().is_none() {
-            return self.finish_rollback("the old data are in place");
+            return self.finish_rollback("the old data is in place");
         }
         let Some(had) = self.status.replicas else {
-            return self.finish_rollback("the old data are in place");
+            return self.finish_rollback("the old data is in place");
         };
         let volumes = self.volumes_to_undo();
         if self.seen.set.is_none() {
             return match volumes.is_empty() && self.has_lost_volume() {
                 true => self.finish_with_loss(),
                 false => self.keep_rolling_back(
-                    "the StatefulSet is gone; create it again, with 0 replicas",
+                    "the StatefulSet no longer exists; recreate it with 0 replicas",
                     SLOW_POLL_INTERVAL,
                 ),
             };
@@ -48,11 +48,11 @@ impl DecisionBuilder<'_> {
         if (!volumes.is_empty() || self.has_lost_volume())
             && let Some(what) = self.stop_pods()
         {
-            return self.keep_rolling_back(&format!("waits for {what}"), POLL_INTERVAL);
+            return self.keep_rolling_back(&format!("waiting for {what}"), POLL_INTERVAL);
         }
         if !volumes.is_empty() {
             if let Some(why) = self.find_moved_data_dir() {
-                let text = format!("{why}; write the StatefulSet as it was, with 0 replicas");
+                let text = format!("{why}; revert the change to the StatefulSet, with 0 replicas");
                 return self.keep_rolling_back(&text, SLOW_POLL_INTERVAL);
             }
             if let Some(waits) = self.undo_volumes(&volumes) {
@@ -72,7 +72,7 @@ impl DecisionBuilder<'_> {
         self.actions.extend(wake);
         match is_started {
             true => self.finish_when_serving(had),
-            false => self.keep_rolling_back("the cluster is started again", POLL_INTERVAL),
+            false => self.keep_rolling_back("restarting the cluster", POLL_INTERVAL),
         }
     }
 
@@ -80,17 +80,17 @@ impl DecisionBuilder<'_> {
     fn finish_when_serving(&mut self, had: i32) -> PhaseOutcome {
         if had == 0 {
             return self
-                .finish_rollback("the old data are in place, and etcd has 0 replicas, as before");
+                .finish_rollback("the old data is in place, and etcd has 0 replicas, as before");
         }
         let now = whole_seconds(self.now);
         let Time(since) = self.status.started_again_at.get_or_insert(now).clone();
         match &self.seen.serves {
-            Some(Ok(())) => self.finish_rollback("the old data are in place, and etcd serves"),
+            Some(Ok(())) => self.finish_rollback("the old data is in place, and etcd is serving"),
             Some(Err(why)) if self.seconds_since(Some(since)) > SERVING_PATIENCE_SECONDS => {
-                let text = format!("the old data are in place, but etcd does not serve: {why}");
+                let text = format!("the old data is in place, but etcd is not serving: {why}");
                 self.finish_rollback(&text)
             }
-            _ => self.keep_rolling_back("they are in place, and etcd is waited for", POLL_INTERVAL),
+            _ => self.keep_rolling_back("the data is in place, waiting for etcd", POLL_INTERVAL),
         }
     }
 
@@ -112,7 +112,7 @@ impl DecisionBuilder<'_> {
         let cause = why.map_or("", |failure| &failure.message);
         PhaseOutcome::Stay(
             reason.to_owned(),
-            format!("{cause}; the old data are put back: {what}"),
+            format!("{cause}; rolling back to the old data: {what}"),
             Some(again),
         )
     }
@@ -166,9 +166,10 @@ impl DecisionBuilder<'_> {
     /// Undoes the changes in these volumes. Returns what to wait for, if that is not done.
     fn undo_volumes(&mut self, volumes: &[usize]) -> Option<PhaseOutcome> {
         if !self.may_have_swapped() && self.give_up_cleanup(volumes) {
-            return Some(
-                self.keep_rolling_back("what was begun beside them is left there", POLL_INTERVAL),
-            );
+            return Some(self.keep_rolling_back(
+                "leaving the partially restored data in the volume",
+                POLL_INTERVAL,
+            ));
         }
         let waits = match self.run_jobs(VolumeStep::Undo, volumes, VolumePhase::RolledBack) {
             Ok(()) => return None,
@@ -180,7 +181,7 @@ impl DecisionBuilder<'_> {
                 self.actions.extend(
                     failed.map(|((step, index), _)| RestoreAction::DeleteJob(*step, *index)),
                 );
-                self.keep_rolling_back(&format!("{text}; it is tried again"), SLOW_POLL_INTERVAL)
+                self.keep_rolling_back(&format!("{text}; retrying"), SLOW_POLL_INTERVAL)
             }
             Err(PhaseOutcome::Stay(_, text, _)) => self.keep_rolling_back(&text, POLL_INTERVAL),
             Err(next) => next,
@@ -217,7 +218,7 @@ impl DecisionBuilder<'_> {
         match left.is_empty() {
             true => String::new(),
             false => format!(
-                "; what was built beside them could not be removed: in volume {} remove member.lifeboat-{}*",
+                "; the partially restored data could not be removed: in volume {} remove member.lifeboat-{}*",
                 left.join(", "),
                 self.run_name()
             ),

@@ -36,7 +36,7 @@ fn what_is_changed_after_the_beginning_is_ignored_and_told() {
         world.turn(0);
         assert_eq!(target_of(&world), "etcd");
         let told = world.changed().unwrap();
-        assert!(told.starts_with("spec.target, spec.confirm was changed after"), "{told}");
+        assert!(told.starts_with("spec.target, spec.confirm changed after"), "{told}");
 
         set_of(&mut world.restore).name = "etcd".to_owned();
         world.restore.spec.confirm = Some("etcd".to_owned());
@@ -64,7 +64,7 @@ fn an_object_that_is_changed_when_it_has_been_refused_says_that_it_has_ended() {
     world.until(Failed);
     world.restore.metadata.generation = Some(2);
     world.turn(0);
-    assert!(world.changed().unwrap().contains("make another EtcdRestore"));
+    assert!(world.changed().unwrap().contains("create a new EtcdRestore"));
 }
 
 #[test]
@@ -280,10 +280,10 @@ fn members_of_no_cluster_are_refused_before_anything_is_stopped() {
 #[test]
 fn who_confirms_is_told_what_becomes_of_what_is_there() {
     for (target, told) in [
-        (json!({ "files": { "claimName": "etcd" } }), "nothing that lies there is overwritten"),
+        (json!({ "files": { "claimName": "etcd" } }), "no existing files are overwritten"),
         (
             json!({ "pvc": { "claimName": "etcd", "members": members(1) } }),
-            "nothing that lies there is overwritten",
+            "no existing files are overwritten",
         ),
     ] {
         let mut world = World::new(samples::restore_to(target));
@@ -295,5 +295,5 @@ fn who_confirms_is_told_what_becomes_of_what_is_there() {
     let mut world = World::of_set();
     world.restore.spec.confirm = None;
     world.turn(0);
-    assert!(world.message().contains("gives way to the backup"), "{}", world.message());
+    assert!(world.message().contains("will be replaced by the backup"), "{}", world.message());
 }

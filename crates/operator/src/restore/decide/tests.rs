@@ -326,7 +326,7 @@ fn a_restore_that_failed_says_whether_etcd_serves() {
     assert!(world.now.duration_since(begun).as_secs() > 120);
     let told = world.message();
     assert!(
-        told.ends_with("the old data are in place, but etcd does not serve: etcd-0: no leader"),
+        told.ends_with("the old data is in place, but etcd is not serving: etcd-0: no leader"),
         "{told}"
     );
 }
@@ -384,7 +384,7 @@ fn what_cannot_be_restored_is_refused_before_anything_is_changed() {
             |w| {
                 w.seen.claims.remove("data-etcd-1");
             },
-            "no PersistentVolumeClaim \"data-etcd-1\"",
+            "PersistentVolumeClaim \"data-etcd-1\" not found",
         ),
         (
             |w| {
@@ -406,7 +406,7 @@ fn what_cannot_be_restored_is_refused_before_anything_is_changed() {
                 };
                 w.seen.source = Some(Ok(found));
             },
-            "the backup's members (m1) are not the pods (etcd-0, etcd-1, etcd-2)",
+            "the backup's members (m1) do not match the pods (etcd-0, etcd-1, etcd-2)",
         ),
         (
             |w| w.seen.set.as_mut().unwrap().spec.as_mut().unwrap().replicas = Some(0),
@@ -443,8 +443,7 @@ fn a_store_that_does_not_answer_is_asked_again() {
     let source = world.seen.source.replace(Err(SourceError::Temporary(failure)));
     (0..5).for_each(|number| world.turn(number));
     assert_eq!(world.phase(), Checking);
-    let told =
-        "StoreUnreachable: no answer; nothing is changed, and it is looked at again every 20 s";
+    let told = "StoreUnreachable: no answer; nothing was changed, retrying every 20 s";
     assert_eq!(world.message(), told);
     world.seen.source = source;
     world.run();
@@ -478,7 +477,7 @@ fn a_step_that_fails_puts_the_old_data_back_and_says_why() {
         world.run().is_as_before();
         let message = world.message();
         let expected = format!(
-            "{reason}: volume data-etcd-{}: no room; the old data are in place, and etcd serves",
+            "{reason}: volume data-etcd-{}: no room; the old data is in place, and etcd is serving",
             failing.1
         );
         assert_eq!(message, expected);
@@ -495,7 +494,7 @@ fn a_cluster_that_does_not_start_or_is_not_as_planned_is_taken_back() {
     world.starts = false;
     world.run().is_as_before();
     assert!(
-        world.message().starts_with("NotStarted: after 300 s, 0 of 3 pods run"),
+        world.message().starts_with("NotStarted: after 300 s, 0 of 3 pods are running"),
         "{}",
         world.message()
     );
@@ -519,7 +518,7 @@ fn pods_that_do_not_end_are_not_waited_for_for_ever() {
             break;
         }
     }
-    assert!(world.message().contains("the end of etcd-0, etcd-1, etcd-2"), "{}", world.message());
+    assert!(world.message().contains("etcd-0, etcd-1, etcd-2 to terminate"), "{}", world.message());
     world.run().is_as_before();
     assert!(world.status().volumes.iter().all(|volume| volume.phase == VolumePhase::Untouched));
 }
@@ -588,7 +587,7 @@ fn an_undo_that_fails_is_tried_until_it_is_done() {
         told.push(world.message());
     }
     assert_eq!(world.phase(), RollingBack);
-    assert!(told.iter().any(|text| text.contains("it is tried again")), "{told:#?}");
+    assert!(told.iter().any(|text| text.contains("; retrying")), "{told:#?}");
     world.failing = None;
     world.run().is_as_before();
 }
@@ -612,7 +611,7 @@ fn new_data_that_differ_are_not_put_in_place() {
     let other = VolumeReport { built, ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Build, 1), JobProgress::Succeeded(other));
     world.run().is_as_before();
-    assert!(world.message().contains("the source was changed"), "{}", world.message());
+    assert!(world.message().contains("the source changed"), "{}", world.message());
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl DecisionBuilder<'_> {
         let lost: Vec<_> = self.status.volumes.iter().filter(|volume| is_lost(volume)).collect();
         let descriptions = lost.iter().map(|volume| {
             format!(
-                "PersistentVolumeClaim {} was deleted or replaced while etcd was stopped, and the data of member {} with it",
+                "PersistentVolumeClaim {} was deleted or replaced while etcd was stopped, along with the data of member {}",
                 volume.claim, volume.member
             )
         });
@@ -86,12 +86,12 @@ impl DecisionBuilder<'_> {
         };
         let kept = match kept.is_empty() {
             true => String::new(),
-            false => format!("; the old data of the others are in place, in {}", claims(&kept)),
+            false => format!("; the other members' old data is intact in {}", claims(&kept)),
         };
         let text = format!(
-            "{cause}{}; etcd is not started, as it would begin anew there, empty{kept}; a volume whose reclaim policy is Retain is still \
-             there: kubectl get pv | grep -E '{namespace}/({})'; to bring the backup back, create the claims anew, empty, and then an \
-             EtcdRestore with spec.target.statefulSet.replicas: {}{}{}",
+            "{cause}{}; etcd was not started, because it would start with an empty data directory{kept}; a volume with reclaim \
+             policy Retain still exists: kubectl get pv | grep -E '{namespace}/({})'; to restore the backup, recreate the claims \
+             empty, then create an EtcdRestore with spec.target.statefulSet.replicas: {}{}{}",
             self.describe_lost_volumes(),
             claims(&lost).replace(", ", "|"),
             self.status.volumes.len(),
@@ -108,20 +108,20 @@ impl DecisionBuilder<'_> {
         let names: Vec<_> = claims.iter().map(|(claim, _)| claim.as_str()).collect();
         let volumes = claims.iter().filter_map(|(_, volume)| volume.as_deref()).collect::<Vec<_>>();
         let cure = match volumes.is_empty() {
-            true => "make a backup".to_owned(),
-            false => format!("make a backup, and {}", retain_volume_hint(&volumes.join(" "))),
+            true => "take a backup".to_owned(),
+            false => format!("take a backup, and {}", retain_volume_hint(&volumes.join(" "))),
         };
         let is_swapped = |volume: &VolumeStatus| volume.phase == VolumePhase::Swapped;
         let runs_on = match self.status.volumes.iter().any(is_swapped) {
             true => format!(
-                "etcd runs on the backup's data, and the old ones lie beside them as member.lifeboat-{}",
+                "etcd is running on the restored data, and the old data is kept next to it as member.lifeboat-{}",
                 self.run_name()
             ),
-            false => "etcd runs on its old data".to_owned(),
+            false => "etcd is running on its old data".to_owned(),
         };
         format!(
-            "{cause}PersistentVolumeClaim {} is being deleted, and its data go as soon as its pod ends, so no pod is ended: {runs_on}; before \
-             anybody ends it, {cure}{}",
+            "{cause}PersistentVolumeClaim {} is being deleted, and its data will be lost when its pod stops, so \
+             no pod was stopped: {runs_on}; before the pod stops, {cure}{}",
             names.join(", "),
             self.describe_suspended_deployment()
         )
@@ -132,7 +132,7 @@ impl DecisionBuilder<'_> {
         let target =
             self.stateful_set_target().and_then(|target| target.suspend_deployment.as_ref());
         target.zip(self.status.suspended_replicas).map_or_else(String::new, |(name, had)| {
-            format!("; Deployment {name} is left with 0 replicas, and had {had}")
+            format!("; Deployment {name} is left with 0 replicas (previously {had})")
         })
     }
 
@@ -143,9 +143,9 @@ impl DecisionBuilder<'_> {
         let (namespace, name) = (set.namespace().unwrap_or_default(), set.name_any());
         (policy.when_scaled.as_deref() == Some("Delete")).then(|| {
             format!(
-                "when StatefulSet {name:?} is scaled to 0, Kubernetes deletes its volumes and all data in them \
-                 (persistentVolumeClaimRetentionPolicy.whenScaled: Delete); have them kept: kubectl -n {namespace} patch statefulset {name} \
-                 --type merge -p '{{\"spec\": {{\"persistentVolumeClaimRetentionPolicy\": {{\"whenScaled\": \"Retain\"}}}}}}'"
+                "when StatefulSet {name:?} is scaled to 0, Kubernetes deletes its volumes and all their data \
+                 (persistentVolumeClaimRetentionPolicy.whenScaled: Delete); to keep them: kubectl -n {namespace} patch statefulset \
+                 {name} --type merge -p '{{\"spec\": {{\"persistentVolumeClaimRetentionPolicy\": {{\"whenScaled\": \"Retain\"}}}}}}'"
             )
         })
     }
@@ -162,7 +162,7 @@ impl DecisionBuilder<'_> {
             let had = volume.path.clone().unwrap_or_else(|| path.clone());
             (claim != volume.claim || path != had).then(|| {
                 format!(
-                    "pod {} has etcd's data in {path:?} of volume {claim} now; when the restore began it was {had:?} of {}",
+                    "pod {} now has its etcd data in {path:?} on volume {claim}; when the restore started, it was in {had:?} on {}",
                     layout.pod_name(index),
                     volume.claim
                 )
@@ -178,7 +178,7 @@ fn is_lost(volume: &VolumeStatus) -> bool {
 /// The command that keeps volumes whose claims are deleted.
 pub(super) fn retain_volume_hint(volumes: &str) -> String {
     format!(
-        "have the volume kept: kubectl patch pv {volumes} -p '{{\"spec\": {{\"persistentVolumeReclaimPolicy\": \"Retain\"}}}}'"
+        "retain the volume: kubectl patch pv {volumes} -p '{{\"spec\": {{\"persistentVolumeReclaimPolicy\": \"Retain\"}}}}'"
     )
 }
 

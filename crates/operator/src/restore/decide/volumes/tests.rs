@@ -107,7 +107,7 @@ fn a_lost_volume_is_never_followed_by_a_start_of_etcd() {
             assert!(told.contains("the data of member etcd-1"), "{told}");
             assert!(told.contains("in data-etcd-0, data-etcd-2"), "{told}");
             assert!(told.contains("Deployment owner is left with 0 replicas"), "{told}");
-            assert!(!told.contains("the old data are in place, and"), "{told}");
+            assert!(!told.contains("the old data is in place, and"), "{told}");
         }
     }
 }
@@ -130,9 +130,9 @@ fn a_volume_that_lives_as_long_as_its_pod_keeps_its_pod() {
         (claim.is_ending, claim.volume) = (true, Some("pv-1".to_owned()));
     };
     for (phase, runs_on) in [
-        (Pending, "make a backup"),
-        (Stopping, "etcd runs on its old data"),
-        (Verifying, "etcd runs on the backup's data"),
+        (Pending, "take a backup"),
+        (Stopping, "etcd is running on its old data"),
+        (Verifying, "etcd is running on the restored data"),
     ] {
         let mut world = World::of_set();
         world.until(phase);
@@ -180,7 +180,11 @@ fn pods_that_look_elsewhere_for_their_data_are_not_started() {
             world.turn(number);
             assert_eq!(world.set_replicas(), 0);
         }
-        assert!(world.message().contains("write the StatefulSet as it was"), "{}", world.message());
+        assert!(
+            world.message().contains("revert the change to the StatefulSet"),
+            "{}",
+            world.message()
+        );
         look_in(&mut world, "/data/etcd");
         world.run().is_as_before();
     }
