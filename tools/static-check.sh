@@ -39,7 +39,7 @@ expect() {
   local code=0 flag=$2
   [[ $flag = --* ]] || flag=--endpoints=http://$2:2379
   timeout 60 chroot "$root" /lifeboat endpoint health "$flag" >"$work/out" 2>&1 || code=$?
-  if [ "$code" = 4 ] && ! grep -qE 'cannot look up the host|SRV record' "$work/out"; then code='4, without the reason'; fi
+  if [ "$code" = 4 ] && ! grep -qE 'cannot resolve the host|SRV record' "$work/out"; then code='4, without the reason'; fi
   if [ "$code" = "$1" ]; then
     echo "ok: $3"
   else

@@ -11,7 +11,7 @@ use advice::{Advice, advise};
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum BoltError {
     /// Not even two pages of the smallest size.
-    #[error("{len} bytes are too few for a bbolt file")]
+    #[error("the file is too small for a bbolt database ({len} bytes)")]
     TooShort { len: u64 },
     /// There is nothing to start from.
     #[error("neither meta page is valid (meta 0: {meta0}; meta 1: {meta1})")]
@@ -26,7 +26,7 @@ pub enum BoltError {
         needed: u128,
     },
     /// A page that cannot be a node of the tree.
-    #[error("page {pgid}, named by page {parent}: {defect}")]
+    #[error("page {pgid}, referenced by page {parent}: {defect}")]
     Page {
         pgid: Pgid,
         /// The page that points to it; 0 stands for the meta.
@@ -61,22 +61,24 @@ impl BoltError {
     pub fn advice(&self) -> Advice {
         match self {
             Self::TooShort { .. } => {
-                advise!("check that this is the right file and that it was copied whole")
+                advise!("check that this is the right file and that it was copied completely")
             }
             Self::NoValidMeta { meta0: MetaDefect::Version { .. }, .. }
             | Self::NoValidMeta { meta1: MetaDefect::Version { .. }, .. } => {
                 advise!("use a newer release of this program; the file's format is newer")
             }
             Self::NoValidMeta { meta0: MetaDefect::BigEndian, .. } => {
-                advise!("take a snapshot on a little-endian host; this file is of a big-endian one")
+                advise!(
+                    "take a snapshot on a little-endian host; this file is from a big-endian host"
+                )
             }
             Self::NoValidMeta { .. } => {
                 advise!(
-                    "check that this is an etcd snapshot or db file and that it was copied whole"
+                    "check that this is an etcd snapshot or db file and that it was copied completely"
                 )
             }
             Self::Truncated { .. } => {
-                advise!("copy the file again, whole, or use another snapshot")
+                advise!("copy the complete file again, or use another snapshot")
             }
             Self::Page { .. }
             | Self::Element { .. }
@@ -107,10 +109,10 @@ pub enum PageDefect {
         hwm: Pgid,
     },
     /// The header is another page's.
-    #[error("its header says that it is page {found}")]
+    #[error("its header has page id {found}")]
     IdMismatch { found: u64 },
     /// Not the kind of page that belongs there.
-    #[error("its flags {found:#06x} do not fit its place")]
+    #[error("its flags {found:#06x} are not valid for this page")]
     Flags { found: u16 },
     /// More overflow pages than there are pages.
     #[error("its {overflow} overflow pages reach past the high water mark {hwm}")]
@@ -120,7 +122,7 @@ pub enum PageDefect {
         hwm: Pgid,
     },
     /// More elements than the page has room for, or than any page may have.
-    #[error("its count {count} is more than fits, or more than {ELEMENTS_MAX}")]
+    #[error("its count {count} exceeds the page's capacity or the limit of {ELEMENTS_MAX}")]
     Count { count: u16 },
     /// A branch that leads nowhere.
     #[error("is a branch without elements")]
@@ -139,7 +141,7 @@ pub enum PageDefect {
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum ElementDefect {
     /// Key and value do not lie in the page.
-    #[error("its key and value (pos {pos}, {ksize} and {vsize} bytes) reach out of the page")]
+    #[error("its key and value (pos {pos}, {ksize} and {vsize} bytes) extend past the page")]
     OutOfPage {
         /// Distance from the element to its key.
         pos: u32,
@@ -147,7 +149,7 @@ pub enum ElementDefect {
         vsize: u32,
     },
     /// The key lies among the elements.
-    #[error("its key (pos {pos}) lies in the element array")]
+    #[error("its key (pos {pos}) is inside the element array")]
     InElementArray {
         /// Distance from the element to its key.
         pos: u32,

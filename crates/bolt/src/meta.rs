@@ -61,7 +61,7 @@ pub enum MetaDefect {
     #[error("format version is {found}, not {VERSION}")]
     Version { found: u32 },
     /// The stored checksum is not that of the bytes.
-    #[error("checksum is {stored:#018x}, the bytes give {computed:#018x}")]
+    #[error("checksum mismatch: stored {stored:#018x}, computed {computed:#018x}")]
     Checksum { stored: u64, computed: u64 },
     /// No page size that exists, or not the other meta's.
     #[error("page size is {found}")]

@@ -248,7 +248,7 @@ pub fn list_changes(
         }
         Err(OfflineError::NoState { .. }) if sources.files.is_running => read_database(),
         Err(OfflineError::Apply { source, .. }) => Ok(ChangePage {
-            warnings: vec![format!("the log is left out: {source}")],
+            warnings: vec![format!("skipped the WAL: {source}")],
             ..read_database()?
         }),
         Err(error @ OfflineError::NoLog { .. }) => {

@@ -16,10 +16,10 @@ use std::{
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum OfflineError {
     /// There is neither a database nor a log.
-    #[error("{} is not the data directory of an etcd member: it has no member/snap/db", path.display())]
+    #[error("{} is not an etcd data directory: member/snap/db not found", path.display())]
     NotADataDir { path: PathBuf },
     /// The snapshot was to be written among the member's own files, which are never touched.
-    #[error("{} lies among the member's own files", path.display())]
+    #[error("{} is inside the member's own directories", path.display())]
     InsideDataDir { path: PathBuf },
     /// An etcd, or another tool, has the database open.
     #[error("{} is in use: another process holds its lock", path.display())]
@@ -28,25 +28,25 @@ pub enum OfflineError {
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The database is of no use, and nothing can take its place.
-    #[error("{} is damaged, and nothing at hand gives its data exactly:\n  {}", path.display(), tried.join("\n  "))]
+    #[error("{} is damaged, and no available source can rebuild its data exactly:\n  {}", path.display(), tried.join("\n  "))]
     NoState { path: PathBuf, tried: Vec<String> },
     /// The state that was asked for is not among those that are known.
     #[error(transparent)]
     Point(#[from] PointError),
     /// The directory of another member was given, and is not one.
-    #[error("{} is the log of another cluster", path.display())]
+    #[error("the WAL in {} belongs to another cluster", path.display())]
     OtherCluster { path: PathBuf },
     /// The database is damaged.
     #[error("{} is damaged", path.display())]
     Database { path: PathBuf, source: ReadError },
     /// There is no log beside the database.
-    #[error("there is no write-ahead log in {}", path.display())]
+    #[error("no WAL found in {}", path.display())]
     NoLog { path: PathBuf },
     /// The log is damaged.
-    #[error("the write-ahead log in {} is damaged", path.display())]
+    #[error("the WAL in {} is damaged", path.display())]
     Wal { path: PathBuf, source: WalError },
     /// The log cannot be replayed exactly.
-    #[error("the write-ahead log in {} cannot be replayed exactly", path.display())]
+    #[error("the WAL in {} cannot be replayed exactly", path.display())]
     Apply { path: PathBuf, source: ApplyError },
     /// The new file could not be built.
     #[error("cannot write {}", path.display())]
@@ -61,7 +61,7 @@ pub enum OfflineError {
     #[error("interrupted; nothing was left behind")]
     Interrupted,
     /// What was built is not sound, or could not be read again.
-    #[error("what was made of the member's data cannot be proved")]
+    #[error("the snapshot built from the member's data failed verification")]
     Unsound(#[source] SnapshotError),
 }
 
@@ -102,56 +102,56 @@ impl Explain for OfflineError {
     fn advice(&self) -> Advice {
         match self {
             Self::NotADataDir { .. } => {
-                advise!("give the directory that etcd keeps its data in: the one above `member`")
+                advise!("specify etcd's data directory: the parent of `member`")
             }
-            Self::InsideDataDir { .. } => advise!("write the snapshot to another place"),
+            Self::InsideDataDir { .. } => advise!("write the snapshot to another directory"),
             Self::InUse { .. } => {
                 advise!(
                     "stop that etcd",
-                    "save from it while it runs, and not from its directory" => Endpoints,
+                    "take the snapshot from the running member instead of its data directory" => Endpoints,
                 )
             }
             Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
-            Self::Io { .. } => advise!("check the path, and the disk that it is on"),
+            Self::Io { .. } => advise!("check the path and its disk"),
             Self::Database { source: ReadError::Bolt(source), .. } => source.advice(),
             Self::NoLog { .. } => {
                 advise!(
-                    "bring it back to its place",
-                    "say where it is" => WalDir,
-                    "take the database without it, and without the newest writes" => DatabaseOnly,
+                    "move the WAL back to its original location",
+                    "specify the WAL directory" => WalDir,
+                    "use only the database, without the latest writes" => DatabaseOnly,
                 )
             }
             Self::Wal { .. } => {
                 advise!(
                     "use another member's data",
-                    "take the database without the log" => DatabaseOnly,
+                    "use only the database, without the WAL" => DatabaseOnly,
                 )
             }
             Self::Apply { source, .. } => source.advice(),
             Self::Build { .. } | Self::Write { .. } => {
-                advise!("free space there, or write to another file system")
+                advise!("free up disk space, or write to another file system")
             }
             Self::PartFile(error) => error.advice(),
-            Self::Interrupted => advise!("run again when you are ready"),
+            Self::Interrupted => advise!("rerun the command when you are ready"),
             Self::Unsound(source @ SnapshotError::Io { .. }) => source.advice(),
             Self::NoState { .. } => advise!(
                 "restore a backup",
-                "name a backup that the log continues" => BaseBackup,
+                "specify a backup that the WAL continues from" => BaseBackup,
                 "add another member's data" => OtherMember,
-                "take what the damaged pages still hold" => Salvage,
+                "recover what is readable from the damaged pages" => Salvage,
             ),
             Self::Point(error) if error.is_in_future() => advise!(
-                "ask for a revision in that range",
-                "if a repair has taken the member back, undo it: `lifeboat repair DIR --undo`"
+                "choose a revision in that range",
+                "if a repair rolled the member back, undo it: `lifeboat repair DIR --undo`"
             ),
             Self::Point(_) => advise!(
-                "see what happened with `lifeboat log DIR`",
-                "name an older backup that the log continues" => BaseBackup,
+                "list the changes with `lifeboat log DIR`",
+                "specify an older backup that the WAL continues from" => BaseBackup,
             ),
             Self::OtherCluster { .. } => {
-                advise!("give only directories of members of the same cluster")
+                advise!("specify only data directories from the same cluster")
             }
             Self::Database { .. } | Self::Unsound(_) => {
                 advise!("use another member's data, or a backup")

@@ -75,7 +75,7 @@ impl<'a> MemberLog<'a> {
         let end = self.own.parts[0].end;
         let hole = || {
             format!(
-                "WAL segment {} has a hole at offset {}, with records behind it",
+                "WAL segment {} has a gap at offset {}, followed by more records",
                 end.segment, end.offset
             )
         };

@@ -32,13 +32,13 @@ pub enum HistoryPoint {
 /// Lists the kinds of [`HistoryPoint`], for a point of another kind.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "write revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m"
+    "use revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m"
 )]
 pub struct NotAPoint;
 
 /// The history at hand does not have the point.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: what is at hand reaches from revision {oldest}, written {began}, to revision {newest}", point.describe_absence())]
+#[error("{}: the available data covers revision {oldest} (written {began}) to revision {newest}", point.describe_absence())]
 pub struct PointError {
     point: HistoryPoint,
     pub(crate) oldest: Revision,
@@ -103,11 +103,11 @@ impl HistoryPoint {
 
     fn describe_absence(&self) -> String {
         match self {
-            Self::Revision(revision) => format!("revision {revision} is not there"),
+            Self::Revision(revision) => format!("revision {revision} not found"),
             Self::Time(time) => format!("no revision is known to have been written by {time:.0}"),
-            Self::BeforeDelete(key) => format!("no deletion of the key {key:?} is there"),
+            Self::BeforeDelete(key) => format!("no deletion of the key {key:?} found"),
             Self::BeforeChange { key, revision } => {
-                format!("no change of the key {key:?} is there up to revision {revision}")
+                format!("no change to the key {key:?} found up to revision {revision}")
             }
         }
     }

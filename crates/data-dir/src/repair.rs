@@ -213,7 +213,7 @@ fn decide<'a>(
     let starting_point = find_starting_point(member, log);
     let snapshot_fault = match starting_point {
         None => {
-            Some("the raft snapshot from which the log goes on is missing or damaged".to_owned())
+            Some("the raft snapshot that the WAL continues from is missing or damaged".to_owned())
         }
         Some(index) if index > in_base && state.base == BaseOrigin::Database => Some(format!(
             "the database ends at entry {in_base}, before the raft snapshot at entry {index}"

@@ -136,7 +136,7 @@ impl StateReport {
         let salvaged =
             self.salvage.as_ref().map(|_| "salvaged from damaged pages, and not exact".to_owned());
         let earlier = self.point.map(|point| {
-            format!("an earlier state: the member had come to revision {}", point.newest)
+            format!("an earlier state: the member had reached revision {}", point.newest)
         });
         let disagreement = self.disagreement.filter(Disagreement::may_lack_writes);
         let v2 = (!self.dropped_v2_keys.is_empty())
@@ -187,14 +187,14 @@ impl fmt::Display for BaseOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Database => f.write_str("the database"),
-            Self::PreviousCommit => f.write_str("the database as it was one commit earlier"),
+            Self::PreviousCommit => f.write_str("the database at its previous commit"),
             Self::Received(path) => {
-                write!(f, "the database that the leader had sent, {}", path.display())
+                write!(f, "the database received from the leader, {}", path.display())
             }
-            Self::Empty => f.write_str("the log alone"),
+            Self::Empty => f.write_str("the WAL alone"),
             Self::Backup(name) => write!(f, "the backup {name}"),
             Self::OtherMember(path) => write!(f, "another member's database, {}", path.display()),
-            Self::Salvage => f.write_str("what the pages of the damaged database still hold"),
+            Self::Salvage => f.write_str("the readable pages of the damaged database"),
         }
     }
 }
@@ -227,15 +227,13 @@ impl fmt::Display for Disagreement {
 impl fmt::Display for LogLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.entries {
-            0 => f.write_str(
-                "the log has lost its end, and nothing tells how many entries stood there",
-            )?,
-            1 => f.write_str("at least the last entry of the log is missing")?,
-            entries => write!(f, "at least the last {entries} entries of the log are missing")?,
+            0 => f.write_str("the WAL is truncated, and the number of lost entries is unknown")?,
+            1 => f.write_str("at least the last WAL entry is missing")?,
+            entries => write!(f, "at least the last {entries} WAL entries are missing")?,
         }
         if let Some(seconds) = self.seconds {
-            write!(f, ", about {seconds} s of writes if the time of its file is right")?;
+            write!(f, ", about {seconds} s of writes judging by the file's modification time")?;
         }
-        f.write_str("; clients may have been told that they are done")
+        f.write_str("; these writes may have been acknowledged to clients")
     }
 }

@@ -40,10 +40,10 @@ pub struct LoggedChange {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum RevisionsAbsent {
     /// None of its members is known.
-    #[error("it is of another cluster")]
+    #[error("it belongs to another cluster")]
     OtherCluster,
     /// The older ones are compacted, and purged from the log.
-    #[error("it reaches back only to revision {0}")]
+    #[error("it only goes back to revision {0}")]
     Purged(Revision),
     /// No position in the log is certain to follow the given state.
     #[error("that revision was not found in the WAL, which covers only the latest writes")]

@@ -25,16 +25,16 @@ use crate::interest::Interest;
 #[expect(missing_docs, reason = "the message of each variant says what its field is")]
 pub enum Mismatch {
     /// A record is missing.
-    #[error("it lacks revision {revision}, which its write-ahead log says was written to it")]
+    #[error("revision {revision} is in its WAL but missing from the database")]
     Lacks { revision: i64 },
     /// A record is another, or should not be there yet.
-    #[error("its revision {revision} is not what its write-ahead log says was written to it")]
+    #[error("its revision {revision} differs from the write recorded in its WAL")]
     Altered { revision: i64 },
     /// Records have come back that a compaction had deleted.
-    #[error("it has keys that its write-ahead log says were deleted")]
+    #[error("it has keys that its WAL records as deleted")]
     DeletedKeys,
     /// The bucket `lease` is that of another moment.
-    #[error("it has other leases than its write-ahead log says")]
+    #[error("its leases differ from those in its WAL")]
     Leases,
 }
 

@@ -13,29 +13,29 @@ pub enum ApplyError {
     Read(#[from] ReadError),
     /// Releases of etcd differ in what they check.
     #[error(
-        "with authentication on, releases of etcd differ in whether the user of raft entry {index} was permitted to do it"
+        "with authentication enabled, etcd versions differ on whether the user was permitted to make the request in raft entry {index}"
     )]
     DoubtfulPermission { index: u64 },
     /// What etcd has stored for a user or a role does not follow from the log.
     #[error(
-        "raft entry {index} changes authentication by a password of etcd 3.4, whose hash is not in the log, or by an empty range"
+        "raft entry {index} changes authentication using an etcd 3.4 password, whose hash is not in the WAL, or an empty range"
     )]
     AuthEntry { index: u64 },
     /// An entry is of a kind, or has a field, that this version does not know.
-    #[error("raft entry {index} holds a request that is not known here")]
+    #[error("raft entry {index} contains an unknown request type")]
     UnknownEntry { index: u64 },
     /// The log does not reach back to the database.
     #[error(
-        "the database holds raft entries up to {consistent_index}, but the WAL begins with {first}"
+        "the database has raft entries up to {consistent_index}, but the WAL starts at {first}"
     )]
     MissingEntries { consistent_index: u64, first: u64 },
     /// The log is of a member that the database does not know.
-    #[error("the WAL is that of member {member}, which the database does not know")]
+    #[error("the WAL belongs to member {member}, which is not in the database's member list")]
     ForeignLog { member: MemberId },
     /// The log has another entry where the database ends: it is another cluster's.
     #[error(
-        "the database holds raft entries up to {index}, the last of term {database}, but in the WAL \
-         that entry is of term {log}"
+        "the database ends at raft entry {index} of term {database}, but in the WAL that entry \
+         has term {log}"
     )]
     OtherTerm {
         index: u64,
@@ -45,25 +45,23 @@ pub enum ApplyError {
         log: u64,
     },
     /// The log ends before the database does: it is not this database's log.
-    #[error(
-        "the database holds raft entries up to {consistent_index}, but the WAL ends with {last}"
-    )]
+    #[error("the database has raft entries up to {consistent_index}, but the WAL ends at {last}")]
     LogBehindDatabase { consistent_index: u64, last: u64 },
     /// Versions of etcd disagree on what is refused while two kinds of alarm are raised.
     #[error(
-        "at raft entry {index} a NOSPACE and a CORRUPT alarm meet: etcds differ in the outcome"
+        "NOSPACE and CORRUPT alarms overlap at raft entry {index}: etcd versions differ on the outcome"
     )]
     TwoAlarms { index: u64 },
     /// Releases of etcd differ in whether they carry out nested puts while there is no space.
     #[error(
-        "raft entry {index} is a transaction with a nested put while the alarm NOSPACE is raised: \
-         releases of etcd differ in whether it took effect"
+        "raft entry {index} is a transaction with a nested put during a NOSPACE alarm: etcd \
+         versions differ on whether it took effect"
     )]
     NestedPutWithoutSpace { index: u64 },
     /// A known fault of etcd: the member the client spoke to refused it, others applied it.
     #[error(
-        "raft entry {index} is a transaction that reads a revision that is not to be had, and \
-         writes: members may differ in whether it took effect (etcd issue 18667)"
+        "raft entry {index} is a transaction that writes and also reads an unavailable revision: \
+         members may differ on whether it took effect (etcd issue 18667)"
     )]
     TxnReadsUnavailable { index: u64 },
     /// etcd itself would stop at this entry: log and database do not belong together.
@@ -79,7 +77,7 @@ pub enum Impossible {
     #[error("a key keeps lease {0}, which does not exist")]
     LeaseGone(i64),
     /// A put refers to the key's former value, which an operation before it has deleted.
-    #[error("a put keeps what the same transaction has deleted before")]
+    #[error("a put reuses the value or lease of a key that the same transaction deleted")]
     KeyGone,
     /// The revision would pass the greatest number there is.
     #[error("the revision would overflow")]
@@ -93,26 +91,26 @@ impl ApplyError {
             Self::Read(_) => {
                 advise!(
                     "use another member's data directory",
-                    "take the database as it is" => DatabaseOnly,
+                    "use the database as it is" => DatabaseOnly,
                 )
             }
             Self::DoubtfulPermission { .. } | Self::AuthEntry { .. } => {
                 advise!(
                     "start this member and save a snapshot from it",
-                    "take the database without the newest writes" => DatabaseOnly,
+                    "use only the database, without the latest writes" => DatabaseOnly,
                 )
             }
             Self::UnknownEntry { .. } => {
                 advise!(
                     "use a newer version of Lifeboat",
-                    "take the database without the newest writes" => DatabaseOnly,
+                    "use only the database, without the latest writes" => DatabaseOnly,
                 )
             }
             Self::MissingEntries { .. } => {
                 advise!(
-                    "bring the missing WAL segments",
-                "name a backup that the log continues" => BaseBackup,
-                    "take the database without the newest writes" => DatabaseOnly,
+                    "restore the missing WAL segments",
+                "specify a backup that the WAL continues from" => BaseBackup,
+                    "use only the database, without the latest writes" => DatabaseOnly,
                 )
             }
             Self::ForeignLog { .. }
@@ -120,8 +118,8 @@ impl ApplyError {
             | Self::LogBehindDatabase { .. }
             | Self::Impossible { .. } => {
                 advise!(
-                    "check that database and WAL are of one member",
-                    "take the database alone" => DatabaseOnly,
+                    "check that the database and the WAL belong to the same member",
+                    "use only the database" => DatabaseOnly,
                 )
             }
             Self::TwoAlarms { .. }
@@ -129,7 +127,7 @@ impl ApplyError {
             | Self::TxnReadsUnavailable { .. } => {
                 advise!(
                     "start this member and save a snapshot from it",
-                    "take the database without the newest writes" => DatabaseOnly,
+                    "use only the database, without the latest writes" => DatabaseOnly,
                 )
             }
         }

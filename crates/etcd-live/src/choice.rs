@@ -113,10 +113,10 @@ pub enum Reason {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OnlyEndpoint => f.write_str("the only endpoint given"),
-            Self::Follower => f.write_str("a follower in good health"),
+            Self::OnlyEndpoint => f.write_str("the only endpoint specified"),
+            Self::Follower => f.write_str("a healthy follower"),
             Self::Leader => f.write_str("the leader; no follower is better"),
-            Self::LastResort(flaw) => write!(f, "for want of a better one: it {flaw}"),
+            Self::LastResort(flaw) => write!(f, "no better member is available; it {flaw}"),
         }
     }
 }
@@ -130,7 +130,7 @@ impl fmt::Display for Flaw {
                 write!(f, "reports: {}", errors.join(", "))
             }
             Self::NoLeader => f.write_str("has no leader"),
-            Self::Corrupt => f.write_str("is named in a CORRUPT alarm"),
+            Self::Corrupt => f.write_str("has a CORRUPT alarm"),
             Self::Learner => f.write_str("is a learner"),
         }
     }
@@ -405,8 +405,8 @@ mod tests {
         check(
             vec![member(1), member(3), member(2)],
             &[
-                "m2:2379: a follower in good health",
-                "m3:2379: a follower in good health",
+                "m2:2379: a healthy follower",
+                "m3:2379: a healthy follower",
                 "m1:2379: the leader; no follower is better",
             ],
             &[],
@@ -420,9 +420,9 @@ mod tests {
         check(
             vec![far, jitter, member(4)],
             &[
-                "m3:2379: a follower in good health",
-                "m4:2379: a follower in good health",
-                "m2:2379: a follower in good health",
+                "m3:2379: a healthy follower",
+                "m4:2379: a healthy follower",
+                "m2:2379: a healthy follower",
             ],
             &[],
         );
@@ -431,12 +431,12 @@ mod tests {
     #[test]
     fn a_learner_is_taken_only_if_nothing_else_is_left() {
         let learner = || with(2, |answer| answer.status.is_learner = true);
-        let last = "m2:2379: for want of a better one: it is a learner";
+        let last = "m2:2379: no better member is available; it is a learner";
         check(vec![learner()], &[last], &[]);
         let corrupt = with(3, |answer| answer.corrupt = true);
         check(
             vec![learner(), corrupt],
-            &["m3:2379: for want of a better one: it is named in a CORRUPT alarm", last],
+            &["m3:2379: no better member is available; it has a CORRUPT alarm", last],
             &["m2:2379 is a learner"],
         );
     }
@@ -448,9 +448,9 @@ mod tests {
         check(
             vec![member(1), lagging, close],
             &[
-                "m3:2379: a follower in good health",
+                "m3:2379: a healthy follower",
                 "m1:2379: the leader; no follower is better",
-                "m2:2379: for want of a better one: it is 1001 raft entries behind",
+                "m2:2379: no better member is available; it is 1001 raft entries behind",
             ],
             &["m2:2379 is 1001 raft entries behind"],
         );
@@ -465,8 +465,8 @@ mod tests {
         check(
             vec![learner, member(3)],
             &[
-                "m3:2379: a follower in good health",
-                "m2:2379: for want of a better one: it is a learner",
+                "m3:2379: a healthy follower",
+                "m2:2379: no better member is available; it is a learner",
             ],
             &["m2:2379 is a learner"],
         );
@@ -479,7 +479,7 @@ mod tests {
             answer.status.leader = None;
             answer.status.errors = vec!["etcdserver: no leader".to_owned()];
         });
-        check(vec![alone], &["m2:2379: for want of a better one: it has no leader"], &[]);
+        check(vec![alone], &["m2:2379: no better member is available; it has no leader"], &[]);
     }
 
     #[test]
@@ -494,9 +494,9 @@ mod tests {
         check(
             vec![corrupt, with(1, alarm), with(3, alarm)],
             &[
-                "m3:2379: for want of a better one: it reports: memberID:2 alarm:CORRUPT",
-                "m1:2379: for want of a better one: it reports: memberID:2 alarm:CORRUPT",
-                "m2:2379: for want of a better one: it is named in a CORRUPT alarm",
+                "m3:2379: no better member is available; it reports: memberID:2 alarm:CORRUPT",
+                "m1:2379: no better member is available; it reports: memberID:2 alarm:CORRUPT",
+                "m2:2379: no better member is available; it has a CORRUPT alarm",
             ],
             &[],
         );

@@ -47,7 +47,7 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum DialError {
     /// The host's name is unknown.
-    #[error("cannot look up the host {host:?}")]
+    #[error("cannot resolve the host {host:?}")]
     Name { host: String, source: io::Error },
     /// No connection: refused, no route, or the like.
     #[error("cannot connect to {to}")]
@@ -63,16 +63,16 @@ pub enum DialError {
     #[error(transparent)]
     Setup(#[from] TlsSetupError),
     /// The connection broke during the TLS handshake.
-    #[error("the connection broke during the TLS handshake")]
+    #[error("the connection was lost during the TLS handshake")]
     Handshake(#[source] io::Error),
     /// The host cannot stand in a certificate.
-    #[error("{host:?} is not a name or address that a certificate can hold")]
+    #[error("{host:?} is not a valid TLS server name or IP address")]
     ServerName { host: String },
     /// No answer in time.
-    #[error("no answer within {}", seconds(*.after))]
+    #[error("no response within {}", seconds(*.after))]
     TimedOut { after: Duration },
     /// HTTP/2 could not be set up.
-    #[error("cannot speak HTTP/2 with the server")]
+    #[error("cannot establish an HTTP/2 connection to the server")]
     Http2(#[source] tonic::transport::Error),
 }
 
@@ -80,19 +80,21 @@ impl DialError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         match self {
-            Self::Name { .. } | Self::ServerName { .. } => advise!("check the host's name"),
-            Self::Connect { .. } => advise!("check that etcd runs there, and the port"),
+            Self::Name { .. } | Self::ServerName { .. } => advise!("check the host name"),
+            Self::Connect { .. } => advise!("check that etcd is running on that host and port"),
             Self::Tls(fault) => fault.advice(),
             Self::Setup(error) => error.advice(),
             Self::Handshake(_) => {
-                advise!("write the endpoint as http://HOST:PORT if the server has no TLS")
+                advise!("use http://HOST:PORT if the server does not use TLS")
             }
             Self::TimedOut { .. } => advise!(
                 "check the address and the network",
-                "allow more time for the connection" => DialTimeout,
+                "increase the connection timeout" => DialTimeout,
             ),
             Self::Http2(_) => {
-                advise!("check that this is etcd's client port, and http or https in the endpoint")
+                advise!(
+                    "check that this is etcd's client port and that the scheme (http or https) is correct"
+                )
             }
         }
     }

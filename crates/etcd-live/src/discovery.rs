@@ -34,7 +34,7 @@ pub enum DiscoveryError {
     #[error("cannot look up the SRV records of {name}")]
     Lookup { name: String, source: io::Error },
     /// The name servers know no such records.
-    #[error("DNS has no SRV record for {}", names.join(" or "))]
+    #[error("no DNS SRV record found for {}", names.join(" or "))]
     NoRecords { names: Vec<String> },
 }
 

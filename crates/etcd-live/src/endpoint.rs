@@ -67,7 +67,7 @@ pub enum EndpointError {
     #[error("endpoint {given:?} is not HOST:PORT")]
     Authority { given: String },
     /// `user@host`: credentials do not belong in an endpoint.
-    #[error("an endpoint holds a user name or password")]
+    #[error("an endpoint contains a user name or password")]
     Credentials,
 }
 
@@ -76,12 +76,10 @@ impl EndpointError {
     pub fn advice(&self) -> Advice {
         match self {
             Self::Credentials => {
-                advise!("take the user out of the endpoint, and name it where it belongs" => User)
+                advise!("remove the credentials from the endpoint, and specify the user separately" => User)
             }
             Self::Empty | Self::Scheme { .. } | Self::Authority { .. } => {
-                advise!(
-                    "write it as HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH"
-                )
+                advise!("use HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH")
             }
         }
     }

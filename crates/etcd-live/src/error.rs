@@ -35,19 +35,19 @@ pub enum LiveError {
         source: Arc<DialError>,
     },
     /// A request got no answer in time.
-    #[error("{endpoint} did not answer {request} within {}", seconds(*.after))]
+    #[error("{endpoint} did not respond to {request} within {}", seconds(*.after))]
     TimedOut { endpoint: Endpoint, request: Request, after: Duration },
     /// The connection broke, or the other side is not an etcd.
-    #[error("the connection to {endpoint} broke during {request}")]
+    #[error("the connection to {endpoint} was lost during {request}")]
     Broken { endpoint: Endpoint, request: Request, source: Lost },
     /// The two sides do not agree on TLS; found only after the handshake.
-    #[error("{endpoint} refuses the TLS connection")]
+    #[error("{endpoint} rejected the TLS connection")]
     Tls { endpoint: Endpoint, source: TlsFault },
     /// The server answered: no.
-    #[error("{endpoint} refuses {request}: {refusal}")]
+    #[error("{endpoint} rejected {request}: {refusal}")]
     Refused { endpoint: Endpoint, request: Request, refusal: Refusal },
     /// A snapshot stream that cannot be trusted or did not finish.
-    #[error("the snapshot stream of {endpoint} is not usable")]
+    #[error("invalid snapshot stream from {endpoint}")]
     Stream { endpoint: Endpoint, source: StreamFault },
     /// The connection was lost in the middle of a snapshot.
     #[error("the snapshot stream was interrupted after {received} bytes of {total}")]
@@ -63,7 +63,7 @@ pub enum LiveError {
         second_cluster: ClusterId,
     },
     /// No endpoint was given.
-    #[error("no endpoint is given")]
+    #[error("no endpoint specified")]
     NoEndpoints,
     /// Endpoints were given, and none can serve.
     #[error("none of the endpoints can be used\n{}", .0)]
@@ -121,19 +121,19 @@ impl fmt::Display for Request {
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum Refusal {
     /// Authentication is on and no user was given.
-    #[error("authentication is on and no user is given")]
+    #[error("authentication is enabled and no user is specified")]
     UserWanted,
     /// User or password is wrong; the server does not say which.
     #[error("wrong user or password")]
     WrongPassword,
     /// There is no such user. Without one, a client certificate is taken for the user that its common name says.
-    #[error("there is no user of that name, or of the certificate's common name (CN)")]
+    #[error("no user matches that name or the certificate's common name (CN)")]
     UnknownUser,
     /// The user lacks a right. Snapshot and HashKV want the role `root`.
     #[error("permission denied")]
     PermissionDenied,
     /// The token ran out, or the server restarted and forgot it.
-    #[error("the login has expired")]
+    #[error("the auth token has expired")]
     TokenExpired,
     /// Authentication is off, so nobody can log in.
     #[error("authentication is not enabled")]
@@ -145,7 +145,7 @@ pub enum Refusal {
     #[error("the member has no leader")]
     NoLeader,
     /// The server gave up waiting for the cluster's agreement.
-    #[error("the cluster did not agree in time ({0})")]
+    #[error("the cluster did not reach consensus in time ({0})")]
     NoAgreement(String),
     /// The revision was compacted away.
     #[error("the revision has been compacted")]
@@ -201,7 +201,7 @@ impl PassedOverAll {
         let mendable = self.errors().find(|error| !error.is_unreachable());
         match mendable.or_else(|| self.errors().next()) {
             Some(error) => error.advice(),
-            None => advise!("give the endpoint of a voting member"),
+            None => advise!("specify the endpoint of a voting member"),
         }
     }
 
@@ -354,27 +354,27 @@ impl Explain for LiveError {
     fn advice(&self) -> Advice {
         match self {
             Self::Broken { request: Request::Watch, .. } => {
-                advise!("see whether the member has stopped, or the network to it has failed")
+                advise!("check that the member is running and reachable")
             }
             Self::Setup(error) => error.advice(),
             Self::Unreachable { source, .. } => source.advice(),
             Self::TimedOut { .. } => advise!(
                 "check the cluster's health",
-                "allow more time for an answer" => CommandTimeout,
+                "increase the request timeout" => CommandTimeout,
             ),
             Self::Broken { .. } => {
                 advise!(
-                    "check that this is etcd's client port, and http or https in the endpoint",
-                    "see whether the member has stopped"
+                    "check that this is etcd's client port and that the scheme (http or https) is correct",
+                    "check that the member is running"
                 )
             }
             Self::Tls { source, .. } => source.advice(),
             Self::Refused { request, refusal, .. } => refusal.advice(*request),
             Self::Stream { source, .. } => source.advice(),
-            Self::DifferentClusters { .. } => advise!("give the endpoints of one cluster"),
-            Self::NoEndpoints => advise!("give at least one endpoint" => Endpoints),
+            Self::DifferentClusters { .. } => advise!("specify endpoints of a single cluster"),
+            Self::NoEndpoints => advise!("specify at least one endpoint" => Endpoints),
             Self::Interrupted { .. } => {
-                advise!("see the member's log and the network, and try again")
+                advise!("check the member's log and the network, then retry")
             }
             Self::NoneUsable(all) => all.advice(),
         }
@@ -382,33 +382,31 @@ impl Explain for LiveError {
 }
 
 const BY_USER_OR_CERTIFICATE: Advice = advise!(
-    "use a user with the role root" => User,
+    "use a user with the root role" => User,
     "use a client certificate whose common name (CN) is that user" => ClientCertificate,
 );
 
 impl Refusal {
     fn advice(&self, request: Request) -> Advice {
         match self {
-            Self::UserWanted => advise!("give a user" => User),
+            Self::UserWanted => advise!("specify a user" => User),
             Self::WrongPassword => advise!("check the user and the password" => User),
             Self::UnknownUser => BY_USER_OR_CERTIFICATE,
             Self::PermissionDenied => match request {
                 Request::Snapshot | Request::HashKv => BY_USER_OR_CERTIFICATE,
-                _ => advise!("use a user with the needed role, such as root"),
+                _ => advise!("use a user with the required role, such as root"),
             },
             Self::TokenExpired => advise!("try again"),
-            Self::AuthNotEnabled => advise!("leave out the user" => User),
-            Self::Learner => advise!("give the endpoint of a voting member"),
+            Self::AuthNotEnabled => advise!("omit the user" => User),
+            Self::Learner => advise!("specify the endpoint of a voting member"),
             Self::NoLeader | Self::NoAgreement(_) => {
-                advise!(
-                    "check that a majority of the members is running and that they reach each other"
-                )
+                advise!("check that a majority of the members are running and can reach each other")
             }
-            Self::Compacted => advise!("ask for a newer revision"),
+            Self::Compacted => advise!("request a newer revision"),
             Self::FutureRevision => {
-                advise!("ask for an older revision, or wait until the member has caught up")
+                advise!("request an older revision, or wait until the member has caught up")
             }
-            Self::Other { .. } => advise!("see the log of the member"),
+            Self::Other { .. } => advise!("check the member's log"),
         }
     }
 }
@@ -469,8 +467,8 @@ mod tests {
         assert_eq!(
             LiveError::NoneUsable(all).to_string(),
             "none of the endpoints can be used\n  \
-             cannot reach b:2: no answer within 2 s\n  \
-             a:1 refuses Status: wrong user or password\n  \
+             cannot reach b:2: no response within 2 s\n  \
+             a:1 rejected Status: wrong user or password\n  \
              c:3 is a learner"
         );
     }

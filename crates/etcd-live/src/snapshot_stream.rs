@@ -42,13 +42,15 @@ pub enum StreamFault {
     #[error("it ended before its first message")]
     Empty,
     /// Nothing arrived for too long.
-    #[error("nothing arrived for {}, after {received} bytes", seconds(*.after))]
+    #[error("no data received for {}, after {received} bytes", seconds(*.after))]
     Stalled { received: u64, after: Duration },
     /// The server sends, but nothing of the database: it failed to read its own file.
-    #[error("the server sends empty blobs with {remaining} bytes to go")]
+    #[error("the server sent empty blobs with {remaining} bytes remaining")]
     NotFalling { remaining: u64 },
     /// `remaining_bytes` does not fall by what was sent.
-    #[error("a blob of {blob} bytes after {before} remaining leaves {after} remaining")]
+    #[error(
+        "inconsistent sizes: {before} bytes remained before a blob of {blob} bytes, and {after} after it"
+    )]
     WrongCount {
         /// Remaining before the message.
         before: u64,
@@ -60,7 +62,7 @@ pub enum StreamFault {
     #[error("the digest has {len} bytes")]
     WrongDigest { len: usize },
     /// Something follows the digest.
-    #[error("something follows the digest")]
+    #[error("unexpected data after the digest")]
     AfterDigest,
 }
 
@@ -69,18 +71,18 @@ impl StreamFault {
     pub fn advice(&self) -> Advice {
         match self {
             Self::Cut { .. } | Self::Empty => {
-                advise!("see the member's log, and try again or another member")
+                advise!("check the member's log, then retry or use another member")
             }
             Self::Stalled { .. } => {
                 advise!("check the network and the member's disk, and try another member")
             }
             Self::NotFalling { .. } | Self::WrongCount { .. } => {
                 advise!(
-                    "see the member's log and check its disk; take the snapshot from another member"
+                    "check the member's log and disk, and take the snapshot from another member"
                 )
             }
             Self::WrongDigest { .. } | Self::AfterDigest => {
-                advise!("check that the endpoint is an etcd")
+                advise!("check that the endpoint is an etcd server")
             }
         }
     }

@@ -27,7 +27,7 @@ use config::{is_authority_as_server, is_version_1};
 #[non_exhaustive]
 pub enum TlsFault {
     /// No trusted authority signed the server's certificate.
-    #[error("the server's certificate is signed by an authority that is not trusted")]
+    #[error("the server's certificate is signed by an untrusted CA")]
     UnknownAuthority,
     /// The server's certificate has run out.
     #[error("the server's certificate has expired")]
@@ -36,22 +36,22 @@ pub enum TlsFault {
     #[error("the server's certificate is not valid yet")]
     NotYetValid,
     /// The certificate is for another name or address.
-    #[error("the server's certificate is not for this host, but for {}", names(.0))]
+    #[error("the server's certificate is not valid for this host; it is valid for {}", names(.0))]
     WrongHost(Vec<String>),
     /// The server's certificate is signed by SHA-1, for example.
-    #[error("the server's certificate is signed by an outdated or unknown algorithm")]
+    #[error("the server's certificate is signed with an outdated or unknown algorithm")]
     SignatureAlgorithm,
     /// The server wants a client certificate and got none.
-    #[error("the server asks for a client certificate")]
+    #[error("the server requires a client certificate")]
     ClientCertificateWanted,
     /// The server did not accept the client certificate that it got.
-    #[error("the server does not accept the client certificate ({0:?})")]
+    #[error("the server rejected the client certificate ({0:?})")]
     ClientCertificateRefused(AlertDescription),
     /// No protocol version, cipher or kind of key that both sides can.
-    #[error("the two sides have no TLS version, cipher or kind of key in common")]
+    #[error("the client and the server have no TLS version, cipher or key type in common")]
     NothingInCommon,
     /// The other side does not speak TLS.
-    #[error("the server does not speak TLS here")]
+    #[error("the server does not use TLS on this port")]
     NotTls,
     /// Anything else, in the words of the TLS library.
     #[error("the TLS handshake failed: {0}")]
@@ -63,7 +63,7 @@ impl TlsFault {
     pub fn advice(&self) -> Advice {
         match self {
             Self::UnknownAuthority => {
-                advise!("give the authority that signed the server's certificate" => Authority)
+                advise!("specify the CA that signed the server's certificate" => Authority)
             }
             Self::Expired => {
                 advise!("renew the server's certificate, and check the clocks of both machines")
@@ -72,24 +72,22 @@ impl TlsFault {
             Self::WrongHost(_) => {
                 advise!("use a name or address that the server's certificate lists")
             }
-            Self::SignatureAlgorithm => advise!("have the certificate signed again, with SHA-256"),
+            Self::SignatureAlgorithm => advise!("reissue the certificate with a SHA-256 signature"),
             Self::ClientCertificateWanted => {
-                advise!("give a client certificate" => ClientCertificate)
+                advise!("specify a client certificate" => ClientCertificate)
             }
             Self::ClientCertificateRefused(_) => {
                 advise!(
-                    "give a client certificate of the authority that the server trusts, one that has not expired" => ClientCertificate,
+                    "specify an unexpired client certificate signed by a CA that the server trusts" => ClientCertificate,
                 )
             }
             Self::NothingInCommon => {
-                advise!(
-                    "give the server a certificate with an RSA, P-256, P-384, P-521 or Ed25519 key"
-                )
+                advise!("use a server certificate with an RSA, P-256, P-384, P-521 or Ed25519 key")
             }
             Self::NotTls => {
-                advise!("write the endpoint as http://HOST:PORT if the server has no TLS")
+                advise!("use http://HOST:PORT if the server does not use TLS")
             }
-            Self::Other(_) => advise!("check the certificates of both sides"),
+            Self::Other(_) => advise!("check the client and server certificates"),
         }
     }
 
@@ -140,7 +138,7 @@ impl TlsFault {
 
 /// The names in a certificate, for a sentence.
 fn names(names: &[String]) -> String {
-    if names.is_empty() { "no name at all".to_owned() } else { names.join(", ") }
+    if names.is_empty() { "no host names".to_owned() } else { names.join(", ") }
 }
 
 /// `DnsName("m1")` and `IpAddress(10.0.0.1)`, as rustls has them, without their kind.

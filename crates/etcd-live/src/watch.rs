@@ -49,7 +49,7 @@ impl WatchStream {
     pub async fn next(&mut self) -> Result<WatchBatch, LiveError> {
         let batch = self.messages.message().await.and_then(|message| {
             self.assembler
-                .add(message.ok_or_else(|| Status::unavailable("the server has ended the watch"))?)
+                .add(message.ok_or_else(|| Status::unavailable("the server closed the watch"))?)
         });
         batch.map_err(|status| self.peer.failed(Request::Watch, status))
     }

@@ -52,7 +52,7 @@ pub fn founding_member<S: AsRef<str>>(
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum ClusterError {
     /// Nobody could lead it.
-    #[error("the new cluster has no member that votes")]
+    #[error("the new cluster has no voting member")]
     NoVoter,
     /// Raft takes 0 for "nobody".
     #[error("the id of member {name:?} would be 0")]
@@ -66,9 +66,9 @@ impl ClusterError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         match self {
-            Self::NoVoter => advise!("name at least one member that is not a learner"),
+            Self::NoVoter => advise!("specify at least one member that is not a learner"),
             Self::ZeroId { .. } => advise!("choose another cluster token"),
-            Self::SameId { .. } => advise!("give each member peer URLs of its own"),
+            Self::SameId { .. } => advise!("use unique peer URLs for each member"),
         }
     }
 }

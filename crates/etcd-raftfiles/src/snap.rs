@@ -49,13 +49,13 @@ impl fmt::Display for SnapName {
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum SnapError {
     /// Not the envelope, or one without content. etcd refuses an empty file and a CRC of zero too.
-    #[error("the raft snapshot is empty or not one")]
+    #[error("the raft snapshot is empty or invalid")]
     NotASnapshot,
     /// The content is damaged.
-    #[error("the raft snapshot says CRC {stored:08x}, but its content has {computed:08x}")]
+    #[error("CRC mismatch in the raft snapshot: stored {stored:08x}, computed {computed:08x}")]
     Crc { stored: u32, computed: u32 },
     /// The CRC is right, but the content is no `raftpb.Snapshot`.
-    #[error("the content of the raft snapshot does not decode")]
+    #[error("cannot decode the raft snapshot")]
     Content,
 }
 

@@ -16,7 +16,7 @@ pub enum SchemaError {
         key: String,
     },
     /// A value does not parse as the message that belongs there.
-    #[error("{what} does not parse: {why}")]
+    #[error("cannot parse {what}: {why}")]
     Message {
         /// Which value, such as `mvccpb.KeyValue`.
         what: &'static str,

@@ -58,10 +58,10 @@ pub enum RecordDefect {
     #[error("it has no key")]
     NoKey,
     /// A tombstone holds the key and nothing else.
-    #[error("it is a tombstone, but holds more than the key")]
+    #[error("it is a tombstone, but contains more than the key")]
     TombstoneWithValue,
     /// Above the compact revision each revision has its records, numbered from 0.
-    #[error("it comes next after {previous}: what was between them is missing")]
+    #[error("it directly follows {previous}: the records between them are missing")]
     Gap {
         /// The record before it, or the revision that the store began at.
         previous: RecordRevision,

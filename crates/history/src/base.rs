@@ -63,7 +63,7 @@ impl HistoryAccess {
             self.fetch_for(ReplayPurpose::Base, base, Some(&plan), &Watcher::none()).await?;
         if point.has_old_auth {
             let what =
-                "the users and roles as they are now; only a backup from etcd has them".to_owned();
+                "the current users and roles; only a backup taken from etcd has them".to_owned();
             return Err(HistoryError::NoSuchPoint { cluster: self.cluster.clone(), what });
         }
         let etcd = point

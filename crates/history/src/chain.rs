@@ -193,7 +193,7 @@ impl ChainAccess {
                 *result = search;
                 let unsearched = RevisionRange { after, last }.subtract(&runs);
                 warnings.extend(unsearched.iter().map(|gap| {
-                    format!("no delta has {gap}, where the key may have changed again")
+                    format!("no delta covers {gap}, where the key may have changed again")
                 }));
                 return Ok(Some(after));
             }
@@ -281,7 +281,7 @@ impl ChainReplay {
             })?;
         drop(base);
         if database.guessed_leases > 0 {
-            warnings.push(format!("deltas have no TTLs, so {} of the leases get {GUESSED_TTL_SECONDS} s; their keys go unless a client keeps them alive", database.guessed_leases));
+            warnings.push(format!("deltas contain no TTLs, so {} of the leases get {GUESSED_TTL_SECONDS} s; their keys expire unless a client renews the lease", database.guessed_leases));
         }
         let name = format!("revision {last} of the chain of {}", full.name);
         let ((), snapshot) = database.into_snapshot(

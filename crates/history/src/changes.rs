@@ -22,15 +22,15 @@ impl HistoryAccess {
         let mut stored = catalog.timelines.iter().filter(|timeline| !timeline.segments.is_empty());
         let timeline = match number {
             None => stored.next_back().ok_or(HistoryError::NoHistory { cluster })?,
-            Some(number) => stored.rfind(|timeline| timeline.start.id.number == number).ok_or(
-                HistoryError::NoSuchPoint { cluster, what: format!("a timeline {number}") },
-            )?,
+            Some(number) => stored
+                .rfind(|timeline| timeline.start.id.number == number)
+                .ok_or(HistoryError::NoSuchPoint { cluster, what: format!("timeline {number}") })?,
         };
         let mut page = self.read_page(timeline, query).await?;
         if let Some(earlier) = stored.next_back().filter(|_| !page.has_more) {
             let (this, earlier) = (timeline.start.id.number, earlier.start.id.number);
             page.warnings.push(format!(
-                "this is all of timeline {this}; timeline {earlier} has earlier changes"
+                "reached the start of timeline {this}; timeline {earlier} has earlier changes"
             ));
         }
         Ok(page)
@@ -51,7 +51,7 @@ impl HistoryAccess {
             }
             if step.last < unread {
                 page.warnings.push(format!(
-                    "history lacks {}",
+                    "history is missing {}",
                     RevisionRange { after: step.last, last: unread }
                 ));
             }

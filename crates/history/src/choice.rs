@@ -94,7 +94,7 @@ impl ReplayPlan {
     /// Says what is replayed on the backup.
     pub fn describe_way(&self, base: &repository::Manifest) -> String {
         let revisions = RevisionRange { after: base.etcd.revision, last: self.revision };
-        let proof = if self.is_proved { "proved" } else { "not all proved yet" };
+        let proof = if self.is_proved { "verified" } else { "not fully verified yet" };
         match revisions.is_empty() {
             true => "nothing to replay: the backup has this revision".to_owned(),
             false => format!(
@@ -297,7 +297,7 @@ impl HistoryAccess {
                 stretch.timeline.start.id == mark.timeline
                     && stretch.revisions.reaches(mark.revision)
             });
-            let what = format!("revision {}, where the mark {name} is", mark.revision);
+            let what = format!("revision {}, at the mark {name}", mark.revision);
             let stretch = found.ok_or(HistoryError::NoSuchPoint { cluster, what })?;
             return self
                 .plan_replay((&keep_bases_until(stretch, mark.created), mark.revision))
@@ -319,7 +319,7 @@ impl HistoryAccess {
         }
         Err(HistoryError::NoSuchPoint {
             cluster,
-            what: format!("the point {point}: no key of exactly that name has such a change"),
+            what: format!("the point {point}: no matching change was found for that exact key"),
         })
     }
 
@@ -362,7 +362,7 @@ impl HistoryAccess {
                 let missing = RevisionRange { after: known, last: possible };
                 return Err(HistoryError::Unreadable {
                     missing,
-                    why: "the segment with the next one is damaged".to_owned(),
+                    why: "the segment with the next revision is damaged".to_owned(),
                 });
             }
         }

@@ -39,14 +39,14 @@ pub(crate) fn describe_gaps(timeline: &TimelineStatus, revisions: RevisionRange)
         let gap = match timeline.holes.iter().find(|hole| hole.after == end) {
             Some(hole) if hole.is_damage => hole.to_string(),
             Some(hole) => {
-                format!("{hole}, which `lifeboat history fill` can read from a member's log")
+                format!("{hole}, which `lifeboat history fill` can recover from a member's WAL")
             }
             None => format!(
                 "history is pruned between {end} and {}",
                 timeline.stretches.get(at + 1)?.from
             ),
         };
-        Some(format!("{gap}; the point that you mean may lie there"))
+        Some(format!("{gap}; the requested point may be in that range"))
     };
     (0..timeline.stretches.len()).filter_map(describe).collect()
 }
@@ -70,7 +70,7 @@ impl HistoryAccess {
         let (blocks, _) = self.repository.read_segment(&self.cluster, segment.name).await.ok()?;
         let block = blocks.iter().find(|block| block.index.revisions().contains(last))?;
         block.has_other_keys(base).then(|| {
-            format!("history is encrypted to other recipients than backup {}, so it may take an identity for each; `lifeboat rekey --all` makes them the same", base.id)
+            format!("history and backup {} are encrypted to different recipients, so you may need an identity for each; `lifeboat rekey --all` re-encrypts both to the same recipients", base.id)
         })
     }
 }

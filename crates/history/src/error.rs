@@ -8,23 +8,23 @@ use units::Revision;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the message of each variant says what it and its fields are")]
 pub enum HistoryError {
-    #[error("{cluster} has no history that can be restored")]
+    #[error("{cluster} has no restorable history")]
     NoHistory { cluster: ClusterName },
     #[error("the history of {cluster} does not have {what}")]
     NoSuchPoint { cluster: ClusterName, what: String },
-    #[error("this moment of {cluster} cannot be restored after {} s: no capture has stored it, or it has no base yet", waited.as_secs())]
+    #[error("the current state of {cluster} is still not restorable after {} s: no capture has stored it, or history has no base backup yet", waited.as_secs())]
     NotCaptured { cluster: ClusterName, waited: std::time::Duration },
     #[error("history cannot be read beyond revision {}: {why}", missing.after)]
     Unreadable { missing: RevisionRange, why: String },
     #[error("{first} and {second} differ in revision {revision}")]
     Conflict { revision: Revision, first: String, second: String },
     #[error(
-        "replayed from {base}, revision {revision} has HashKV {found}, but etcd had answered {answered}"
+        "after replay from {base}, revision {revision} has HashKV {found}, but etcd reported {answered}"
     )]
     WrongHash { base: BackupId, revision: Revision, found: u32, answered: u32 },
-    #[error("backup {0} does not have the revision and the hash that its manifest says")]
+    #[error("backup {0} does not match the revision and hash in its manifest")]
     WrongBase(BackupId),
-    #[error("the log in {} does not continue the history after revision {after}: {why}", path.display())]
+    #[error("the WAL in {} does not continue the history after revision {after}: {why}", path.display())]
     UnfitLog { path: PathBuf, after: Revision, why: String },
     #[error("the capture stopped without storing {revisions}: {why}")]
     Unstored { revisions: RevisionRange, kind: FailureKind, why: String },
@@ -32,7 +32,7 @@ pub enum HistoryError {
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
     Build(#[from] bolt::BuildError),
-    #[error("the records cannot be read")]
+    #[error("cannot read the database records")]
     Records(#[from] etcd_schema::HashKvError),
     #[error(transparent)]
     Chain(#[from] crate::ChainError),
@@ -70,7 +70,7 @@ impl HistoryError {
         let ask = |error: &dyn Explain| (error.kind(), error.advice());
         let go_back_to = |point: String| {
             let advice = advise!(
-                "restore the point {}, which lies before it; `lifeboat verify` marks the damage, so that restores stop there"
+                "restore the earlier point {}; `lifeboat verify` marks the damage so that restores stop before it"
             );
             (FailureKind::Damaged, advice.about(point))
         };
@@ -78,23 +78,23 @@ impl HistoryError {
             Self::NoHistory { .. } => (
                 FailureKind::Failed,
                 advise!(
-                    "`lifeboat history capture` records it from now on; for the past, name a backup" => ListBackups,
-                    "read the log of a member" => FromDataDir,
+                    "run `lifeboat history capture` to record history from now on; for an earlier point, choose a backup" => ListBackups,
+                    "read a member's WAL" => FromDataDir,
                 ),
             ),
             Self::NoSuchPoint { .. } => {
-                (FailureKind::Failed, advise!("see `lifeboat history status` for what it has"))
+                (FailureKind::Failed, advise!("run `lifeboat history status` to see the restorable range"))
             }
             Self::NotCaptured { .. } => (
                 FailureKind::Failed,
-                advise!("see `lifeboat history status` and the log of the capture, and compare its clock with this machine's", "wait longer" => Wait),
+                advise!("check `lifeboat history status` and the capture's log, and compare the capture's clock with this machine's", "wait longer" => Wait),
             ),
             Self::Unreadable { missing, .. } => go_back_to(format!("revision:{}", missing.after)),
             Self::Conflict { revision, .. } => go_back_to(format!("revision:{}", revision.0 - 1)),
             Self::WrongHash { base, .. } => go_back_to(base.to_string()),
             Self::WrongBase(id) => (
                 FailureKind::Damaged,
-                advise!("`lifeboat verify {}` marks it, so that an earlier base is taken")
+                advise!("run `lifeboat verify {}` to mark the backup as damaged, so that an earlier base is used")
                     .about(id.to_string()),
             ),
             Self::UnfitLog { .. } => (
@@ -109,7 +109,7 @@ impl HistoryError {
             ),
             Self::Spool { .. } | Self::Build(_) => (
                 FailureKind::Spool,
-                advise!("free space there and check its rights", "use another folder" => SpoolDir),
+                advise!("free up disk space and check the directory's permissions", "use another directory" => SpoolDir),
             ),
             Self::Records(_) => (FailureKind::Damaged, advise!("restore an earlier point")),
             Self::Chain(error) => ask(error),

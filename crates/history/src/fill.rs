@@ -54,7 +54,7 @@ impl HistoryAccess {
             .max_by_key(|index| index.until);
         let previous = previous.ok_or_else(|| HistoryError::Unreadable {
             missing: gap,
-            why: "the segment that ends there is damaged".to_owned(),
+            why: "the segment that ends at that revision is damaged".to_owned(),
         })?;
 
         let behind =
@@ -119,7 +119,9 @@ impl HistoryAccess {
             base.etcd.revision <= after && run.is_some_and(|run| run.reaches(base.etcd.revision))
         };
         let Some(base) = bases.iter().rfind(leads_to_gap) else {
-            return Err(gap.explain("no backup leads to that revision; fill the earlier gap first"));
+            return Err(
+                gap.explain("no base backup reaches that revision; fill the earlier gap first")
+            );
         };
         let state = self.replay_for_fill(base, timeline.start.id, after).await?;
         let mut later =
@@ -242,7 +244,10 @@ impl GapFiller {
         } else if logged.revision != self.gap.revisions.after
             || ![0, changes.fingerprint()].contains(&self.gap.previous.fingerprint)
         {
-            return Err(format!("its revision {} is of another past", logged.revision));
+            return Err(format!(
+                "its revision {} differs from the recorded history",
+                logged.revision
+            ));
         }
         Ok(())
     }

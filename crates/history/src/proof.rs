@@ -267,9 +267,9 @@ impl HistoryAccess {
                 && let Err(error) =
                     self.repository.note_verdict(&self.cluster, timeline, verdict, revisions).await
             {
-                report
-                    .warnings
-                    .push(format!("what was found could not be noted in the repository: {error}"));
+                report.warnings.push(format!(
+                    "cannot save the verification results in the repository: {error}"
+                ));
             }
             report.results.push((timeline.start.id, revisions, outcome));
         }

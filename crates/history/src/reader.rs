@@ -191,10 +191,9 @@ fn decode_segments(
                 .map(|content| BlockContent::parse(content, &block.index))
             {
                 Ok(Some(content)) => Decoded::Block(name, block.index, content),
-                Ok(None) => Decoded::Damage(
-                    name,
-                    format!("{object}: a block does not hold what its index says"),
-                ),
+                Ok(None) => {
+                    Decoded::Damage(name, format!("{object}: a block does not match its index"))
+                }
                 Err(error) if error.is_damage() => {
                     Decoded::Damage(name, etcd_live::one_line(&error))
                 }
@@ -288,7 +287,8 @@ impl ChangeReader {
         if !missing.is_empty() {
             let cause =
                 damage.into_iter().find(|(revisions, _)| revisions.reaches(missing.first()));
-            let why = cause.map_or_else(|| format!("no segment has {missing}"), |(_, why)| why);
+            let why =
+                cause.map_or_else(|| format!("no segment contains {missing}"), |(_, why)| why);
             return Err(unopened.unwrap_or(HistoryError::Unreadable { missing, why }));
         }
         Ok(ReadSummary { damage: damage.into_iter().map(|(_, why)| why).collect(), ..summary })

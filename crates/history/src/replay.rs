@@ -197,12 +197,12 @@ fn finish_point(
     }
     if has_old_auth {
         warnings.push(format!(
-            "users and roles are those of backup {}, though they had changed by {:.0}",
+            "users and roles come from backup {}, but they had changed by {:.0}",
             base.id, summary.auth_changed
         ));
     }
     if guessed_leases > 0 {
-        warnings.push(format!("the TTL of {guessed_leases} of the leases is not known, as they had ended before they were recorded; they get {GUESSED_TTL_SECONDS} s"));
+        warnings.push(format!("the TTL of {guessed_leases} of the leases is unknown, because they ended before it was recorded; using {GUESSED_TTL_SECONDS} s"));
     }
     Ok(FetchedPoint {
         rule: snapshot.stored_digest().map_or(DigestRule::Skip, |_| DigestRule::Required),

@@ -521,11 +521,11 @@ async fn a_gap_after_the_change_of_a_key_and_other_recipients_are_warned_of() {
     archive.store(360, 400).await;
     archive.store(500, 600).await;
     assert_eq!(archive.list_warnings("before:false@400").await, "");
-    assert!(archive.list_warnings("before:false@401").await.contains("may lie there"));
+    assert!(archive.list_warnings("before:false@401").await.contains("may be in that range"));
     archive.target.encoding.recipients =
         age::x25519::Identity::generate().to_public().to_string().parse().unwrap();
     archive.store(400, 450).await;
-    assert!(archive.list_warnings("revision:401").await.contains("other recipients"));
+    assert!(archive.list_warnings("revision:401").await.contains("different recipients"));
 }
 
 #[tokio::test]

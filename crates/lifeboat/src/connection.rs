@@ -173,9 +173,9 @@ impl ConnectionArgs {
 /// A client certificate and its key are of use only together.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HalfIdentity {
-    #[error("a client certificate needs its key")]
+    #[error("a client certificate requires a key")]
     NoKey,
-    #[error("a key needs its certificate")]
+    #[error("a client key requires a certificate")]
     NoCertificate,
 }
 
@@ -193,7 +193,10 @@ struct FoundSetting {
 
 impl FoundSetting {
     fn refuse(&self, why: impl std::fmt::Display) -> Failure {
-        usage_failure(format!("{}: {why}", self.from), "see `lifeboat help` for how to write it")
+        usage_failure(
+            format!("{}: {why}", self.from),
+            "see `lifeboat help` for the expected format",
+        )
     }
 }
 
@@ -238,7 +241,7 @@ fn choose_word<T: ValueEnum>(
         (None, None) => Ok(None),
         (None, Some(setting)) => T::from_str(&setting.value, false)
             .map(Some)
-            .map_err(|_| setting.refuse(format_args!("there is no {kind} {:?}", setting.value))),
+            .map_err(|_| setting.refuse(format_args!("unknown {kind} {:?}", setting.value))),
     }
 }
 
@@ -361,8 +364,8 @@ impl<'a> ConnectionSettings<'a> {
             (Some(cert), Some(key)) => {
                 return Ok(Some(Identity { cert: cert.into(), key: key.into() }));
             }
-            (Some(_), None) => (HalfIdentity::NoKey, "give --key too"),
-            (None, Some(_)) => (HalfIdentity::NoCertificate, "give --cert too"),
+            (Some(_), None) => (HalfIdentity::NoKey, "also pass --key"),
+            (None, Some(_)) => (HalfIdentity::NoCertificate, "also pass --cert"),
         };
         Err(Failure { exit: Exit::Usage, error: error.into(), help: Some(help.to_owned()) })
     }
@@ -376,7 +379,7 @@ impl<'a> ConnectionSettings<'a> {
         given: Option<&String>,
     ) -> Result<Option<String>, Failure> {
         match self.find(flag, given).or_else(|| self.find(old, None)) {
-            Some(setting) if setting.value.is_empty() => Err(setting.refuse("it is empty")),
+            Some(setting) if setting.value.is_empty() => Err(setting.refuse("the value is empty")),
             setting => Ok(setting.map(|setting| setting.value)),
         }
     }
@@ -384,7 +387,7 @@ impl<'a> ConnectionSettings<'a> {
     fn switch(&self, flag: &str, given: Option<&String>, default: bool) -> Result<bool, Failure> {
         let Some(setting) = self.find(flag, given) else { return Ok(default) };
         parse_go_bool(&setting.value).ok_or_else(|| {
-            setting.refuse(format_args!("{:?} is neither true nor false", setting.value))
+            setting.refuse(format_args!("expected true or false, found {:?}", setting.value))
         })
     }
 
@@ -404,8 +407,8 @@ impl<'a> ConnectionSettings<'a> {
             (None, None) => {
                 let password = ask(&user).map_err(|error| Failure {
                     exit: Exit::Usage,
-                    error: format!("no password for the user {user:?}: {error}").into(),
-                    help: Some("put it into the variable LIFEBOAT_PASSWORD".to_owned()),
+                    error: format!("no password for user {user:?}: {error}").into(),
+                    help: Some("set the LIFEBOAT_PASSWORD environment variable".to_owned()),
                 })?;
                 (user, password)
             }
@@ -425,9 +428,9 @@ fn usage_failure(message: impl Into<String>, help: impl Into<String>) -> Failure
 /// Asks for the password on the terminal. A script has none, and gets an error instead of waiting for ever.
 fn ask_password(user: &str) -> io::Result<String> {
     if !io::stdin().is_terminal() {
-        return Err(io::Error::other("there is no terminal to ask for it"));
+        return Err(io::Error::other("no terminal is available for a prompt"));
     }
-    rpassword::prompt_password(format!("Password of {user}: "))
+    rpassword::prompt_password(format!("Password for {user}: "))
 }
 
 #[cfg(test)]
@@ -493,7 +496,7 @@ mod tests {
         assert_eq!(write_out(None, &["LIFEBOAT_WRITE_OUT=", both[0]]), Ok(Format::Table));
         assert_eq!(write_out(None, &["ETCDCTL_WRITE_OUT="]), Ok(Format::Simple));
         let error = write_out(None, &["LIFEBOAT_WRITE_OUT=xml"]).unwrap_err();
-        assert_eq!(error, "LIFEBOAT_WRITE_OUT: there is no format \"xml\"");
+        assert_eq!(error, "LIFEBOAT_WRITE_OUT: unknown format \"xml\"");
     }
 
     #[test]
@@ -521,8 +524,11 @@ mod tests {
 
     #[test]
     fn half_of_a_client_certificate_is_refused() {
-        assert_eq!(options(&["--cert=c"], &[]).unwrap_err(), "a client certificate needs its key");
-        assert_eq!(options(&[], &["ETCDCTL_KEY=k"]).unwrap_err(), "a key needs its certificate");
+        assert_eq!(options(&["--cert=c"], &[]).unwrap_err(), "a client certificate requires a key");
+        assert_eq!(
+            options(&[], &["ETCDCTL_KEY=k"]).unwrap_err(),
+            "a client key requires a certificate"
+        );
     }
 
     #[test]
@@ -532,7 +538,7 @@ mod tests {
         assert!(!options(&[], &["ETCDCTL_INSECURE_TRANSPORT=0"]).unwrap().insecure_transport);
         assert_eq!(
             options(&["--insecure-transport=no"], &[]).unwrap_err(),
-            "--insecure-transport: \"no\" is neither true nor false"
+            "--insecure-transport: expected true or false, found \"no\""
         );
     }
 
@@ -564,7 +570,7 @@ mod tests {
     #[test]
     fn a_missing_password_is_asked_for_and_a_script_is_told() {
         let error = options(&["--user=root"], &[]).unwrap_err();
-        assert_eq!(error, "no password for the user \"root\": no terminal");
+        assert_eq!(error, "no password for user \"root\": no terminal");
 
         let asked = |user: &str| Ok(format!("typed for {user}"));
         let found =

@@ -59,13 +59,8 @@ impl ManPagesArgs {
         fs::create_dir_all(&self.folder)
             .and_then(|()| write_pages(&commands, &self.folder))
             .map_err(|error| {
-                let message = format!("cannot write the pages to {}", self.folder.display());
-                Failure::caused(
-                    Exit::Failed,
-                    message,
-                    &error,
-                    "give a folder that you may write to",
-                )
+                let message = format!("cannot write the man pages to {}", self.folder.display());
+                Failure::caused(Exit::Failed, message, &error, "specify a writable directory")
             })
     }
 }

@@ -107,10 +107,8 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Failure::new(
             Exit::Failed,
-            format!(
-                "what was to be done is done, but the result cannot be written to stdout: {error}"
-            ),
-            "see to where stdout leads",
+            format!("the command succeeded, but its result cannot be written to stdout: {error}"),
+            "check the pipe or file that stdout is redirected to",
         )),
     }
 }

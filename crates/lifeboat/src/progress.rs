@@ -92,7 +92,7 @@ fn is_line_due(elapsed: Duration, before: u64, after: u64, total: u64) -> bool {
 fn bar_style(total: u64) -> ProgressStyle {
     let template = match total {
         0 => "{msg} {bytes}, {bytes_per_sec}",
-        _ => "{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec}, {eta} to go",
+        _ => "{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec}, {eta} left",
     };
     let style = ProgressStyle::with_template(template).expect("the template is right");
     style.progress_chars("=> ")

@@ -34,11 +34,13 @@ pub(crate) fn find_real_tool() -> Option<PathBuf> {
 /// Replaces this process by `tool` with the same arguments, so that input, output, signals and exit code are the tool's.
 /// It returns only if that fails.
 pub(crate) fn exec_real_tool(tool: &Path) -> Failure {
-    let help = "put etcd's own tool into a folder of PATH, right behind the link to lifeboat";
+    let help = "install etcd's own tool in a directory that comes after the lifeboat link in PATH";
     let depth: u32 = env::var(DEPTH_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
     if depth >= DEPTH_MAX {
-        let message =
-            format!("{} leads back to lifeboat, which lacks this command", tool.display());
+        let message = format!(
+            "{} resolves to lifeboat, which does not implement this command",
+            tool.display()
+        );
         return Failure::new(Exit::Failed, message, help);
     }
     let error = Command::new(tool)
@@ -53,11 +55,12 @@ pub(crate) fn exec_real_tool(tool: &Path) -> Failure {
 /// Says what Lifeboat does under the name of an etcd tool, and who does the rest.
 pub(crate) fn describe_stand_in() -> String {
     let rest = match find_real_tool() {
-        Some(tool) => format!("other commands go to {}", tool.display()),
-        None => "other commands need etcd's own tool of this name, and PATH has none".to_owned(),
+        Some(tool) => format!("other commands are forwarded to {}", tool.display()),
+        None => "other commands require etcd's own tool of this name, which was not found in PATH"
+            .to_owned(),
     };
     format!(
-        "this is lifeboat under the name of an etcd tool; it stands in for snapshot, member list, endpoint and \
-         cluster-health; {rest}"
+        "this is lifeboat running under the name of an etcd tool; it implements snapshot, member \
+         list, endpoint and cluster-health; {rest}"
     )
 }

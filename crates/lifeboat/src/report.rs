@@ -43,7 +43,7 @@ impl Failure {
 
     /// The user ended it.
     pub(crate) fn interrupted() -> Self {
-        let help = "run again when you are ready";
+        let help = "rerun the command when you are ready";
         Self::new(Exit::Interrupted, "interrupted; nothing was left behind", help)
     }
 
@@ -163,7 +163,7 @@ pub(crate) fn in_flags(advice: &Advice) -> String {
             Means::SkipHashCheck => "--skip-hash-check",
             Means::SpoolDir => "--spool-dir",
             Means::StoreUrl => {
-                "a folder, or a URL like s3://bucket/prefix?endpoint=https://host&region=NAME"
+                "a directory, or a URL like s3://bucket/prefix?endpoint=https://host&region=NAME"
             }
             Means::Recipients => {
                 "--recipient, LIFEBOAT_RECIPIENTS, or `recipients` in the config file"

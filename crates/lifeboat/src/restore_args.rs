@@ -109,7 +109,7 @@ impl std::str::FromStr for RevisionBump {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "auto" => Ok(Self(BUMP_AUTO)),
-            number => number.parse().map(Self).map_err(|_| "it is neither a number nor `auto`"),
+            number => number.parse().map(Self).map_err(|_| "expected a number or `auto`"),
         }
     }
 }
@@ -122,7 +122,8 @@ struct TargetRelease {
 }
 
 fn parse_target_release(text: &str) -> Result<TargetRelease, &'static str> {
-    let version = TargetVersion::of_release(text).ok_or("it is not 3.4 or newer, as 3.7 is")?;
+    let version =
+        TargetVersion::of_release(text).ok_or("expected etcd 3.4 or later, for example 3.7")?;
     Ok(TargetRelease { release: text.to_owned(), version })
 }
 
@@ -184,14 +185,14 @@ impl PlannedCluster {
         for member in members.iter().filter(|member| learned.contains(&member.name)) {
             let name = &member.name;
             self.notes.push(match member.is_learner {
-                true => format!("{name} was a learner, and stays one: it has no vote"),
-                false => format!("{name} was a learner, and votes in the new cluster; --learner {name} keeps it one"),
+                true => format!("{name} was a learner, and is restored as a learner (non-voting)"),
+                false => format!("{name} was a learner, and becomes a voting member; pass --learner {name} to keep it a learner"),
             });
         }
         let learners = members.iter().filter(|member| member.is_learner).count();
         if learners > 1 {
             self.notes.push(format!(
-                "etcd 3.6 and later start with {learners} learners only if they are given --max-learners {learners}"
+                "etcd 3.6 and later need --max-learners {learners} to start with {learners} learners"
             ));
         }
     }
@@ -286,16 +287,20 @@ impl NewClusterArgs {
         let found = snapshot.survey().revision();
         if let Some(said) = planned.revision.filter(|said| *said != found) {
             return Err(Failure::damaged(
-                format!("the manifest says revision {said}, but the snapshot is of {found}"),
-                "find out who has changed the manifest; `lifeboat verify` tells what else differs",
+                format!(
+                    "the manifest records revision {said}, but the snapshot is at revision {found}"
+                ),
+                "find out who changed the manifest; `lifeboat verify` reports any other differences",
             ));
         }
         // The digest was computed on the way to the disk, this hash of what came back from it.
         let found = snapshot.survey().status_hash;
         if let Some(said) = planned.hash.filter(|said| *said != found) {
             return Err(Failure::damaged(
-                format!("the manifest says hash {said}, but what was unpacked has {found}"),
-                "check the disk that it was unpacked to; `lifeboat verify` tells whether the backup is sound",
+                format!(
+                    "the manifest records hash {said}, but the unpacked snapshot has hash {found}"
+                ),
+                "check the disk that the snapshot was unpacked to, and run `lifeboat verify` to check the backup",
             ));
         }
         let target = match self.target_version(&planned) {
@@ -313,7 +318,7 @@ impl NewClusterArgs {
             planned = self.plan_cluster_after(&snapshot.survey().members)?;
             if planned.has_former_members {
                 info_line!(
-                    "note: the members are those of the snapshot: {}",
+                    "note: using the members from the snapshot: {}",
                     planned.initial_cluster()
                 );
             }
@@ -379,7 +384,11 @@ impl NewClusterArgs {
 fn make_token() -> Result<String, Failure> {
     let mut random = [0; 8];
     rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty()).map_err(|e| {
-        Failure::new(Exit::Failed, format!("no random token: {e}"), "give --initial-cluster-token")
+        Failure::new(
+            Exit::Failed,
+            format!("cannot generate a random cluster token: {e}"),
+            "pass --initial-cluster-token",
+        )
     })?;
     Ok(format!("lifeboat-{:016x}", u64::from_ne_bytes(random)))
 }
@@ -390,7 +399,7 @@ fn build_directories(plan: &RestorePlan<'_>, interrupt: &Interrupt) -> Result<St
         match progress {
             Progress::Building(total) => bar.set_total(total),
             Progress::Built(more) => bar.add(more),
-            Progress::Syncing => bar.announce_step("reading back and syncing"),
+            Progress::Syncing => bar.announce_step("verifying and syncing"),
         }
         if interrupt.is_requested() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?)

@@ -144,8 +144,8 @@ fn locate_external(text: &str) -> Result<FetchFrom, Failure> {
         Some((scheme, bucket, path))
     });
     let Some((scheme, bucket, path)) = parts else {
-        let help = "give s3://BUCKET/PATH/OF/THE/SNAPSHOT";
-        return Err(Failure::new(Exit::Usage, format!("{base} names no object"), help));
+        let help = "specify the full object URL: s3://BUCKET/PATH/OF/THE/SNAPSHOT";
+        return Err(Failure::new(Exit::Usage, format!("{base} has no object name"), help));
     };
     let store = place(&format!("{scheme}://{bucket}{query}"))?.store;
     Ok(FetchFrom::Object { store, path: path.to_owned() })

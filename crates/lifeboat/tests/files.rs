@@ -261,6 +261,6 @@ fn a_snapshot_of_an_etcd_before_3_4_is_restored_with_a_warning() {
     lifeboat()
         .run(["snapshot", "restore", text(&file), "--skip-hash-check", "--data-dir", text(&data)])
         .ok()
-        .stderr_has(&["warning: etcd 3.3.0 is older", "made for 3.4"]);
+        .stderr_has(&["warning: etcd 3.3.0 is older", "restoring for 3.4"]);
     assert!(data.join("member/snap/db").is_file());
 }

@@ -141,7 +141,7 @@ fn what_happened_to_a_key_is_said() {
     Run::of(Command::new("openssl").args(encrypt)).ok();
     let one_line = folder.write("one-line", folder.read("client-key.pem").replace('\n', " "));
     for (file, cause) in [
-        (&one_line, "the line breaks of the PEM file are lost"),
+        (&one_line, "the line breaks of the PEM file are missing"),
         (&locked, "the key is encrypted"),
         (&cert, "this is a certificate, not a key"),
     ] {
@@ -298,7 +298,7 @@ fn certificates_that_etcdctl_takes_are_taken() {
     status(&folder.join("trusted.pem"), &client).ok();
     status(&server, &client).ok();
     let refused = status(&certificates.foreign_ca(), &client);
-    refused.code_is(4).stderr_has(&["authority that is not trusted"]);
+    refused.code_is(4).stderr_has(&["signed by an untrusted CA"]);
     let refused = status(&ca, &server.with_file_name("foreign-ca.pem"));
-    refused.code_is(1).stderr_has(&["belongs to another certificate"]);
+    refused.code_is(1).stderr_has(&["does not match the certificate"]);
 }

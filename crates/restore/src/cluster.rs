@@ -21,26 +21,26 @@ pub enum ClusterError {
     #[error("the new cluster has no member")]
     Empty,
     /// An item is not `name=url`.
-    #[error("{item:?} in the list of members is not of the form name=url")]
+    #[error("{item:?} in the member list is not of the form name=url")]
     Item { item: String },
     /// A URL is not one that etcd takes.
     #[error("peer URL {url:?} of member {name:?}: {why}")]
     Url { name: String, url: String, why: &'static str },
     /// Two members, or one twice, have a URL.
-    #[error("peer URL {url:?} occurs more than once in the list of members")]
+    #[error("peer URL {url:?} occurs more than once in the member list")]
     DuplicateUrl { url: String },
     /// The members make no cluster that raft could run.
-    #[error("these members do not make a cluster")]
+    #[error("the member list is not a valid cluster")]
     Raft(#[from] raft::ClusterError),
     /// `--name` or `--learner` is not a member.
-    #[error("{flag} {name:?} is no member (members: {})", members.join(", "))]
+    #[error("{flag} {name:?} is not a member (members: {})", members.join(", "))]
     UnknownName { flag: &'static str, name: String, members: Vec<String> },
     /// A name would lead out of the folder of `--all-members`.
-    #[error("member name {name:?} cannot be a folder's name")]
+    #[error("member name {name:?} is not a valid directory name")]
     NameAsFolder { name: String },
     /// The advertised URLs are not those of the cluster.
     #[error(
-        "the advertised peer URLs {} differ from those of {name:?} in the list of members, {}",
+        "the advertised peer URLs {} differ from those of {name:?} in the member list, {}",
         advertised.join(","), expected.join(",")
     )]
     Advertised { name: String, advertised: Vec<String>, expected: Vec<String> },
@@ -54,17 +54,17 @@ impl Explain for ClusterError {
     fn advice(&self) -> Advice {
         match self {
             Self::Empty | Self::Item { .. } => {
-                advise!("give all members of the new cluster" => Members)
+                advise!("list all members of the new cluster" => Members)
             }
-            Self::Url { .. } => advise!("give peer URLs of the form https://host:2380"),
+            Self::Url { .. } => advise!("use peer URLs of the form https://host:2380"),
             Self::DuplicateUrl { .. } => {
-                advise!("give each member peer URLs of its own" => Members)
+                advise!("use unique peer URLs for each member" => Members)
             }
             Self::Raft(error) => error.advice(),
-            Self::UnknownName { .. } => advise!("use one of the members' names"),
-            Self::NameAsFolder { .. } => advise!("restore this member alone" => OneMember),
+            Self::UnknownName { .. } => advise!("use one of the member names"),
+            Self::NameAsFolder { .. } => advise!("restore only this member" => OneMember),
             Self::Advertised { .. } => {
-                advise!("leave them out: the URLs in the list of members are used")
+                advise!("omit the advertised peer URLs to use those in the member list")
             }
         }
     }
@@ -187,14 +187,14 @@ fn check_address(address: &str) -> Result<(), &'static str> {
         return check_host_name(host);
     };
     let (ip, interface) = bracketed.split_once("%25").unwrap_or((bracketed, ""));
-    ip.parse::<Ipv6Addr>().map_err(|_| "what stands in brackets is no IPv6 address")?;
+    ip.parse::<Ipv6Addr>().map_err(|_| "the text in brackets is not an IPv6 address")?;
     check_host_name(interface)
 }
 
 /// A socket is a path, or a name in etcd's working directory that looks like `host:port`.
 fn check_socket_name(address: &str) -> Result<(), &'static str> {
     match address.split('/').next().unwrap_or_default() {
-        _ if address.is_empty() => Err("it names no socket"),
+        _ if address.is_empty() => Err("it has no socket name"),
         name if name.contains(':') => check_address(name),
         name => check_host_name(name),
     }
@@ -205,8 +205,8 @@ fn check_host_name(host: &str) -> Result<(), &'static str> {
     match host.chars().find(|c| !c.is_alphanumeric() && !matches!(c, '-' | '.' | '_')) {
         None => Ok(()),
         Some(':') => Err("it has two ports, or an IPv6 address that is not in brackets"),
-        Some('$' | '{' | '<' | '%') => Err("it has a variable that was not filled in"),
-        Some(_) => Err("its host has a blank, or another character that no host name has"),
+        Some('$' | '{' | '<' | '%') => Err("it contains an unexpanded variable"),
+        Some(_) => Err("its host name contains a space or another invalid character"),
     }
 }
 

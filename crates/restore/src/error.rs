@@ -15,23 +15,23 @@ pub enum RestoreError {
     #[error("{} is not empty", path.display())]
     NotEmpty { path: PathBuf },
     /// Something stands where a new directory shall be.
-    #[error("{} exists", path.display())]
+    #[error("{} already exists", path.display())]
     Exists { path: PathBuf },
     /// The WAL directory and the data directory lie in each other.
-    #[error("the folder of the write-ahead log, {}, and the data directory, {}, lie one in the other", wal_dir.display(), data_dir.display())]
+    #[error("the WAL directory {} and the data directory {} must not be nested", wal_dir.display(), data_dir.display())]
     WalDirInDataDir { wal_dir: PathBuf, data_dir: PathBuf },
     /// Another run is making the same target.
-    #[error("another run is working in {}", path.display())]
+    #[error("another restore is running in {}", path.display())]
     Busy { path: PathBuf },
     /// Something that is not ours has the name of the staging folder.
-    #[error("{} is in the way, and is not of a restore", path.display())]
+    #[error("{} already exists and was not created by a restore", path.display())]
     NotOurs { path: PathBuf },
     /// A run was cut between placing two members, and what it placed is of another plan, or an etcd was
     /// started on it since.
-    #[error("{} was placed by an interrupted restore, and is not this run's to remove", path.display())]
+    #[error("{} was left by an interrupted restore and cannot be removed safely", path.display())]
     Leftover { path: PathBuf },
     /// The snapshot is of an etcd that is not known here.
-    #[error("the snapshot is of etcd {found}, which is not known here")]
+    #[error("the snapshot is from etcd {found}, which this version of Lifeboat does not know")]
     UnknownVersion { found: String },
     /// The file system is too full for what would be written.
     #[error(
@@ -39,13 +39,13 @@ pub enum RestoreError {
     )]
     NoSpace { path: PathBuf, needed: u64, available: u64 },
     /// A path that must be written down is not text.
-    #[error("{} is not UTF-8", .0.display())]
+    #[error("{} is not valid UTF-8", .0.display())]
     NotUtf8(PathBuf),
     /// `--bump-revision` leads past the greatest revision.
-    #[error("revision {revision} cannot be raised by {by}")]
+    #[error("revision {revision} cannot be bumped by {by}")]
     BumpTooFar { revision: Revision, by: u64 },
     /// Without locks, what a killed run has left cannot be told from what a running one writes.
-    #[error("{} exists, and its file system has no locks to tell whether another run is writing it", path.display())]
+    #[error("{} already exists, and another process may be writing it (the file system does not support locks)", path.display())]
     MaybeBusy { path: PathBuf },
     /// The file system said no.
     #[error("cannot {action} {}", path.display())]
@@ -65,7 +65,7 @@ pub enum RestoreError {
     #[error("interrupted; nothing was left behind")]
     Interrupted,
     /// What was written reads back as something else: memory or a disk fails.
-    #[error("{} does not read back as it was written: {what}", path.display())]
+    #[error("verification of {} failed after writing: {what}", path.display())]
     SelfCheck { path: PathBuf, what: String },
 }
 
@@ -92,40 +92,44 @@ impl Explain for RestoreError {
         match self {
             Self::Cluster(error) => error.advice(),
             Self::NotEmpty { .. } | Self::Exists { .. } | Self::NotOurs { .. } => {
-                advise!("restore to another place, or move what is there aside first")
+                advise!("restore to another directory, or move the existing files aside first")
             }
             Self::WalDirInDataDir { .. } => {
-                advise!("leave it out, or give one outside of the data directory" => WalDir)
+                advise!("omit the WAL directory, or specify one outside the data directory" => WalDir)
             }
             Self::MaybeBusy { .. } => {
-                advise!("remove it if no other run is at work, here or on another machine")
+                advise!(
+                    "remove it if no other Lifeboat process is using it, on this or another machine"
+                )
             }
-            Self::Busy { .. } => advise!("wait for the other run to end"),
+            Self::Busy { .. } => advise!("wait for the other process to finish"),
             Self::Leftover { .. } => {
                 advise!(
-                    "if an etcd runs on it, stop it; move the directory aside, and restore again"
+                    "stop any etcd that uses the directory, move the directory aside, and restore again"
                 )
             }
             Self::UnknownVersion { .. } => {
-                advise!("say for which etcd to restore" => TargetVersion)
+                advise!("specify the etcd version to restore for" => TargetVersion)
             }
-            Self::NoSpace { .. } => advise!("free space there, or restore to another file system"),
-            Self::NotUtf8(_) => advise!("restore to a path that is UTF-8"),
-            Self::BumpTooFar { .. } => advise!("raise revisions by less" => BumpRevision),
+            Self::NoSpace { .. } => {
+                advise!("free up disk space, or restore to another file system")
+            }
+            Self::NotUtf8(_) => advise!("restore to a path that is valid UTF-8"),
+            Self::BumpTooFar { .. } => advise!("use a smaller revision bump" => BumpRevision),
             Self::Io { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied => {
-                    advise!("run as a user that may write there, or with sudo")
+                    advise!("run as a user with write permission, or with sudo")
                 }
                 io::ErrorKind::StorageFull => {
-                    advise!("free space there, or restore to another file system")
+                    advise!("free up disk space, or restore to another file system")
                 }
-                _ => advise!("check the path and the disk it is on, then run again"),
+                _ => advise!("check the path and its disk, then retry"),
             },
             Self::Read(_) | Self::SelfCheck { .. } => {
-                advise!("check the memory and the disks of this machine, or restore on another")
+                advise!("check this machine's memory and disks, or restore on another machine")
             }
-            Self::Interrupted => advise!("run again when you are ready"),
-            Self::Build { .. } => advise!("check the free space and the disk, then run again"),
+            Self::Interrupted => advise!("rerun the command when you are ready"),
+            Self::Build { .. } => advise!("check the free disk space and the disk, then retry"),
         }
     }
 }

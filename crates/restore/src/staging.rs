@@ -138,7 +138,7 @@ impl Staging {
         self.folders.iter().try_for_each(|folder| {
             owner
                 .take_subfolders(&folder.handle)
-                .map_err(io_error("change owners in", &folder.path))
+                .map_err(io_error("change ownership in", &folder.path))
         })
     }
 
@@ -215,7 +215,7 @@ impl Staging {
             if tree.built_in != tree.staged && !tree.built_in.exists() {
                 make_dir(&tree.built_in)?;
             }
-            tree.take_back().map_err(io_error("take back", target))?;
+            tree.take_back().map_err(io_error("roll back", target))?;
         }
         Ok(())
     }
@@ -344,7 +344,7 @@ fn check_ours(path: &Path, is_new: bool) -> Result<(), RestoreError> {
 
 /// A path that has a parent and outlives a change of the working directory.
 pub(crate) fn absolute(path: &Path) -> Result<PathBuf, RestoreError> {
-    let absolute = std::path::absolute(path).map_err(io_error("find", path))?;
+    let absolute = std::path::absolute(path).map_err(io_error("resolve", path))?;
     Ok(absolute.components().collect())
 }
 
@@ -449,7 +449,7 @@ fn sync_tree(path: &Path) -> Result<(), RestoreError> {
 
 /// Makes the entry of `path` durable.
 fn sync_parent(path: &Path) -> Result<(), RestoreError> {
-    durable::sync_parent(path).map_err(io_error("fsync the folder of", path))
+    durable::sync_parent(path).map_err(io_error("fsync the directory of", path))
 }
 
 /// Adds what was attempted, and on what, to an I/O error.

@@ -55,12 +55,12 @@ impl TargetVersion {
         let release = release.trim();
         if minor > Self::NEWEST.minor() {
             return Some(format!(
-                "etcd {release} is newer than what is known here: the data are made as for {self}"
+                "etcd {release} is newer than this version of Lifeboat knows; restoring for {self}"
             ));
         }
         (minor < Self::OLDEST.minor()).then(|| {
             format!(
-                "etcd {release} is older than what data can be made for: they are made for {self}"
+                "etcd {release} is older than the oldest supported target; restoring for {self}"
             )
         })
     }
@@ -134,7 +134,7 @@ mod tests {
         for release in ["3.8.0", "3.10", "4.0.1"] {
             assert_eq!(TargetVersion::of_release(release), Some(TargetVersion::V3_7));
             let note = TargetVersion::V3_7.note(release).unwrap();
-            assert!(note.contains(release) && note.contains("as for 3.7"), "{note}");
+            assert!(note.contains(release) && note.contains("restoring for 3.7"), "{note}");
         }
     }
 

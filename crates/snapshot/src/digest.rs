@@ -31,7 +31,7 @@ impl Sha256Digest {
 
 /// Not 64 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a SHA-256 digest has 64 hexadecimal digits")]
+#[error("a SHA-256 digest must have 64 hexadecimal digits")]
 pub struct NotADigest;
 
 impl std::str::FromStr for Sha256Digest {

@@ -117,7 +117,7 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// It was read, and found wrong. The findings have been handed out one by one.
-    #[error("{} is not a sound snapshot: {findings} finding{}", path.display(), if *findings == 1 { "" } else { "s" })]
+    #[error("{} is not a valid snapshot: {findings} finding{}", path.display(), if *findings == 1 { "" } else { "s" })]
     Damaged { path: PathBuf, findings: u64 },
     /// An etcd, or another tool, writes to it.
     #[error("{} is in use: another process holds its lock", path.display())]
@@ -126,7 +126,7 @@ pub enum SnapshotError {
     #[error("{} cannot be read as a database", path.display())]
     NotBolt { path: PathBuf, source: bolt::BoltError },
     /// Its only fault is that it has no digest.
-    #[error("{} has no digest at its end", path.display())]
+    #[error("{} has no SHA-256 digest at its end", path.display())]
     NoDigest { path: PathBuf },
     /// Records could not be read.
     #[error("cannot read the records of {}", path.display())]
@@ -153,21 +153,21 @@ impl Explain for SnapshotError {
             Self::Io { source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => advise!("check the path"),
                 io::ErrorKind::PermissionDenied => {
-                    advise!("run as a user that may read it, or with sudo")
+                    advise!("run as a user with read permission, or with sudo")
                 }
-                _ => advise!("check that this is a file, and the disk that it is on"),
+                _ => advise!("check that the path is a file, and check its disk"),
             },
             Self::InUse { .. } => {
                 advise!(
-                    "stop the etcd that runs on it",
-                    "save from it while it runs by `lifeboat snapshot save`",
+                    "stop the etcd that uses the file",
+                    "take a snapshot from the running member with `lifeboat snapshot save`",
                 )
             }
             Self::NotBolt { source, .. } => source.advice(),
             Self::NoDigest { .. } => {
                 advise!(
-                    "use another snapshot, as this one is cut",
-                    "take it all the same if it was copied from the data directory of a stopped member" => SkipHashCheck,
+                    "use another snapshot, because this one is truncated",
+                    "skip the check if the file was copied from a stopped member's data directory" => SkipHashCheck,
                 )
             }
             Self::Damaged { .. } | Self::Read { .. } => {
@@ -176,7 +176,7 @@ impl Explain for SnapshotError {
                 )
             }
             Self::HashKv { .. } => {
-                advise!("ask for a revision between the compact and the newest one")
+                advise!("choose a revision between the compact revision and the latest revision")
             }
         }
     }
@@ -214,7 +214,7 @@ impl Snapshot<Fetched> {
         let error = |action, source| SnapshotError::Io { action, path: path.to_owned(), source };
         let kind = file.metadata().map_err(|e| error("open", e))?.file_type();
         if !kind.is_file() {
-            let why = if kind.is_dir() { "it is a folder" } else { "it is not a regular file" };
+            let why = if kind.is_dir() { "it is a directory" } else { "it is not a regular file" };
             return Err(error("open", io::Error::other(why)));
         }
         let mapped = Arc::new(Mapped::open(file).map_err(|e| error("map", e))?);

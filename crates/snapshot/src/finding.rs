@@ -11,18 +11,18 @@ use etcd_schema::{RecordDefect, RecordRevision, SchemaError};
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum Finding {
     /// The file is not a bbolt file, or not a whole one.
-    #[error("not a usable bbolt file: {0}")]
+    #[error("not a valid bbolt file: {0}")]
     NotBolt(bolt::BoltError),
     /// The tree of pages is damaged.
     #[error("{0}")]
     Tree(Violation),
     /// A file made by `snapshot save` ends with a digest; this one has none.
     #[error(
-        "there is no SHA-256 digest at the end: the file is cut, or was copied from a data directory"
+        "no SHA-256 digest at the end: the file is truncated, or was copied from a data directory"
     )]
     DigestMissing,
     /// The bytes are not those that etcd sent.
-    #[error("the SHA-256 digest is {computed}, but the file says {stored}")]
+    #[error("SHA-256 digest mismatch: computed {computed}, but the file records {stored}")]
     DigestWrong {
         /// Digest at the end of the file.
         stored: Sha256Digest,
@@ -30,10 +30,10 @@ pub enum Finding {
         computed: Sha256Digest,
     },
     /// A bbolt file, but not etcd's.
-    #[error("bucket {bucket:?} is missing: this is not etcd's database")]
+    #[error("bucket {bucket:?} is missing: this is not an etcd database")]
     NotEtcd { bucket: &'static str },
     /// etcd's buckets all stand at the top.
-    #[error("bucket {name:?} stands inside another one: this is not etcd's database")]
+    #[error("bucket {name:?} is nested in another bucket: this is not an etcd database")]
     NestedBucket {
         /// Name of the bucket; what is not UTF-8 is replaced.
         name: String,

@@ -115,7 +115,7 @@ impl Output {
                 self.files.iter().try_for_each(|file| file.write_all_at(bytes, self.offset))?;
                 bytes.len()
             }
-            State::Failed => return Err(io::Error::other("a write before this one failed")),
+            State::Failed => return Err(io::Error::other("an earlier write failed")),
         };
         self.offset += taken as u64;
         Ok(taken)

@@ -33,22 +33,22 @@ const MODE: u32 = 0o600;
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum PartFileError {
     /// Something stands under the final name.
-    #[error("{} exists", path.display())]
+    #[error("{} already exists", path.display())]
     Exists { path: PathBuf },
     /// A folder stands under the final name, which no file can replace.
-    #[error("{} is a folder", path.display())]
+    #[error("{} is a directory", path.display())]
     Folder { path: PathBuf },
     /// What stands under the name of the part file is not left over from a run.
-    #[error("{} is in the way: it is not a leftover of an earlier run of this user", part.display())]
+    #[error("{} already exists and is not a leftover from an earlier run by this user", part.display())]
     NotALeftover { part: PathBuf },
     /// A link, a pipe or a device stands there; replacing it would not be what was meant.
     #[error("{} is not a regular file", path.display())]
     NotAFile { path: PathBuf },
     /// Another run holds the lock of the part file.
-    #[error("another run is writing {}", part.display())]
+    #[error("another process is writing {}", part.display())]
     Busy { part: PathBuf },
     /// Without locks, what a killed run has left cannot be told from what a running one writes.
-    #[error("{} exists, and its file system has no locks to tell whether another run is writing it", part.display())]
+    #[error("{} already exists, and another process may be writing it (the file system does not support locks)", part.display())]
     MaybeBusy { part: PathBuf },
     /// The file system said no.
     #[error("cannot {action} {}", path.display())]
@@ -71,20 +71,22 @@ impl Explain for PartFileError {
     fn advice(&self) -> Advice {
         match self {
             Self::NotAFile { .. } => advise!("choose another name"),
-            Self::Exists { .. } => advise!("choose another name", "replace it" => Force),
-            Self::Folder { .. } => advise!("give the name of a file in it"),
+            Self::Exists { .. } => advise!("choose another name", "overwrite it" => Force),
+            Self::Folder { .. } => advise!("specify a file name in that directory"),
             Self::NotALeftover { .. } => advise!("move it away, or choose another name"),
             Self::MaybeBusy { .. } => {
-                advise!("remove it if no other run is at work, here or on another machine")
+                advise!(
+                    "remove it if no other Lifeboat process is using it, on this or another machine"
+                )
             }
-            Self::Busy { .. } => advise!("wait for the other run to end"),
+            Self::Busy { .. } => advise!("wait for the other process to finish"),
             Self::Io { source, .. } => match source.kind() {
-                io::ErrorKind::NotFound => advise!("make the folder first"),
-                io::ErrorKind::PermissionDenied => advise!("run as a user that may write there"),
+                io::ErrorKind::NotFound => advise!("create the directory first"),
+                io::ErrorKind::PermissionDenied => advise!("run as a user with write permission"),
                 io::ErrorKind::StorageFull => {
-                    advise!("free space there, or write to another file system")
+                    advise!("free up disk space, or write to another file system")
                 }
-                _ => advise!("check the path and the disk that it is on"),
+                _ => advise!("check the path and its disk"),
             },
         }
     }
@@ -148,7 +150,7 @@ impl PartFile {
         self.file.sync_all().map_err(|e| self.error("fsync", e))?;
         self.rename()?;
         self.committed = true;
-        durable::sync_parent(&self.target).map_err(|e| self.error("fsync the folder of", e))
+        durable::sync_parent(&self.target).map_err(|e| self.error("fsync the directory of", e))
     }
 
     fn rename(&self) -> Result<(), PartFileError> {

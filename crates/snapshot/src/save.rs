@@ -87,23 +87,27 @@ pub enum SaveError {
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
     /// What was saved and proved did not reach its reader.
-    #[error("cannot pass the snapshot on to stdout")]
+    #[error("cannot write the snapshot to stdout")]
     Output(#[source] io::Error),
     /// The file system has no room for it.
     #[error("{}: {}", path.display(), units::shortage(*needed, *available))]
     NoSpace { path: PathBuf, needed: u64, available: u64 },
     /// No database has that many bytes.
-    #[error("{endpoint} offers {total} bytes, which is no whole number of pages")]
+    #[error(
+        "{endpoint} announced a snapshot of {total} bytes, which is not a multiple of the page size"
+    )]
     Size {
         endpoint: Endpoint,
         /// Bytes of the database, as the member says.
         total: u64,
     },
     /// The bytes are not those that the member read.
-    #[error("the digest of what {endpoint} sent is {computed}, but it says {announced}")]
+    #[error(
+        "digest mismatch in the snapshot from {endpoint}: computed {computed}, but the server sent {announced}"
+    )]
     Digest { endpoint: Endpoint, computed: Sha256Digest, announced: Sha256Digest },
     /// What arrived is not sound: the member's own database is damaged.
-    #[error("the database that {endpoint} sent is not sound")]
+    #[error("the database that {endpoint} sent is damaged")]
     Unsound { endpoint: Endpoint, source: SnapshotError },
 }
 
@@ -137,16 +141,18 @@ impl Explain for SaveError {
             Self::Live(error) => error.advice(),
             Self::PartFile(error) => error.advice(),
             Self::Write { .. } | Self::NoSpace { .. } => {
-                advise!("free space there, or write to another file system")
+                advise!("free up disk space, or write to another file system")
             }
-            Self::Output(_) => advise!("check that what reads the snapshot takes all of it"),
-            Self::Size { .. } => advise!("check that the endpoint is an etcd"),
+            Self::Output(_) => {
+                advise!("check that the receiving process reads the entire snapshot")
+            }
+            Self::Size { .. } => advise!("check that the endpoint is an etcd server"),
             Self::Digest { .. } => {
-                advise!("try again; if it comes again, check the network and that member")
+                advise!("retry; if the error persists, check the network and that member")
             }
             Self::Unsound { .. } => {
                 advise!(
-                    "take the snapshot from another member, and compare members by `lifeboat endpoint hashkv`"
+                    "take the snapshot from another member, and compare the members with `lifeboat endpoint hashkv`"
                 )
             }
         }

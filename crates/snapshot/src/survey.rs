@@ -278,7 +278,7 @@ impl<'scope, 'a: 'scope> Surveyor<'scope, 'a, '_> {
 fn check_lease(key: &[u8], value: &[u8]) -> Result<(), SchemaError> {
     let lease = Lease::parse(value)?;
     if lease_key(lease.id) != key {
-        let why = format!("it holds lease {:x} under another key", lease.id);
+        let why = format!("lease {:x} is stored under the wrong key", lease.id);
         return Err(SchemaError::Message { what: "leasepb.Lease", why });
     }
     Ok(())

@@ -5,7 +5,9 @@ use history::{HistoryError, RestorePoint};
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     /// A backup name or a mark was requested from a source that has neither.
-    #[error("{0} is a point of a repository, but the source is a file or a directory of etcd data")]
+    #[error(
+        "the point {0} requires a repository, but the source is a snapshot file or an etcd data directory"
+    )]
     NeedsRepository(RestorePoint),
     /// A repository, a snapshot or a chain cannot be read.
     #[error(transparent)]

@@ -39,7 +39,7 @@ impl Notice {
     pub fn to_warning(&self) -> Option<String> {
         match self {
             Self::Doubt(text) => Some(text.clone()),
-            Self::SkippedBackup(id, reason) => Some(format!("passed over {id}: {reason}")),
+            Self::SkippedBackup(id, reason) => Some(format!("skipped {id}: {reason}")),
             Self::KeyLoss(loss) => Some(loss.to_string()),
             _ => None,
         }

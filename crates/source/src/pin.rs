@@ -44,7 +44,7 @@ impl fmt::Display for Drift {
             Self::RecentBackup => {
                 "this backup is less than an hour old, so another host may have restored the previous one"
             }
-            Self::NewFile => "each host takes the latest snapshot file, and a new one may be added",
+            Self::NewFile => "each host uses the latest snapshot file, and a new one may be added",
             Self::OwnDataDir => "each member's data directory ends at its own revision",
         })
     }

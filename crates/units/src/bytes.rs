@@ -54,7 +54,9 @@ pub fn exact_bytes(bytes: u64) -> String {
 /// What is needed and what is free, where there is too little: rounded, and to the byte.
 pub fn shortage(needed: u64, available: u64) -> String {
     let (free, wanted) = (humanize_bytes(available), humanize_bytes(needed));
-    format!("{free} are free ({available} bytes), but {wanted} are needed ({needed} bytes)")
+    format!(
+        "not enough disk space: {free} free ({available} bytes), but {wanted} needed ({needed} bytes)"
+    )
 }
 
 /// A size as etcdctl prints it: two significant digits below 10 units, whole units above.

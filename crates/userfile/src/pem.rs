@@ -56,7 +56,7 @@ impl PemError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         match self {
-            Self::Read { .. } => advise!("check the path, and the file's permissions"),
+            Self::Read { .. } => advise!("check the path and the file's permissions"),
             Self::Defect { defect, .. } => defect.advice(),
         }
     }
@@ -70,24 +70,22 @@ pub enum PemDefect {
     #[error(transparent)]
     Text(#[from] TextDefect),
     /// All of it stands in one line, or in few.
-    #[error("the line breaks of the PEM file are lost")]
+    #[error("the line breaks of the PEM file are missing")]
     LineBreaksLost,
     /// Backslash and `n` stand where a line should end.
     #[error("the line breaks of the PEM file are written as \\n")]
     LineBreaksAsText,
     /// Something stands before `-----BEGIN`, such as a quotation mark.
-    #[error(
-        "its first line does not begin with -----BEGIN: something stands before it, such as a quotation mark"
-    )]
+    #[error("its first line has extra characters before -----BEGIN, such as a quotation mark")]
     Quoted,
     /// What a Kubernetes Secret shows of a PEM file.
-    #[error("it is the base64 text of a PEM file, not the PEM file itself")]
+    #[error("it is a base64-encoded PEM file, not the PEM file itself")]
     EncodedTwice,
     /// Only the base64 text between the two lines.
     #[error("the lines -----BEGIN and -----END are missing")]
     NoFrame,
     /// There is a beginning, and no end.
-    #[error("the PEM file is cut off: it has no -----END line")]
+    #[error("the PEM file is truncated: it has no -----END line")]
     CutOff,
     /// DER, PKCS #12, a Java key store.
     #[error("it is binary, not PEM")]
@@ -102,19 +100,19 @@ pub enum PemDefect {
     #[error("this is a private key, not a certificate")]
     KeyForCertificate,
     /// A certificate was wanted, and an authority was asked for it, but has not answered yet.
-    #[error("this is a request for a certificate, not the certificate")]
+    #[error("this is a certificate signing request, not a certificate")]
     Request,
     /// The public half of the key.
     #[error("this is a public key")]
     PublicKey,
     /// A key of ssh.
-    #[error("this is a key of ssh")]
+    #[error("this is an SSH key")]
     SshKey,
     /// Framed as it should be, and damaged inside.
     #[error("the PEM file is damaged")]
     Damaged,
     /// Nothing that looks like PEM.
-    #[error("it is no PEM file")]
+    #[error("it is not a PEM file")]
     NotPem,
 }
 
@@ -122,30 +120,32 @@ impl PemDefect {
     /// What to do about it.
     pub fn advice(self) -> Advice {
         match self {
-            Self::Text(TextDefect::Empty) => advise!("write the file again, from its source"),
+            Self::Text(TextDefect::Empty) => advise!("recreate the file from its source"),
             Self::Text(_) => advise!("save the file as UTF-8"),
             Self::LineBreaksLost | Self::LineBreaksAsText => {
                 advise!(
-                    "write the file again with its line breaks; in YAML they stay in a block that begins with |, not with >"
+                    "recreate the file with its line breaks; in YAML, use a | block, not a > block"
                 )
             }
-            Self::Quoted => advise!("remove what stands before -----BEGIN"),
+            Self::Quoted => advise!("remove everything before -----BEGIN"),
             Self::EncodedTwice => advise!("decode it first: base64 -d"),
-            Self::NoFrame | Self::CutOff | Self::Damaged => advise!("copy the whole file again"),
+            Self::NoFrame | Self::CutOff | Self::Damaged => advise!("copy the complete file again"),
             Self::Binary => {
                 advise!(
                     "convert it to PEM: `openssl x509 -inform der` for a certificate, `openssl pkey -inform der` for a key, `openssl pkcs12 -nodes` for a .p12 or .pfx"
                 )
             }
             Self::EncryptedKey => {
-                advise!("give a key without passphrase: `openssl pkey -in KEY -out NEW` writes one")
+                advise!(
+                    "use a key without a passphrase: `openssl pkey -in KEY -out NEW` creates one"
+                )
             }
-            Self::CertificateForKey => advise!("give the key that belongs to the certificate"),
-            Self::KeyForCertificate => advise!("give the certificate that belongs to the key"),
-            Self::Request => advise!("give the certificate that the authority made of it"),
-            Self::PublicKey => advise!("give the private key"),
-            Self::SshKey => advise!("give the key of a TLS certificate"),
-            Self::NotPem => advise!("give a PEM file: its first line begins with -----BEGIN"),
+            Self::CertificateForKey => advise!("specify the key that matches the certificate"),
+            Self::KeyForCertificate => advise!("specify the certificate that matches the key"),
+            Self::Request => advise!("specify the certificate that the CA issued for this request"),
+            Self::PublicKey => advise!("specify the private key"),
+            Self::SshKey => advise!("specify the private key of a TLS certificate"),
+            Self::NotPem => advise!("specify a PEM file: its first line starts with -----BEGIN"),
         }
     }
 }

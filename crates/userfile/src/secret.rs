@@ -97,9 +97,9 @@ pub fn name_of(path: &Path) -> String {
     let name = path.to_string_lossy();
     if name.contains("://") {
         // It may have a password or a token in it.
-        "(a URL, where a file's name belongs)".to_owned()
+        "(a URL instead of a file name)".to_owned()
     } else if may_be_secret(&name) || name.contains('\n') {
-        "(a secret, where a file's name belongs)".to_owned()
+        "(a secret instead of a file name)".to_owned()
     } else {
         name.into_owned()
     }
@@ -150,9 +150,9 @@ mod tests {
             "/JalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
         ] {
             let name = name_of(Path::new(given));
-            assert_eq!(name, "(a secret, where a file's name belongs)", "{given}");
+            assert_eq!(name, "(a secret instead of a file name)", "{given}");
         }
         let url = name_of(Path::new("https://bob:hunter2@host/key"));
-        assert_eq!(url, "(a URL, where a file's name belongs)");
+        assert_eq!(url, "(a URL instead of a file name)");
     }
 }

@@ -29,10 +29,10 @@ pub enum TextDefect {
     #[error("it is marked as UTF-16, but is not: save the file as UTF-8")]
     BrokenUtf16,
     /// Larger than any file that a person writes.
-    #[error("it is larger than {} MiB, so it is another file", BYTES_MAX >> 20)]
+    #[error("it is larger than {} MiB, so it is probably the wrong file", BYTES_MAX >> 20)]
     TooLarge,
     /// Nothing is in it.
-    #[error("it is empty")]
+    #[error("the value is empty")]
     Empty,
     /// Its first line, which is what counts, has nothing in it.
     #[error("its first line is empty")]

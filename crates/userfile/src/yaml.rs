@@ -45,15 +45,15 @@ fn what_is_wrong(error: &Error) -> String {
     match error {
         Error::WithSnippet { error, .. } | Error::AliasError { error, .. } => what_is_wrong(error),
         Error::SerdeUnknownField { field, expected, .. } => {
-            format!("there is no setting {} here, but: {}", name(field), expected.join(", "))
+            format!("unknown setting {}; expected one of: {}", name(field), expected.join(", "))
         }
         Error::SerdeUnknownVariant { variant, expected, .. } => {
-            format!("{} is none of: {}", name(variant), expected.join(", "))
+            format!("{} is not one of: {}", name(variant), expected.join(", "))
         }
         Error::SerdeMissingField { field, .. } => format!("the setting {field:?} is missing"),
         Error::DuplicateMappingKey { key, .. } => {
             format!(
-                "the setting {} stands there twice",
+                "the setting {} is specified twice",
                 key.as_deref().map_or(NAMELESS.to_owned(), name)
             )
         }
@@ -65,21 +65,21 @@ fn what_is_wrong(error: &Error) -> String {
         }
         // Of the types that are read, which quote what they refuse: a length of time, the name of a cluster.
         Error::Message { msg, .. } if may_be_secret(msg) => {
-            "what looks like a secret stands here, and is no such setting".to_owned()
+            "invalid value (not shown, because it looks like a secret)".to_owned()
         }
         Error::Message { msg, .. } => msg.clone(),
         // Of the parser, whose texts are fixed.
         Error::ExternalMessage { msg, .. } => msg.clone(),
         Error::Unexpected { expected, .. } => format!("expected {expected}"),
         Error::InvalidScalar { ty, .. } => format!("expected {ty}"),
-        Error::NullIntoString { .. } => "nothing stands here, where a text belongs".to_owned(),
-        Error::Eof { .. } => "the file ends where a setting belongs".to_owned(),
-        Error::MultipleDocuments { .. } => "a second document begins here, with ---".to_owned(),
-        _ => "this cannot be read as a setting".to_owned(),
+        Error::NullIntoString { .. } => "expected a string, found no value".to_owned(),
+        Error::Eof { .. } => "unexpected end of file; expected a setting".to_owned(),
+        Error::MultipleDocuments { .. } => "a second YAML document starts here (---)".to_owned(),
+        _ => "invalid setting".to_owned(),
     }
 }
 
-const NAMELESS: &str = "of that name";
+const NAMELESS: &str = "(name not shown)";
 
 /// A key, if it looks like one. What has digits or is long may be part of a secret that lost its place.
 fn name(key: &str) -> String {
@@ -101,10 +101,7 @@ impl fmt::Display for Oddity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { line, character, found, looks_like } = self;
         let code = u32::from(*found);
-        write!(
-            f,
-            "character {character} of line {line} is {looks_like} (U+{code:04X}): write it anew"
-        )
+        write!(f, "character {character} of line {line} is {looks_like} (U+{code:04X}): retype it")
     }
 }
 
@@ -122,18 +119,16 @@ impl Oddity {
         let mut characters = (1..).zip(code.char_indices());
         characters.find_map(|(character, (at, found))| {
             let looks_like = match found {
-                '\t' if at < indent => "a tab, where only blanks may indent",
+                '\t' if at < indent => "a tab, but indentation must use spaces",
                 '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{3000}' => {
-                    "a no-break space or its like, not a plain one"
+                    "a no-break space or similar, not a plain space"
                 }
-                '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
-                    "a character that cannot be seen"
-                }
+                '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => "an invisible character",
                 '\u{201c}'..='\u{201f}' | '\u{2018}'..='\u{201b}' | '«' | '»' => {
                     "a typographic quotation mark"
                 }
                 '\u{2010}'..='\u{2015}' | '\u{2212}' => "a typographic dash, not a plain one",
-                '：' => "a wide colon, not a plain one",
+                '：' => "a full-width colon, not a plain one",
                 _ => return None,
             };
             Some(Self { line, character, found, looks_like })
@@ -284,7 +279,7 @@ mod tests {
             (
                 "files: []\npassword: hunter2",
                 2,
-                "there is no setting \"password\" here, but: password-file",
+                "unknown setting \"password\"; expected one of: password-file",
             ),
             ("attempts: hunter2", 1, "expected"),
             ("files: hunter2", 1, "expected"),
@@ -292,9 +287,9 @@ mod tests {
             (
                 "password-file: hunter2\npassword-file: hunter2",
                 2,
-                "\"password-file\" stands there twice",
+                "\"password-file\" is specified twice",
             ),
-            ("files: []\nhunter2: hunter2", 2, "there is no setting of that name here"),
+            ("files: []\nhunter2: hunter2", 2, "unknown setting (name not shown)"),
             ("files: []\nhunter2", 2, ""),
             ("files: [hunter2\nattempts: 1", 2, ""),
         ] {
@@ -309,7 +304,7 @@ mod tests {
         for (text, odd) in [
             (
                 "# a\u{a0}comment\nattempts:\u{a0}1",
-                "character 10 of line 2 is a no-break space or its like, not a plain one (U+00A0)",
+                "character 10 of line 2 is a no-break space or similar, not a plain space (U+00A0)",
             ),
             ("files:\n\t- a", "character 1 of line 2 is a tab"),
             ("files: “a”\n", "character 8 of line 1 is a typographic quotation mark (U+201C)"),

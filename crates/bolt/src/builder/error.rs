@@ -42,7 +42,7 @@ pub enum BuildError {
     #[error("pages cannot be filled to {found} %")]
     FillPercent { found: u8 },
     /// Each meta has a transaction id of its own: 0 has none before it, and the greatest ones none after them.
-    #[error("the transaction id leaves none for the other meta")]
+    #[error("the transaction id leaves no valid id for the other meta page")]
     Txid,
     /// The file that is amended cannot be read.
     #[error(transparent)]
@@ -63,13 +63,13 @@ impl BuildError {
     pub fn advice(&self) -> Advice {
         match self {
             Self::Write { .. } | Self::Broken => {
-                advise!("free some space or check the disk, then try again from the start")
+                advise!("free up disk space or check the disk, then retry")
             }
             Self::KeyOrder { .. } | Self::EmptyKey | Self::Read(_) => {
                 advise!("check the source of the records; they are damaged or not sorted")
             }
             Self::KeyTooLong { .. } | Self::ValueTooLong { .. } | Self::NestedTooDeep => {
-                advise!("leave out or shorten the record; bbolt cannot hold it")
+                advise!("omit or shorten the record; it exceeds bbolt's limits")
             }
             Self::NoBucket | Self::BucketOpen { .. } | Self::FillPercent { .. } | Self::Txid => {
                 advise!("report this as a bug, with the command and its output")

@@ -12,23 +12,23 @@ use crate::page::{DEPTH_MAX, Pgid};
 #[expect(missing_docs, reason = "the fields are named as in the messages")]
 pub enum Violation {
     /// The meta that is not in force is broken. The data does not depend on it.
-    #[error("meta {slot} is not valid: {defect}; the other one is in force")]
+    #[error("meta {slot} is not valid: {defect}; using the other meta page")]
     SpareMeta { slot: u64, defect: MetaDefect },
 
     /// The page header before a valid meta is not one of a meta page.
-    #[error("meta {slot}: its page header says page {id}, flags {flags:#06x}")]
+    #[error("meta {slot}: its page header has page id {id}, flags {flags:#06x}")]
     MetaHeader { slot: u64, id: u64, flags: u16 },
 
     /// A page that cannot be part of a tree. What is below it is lost.
-    #[error("page {pgid}, named by {}: {defect}", Parent(*parent))]
+    #[error("page {pgid}, referenced by {}: {defect}", Parent(*parent))]
     Page { pgid: Pgid, parent: Pgid, defect: PageDefect },
 
     /// A page with two places in the tree, or a cycle.
-    #[error("page {pgid}, named by {}, is reached a second time", Parent(*parent))]
+    #[error("page {pgid}, referenced by {}, is reached a second time", Parent(*parent))]
     ReachedTwice { pgid: Pgid, parent: Pgid },
 
     /// A path longer than any sound file's.
-    #[error("page {pgid}, named by {}, is more than {DEPTH_MAX} levels deep", Parent(*parent))]
+    #[error("page {pgid}, referenced by {}, is more than {DEPTH_MAX} levels deep", Parent(*parent))]
     TooDeep { pgid: Pgid, parent: Pgid },
 
     /// An element that cannot be read.
@@ -43,8 +43,8 @@ pub enum Violation {
 
     /// Data that overlaps, or leaves a gap: a position or a size is wrong.
     #[error(
-        "page {pgid}, element {index} (offset {offset}): its data starts at byte {found} of the page, \
-         that of the element before ends at {expected}"
+        "page {pgid}, element {index} (offset {offset}): its data starts at byte {found} of the \
+         page, but the previous element ends at {expected}"
     )]
     Layout { pgid: Pgid, index: usize, offset: u64, expected: usize, found: usize },
 
@@ -78,15 +78,15 @@ pub enum Violation {
     Freelist { pgid: Pgid, defect: PageDefect },
 
     /// The freelist has a page that does not exist, or a meta page.
-    #[error("freelist page {freelist}: page {pgid} in it is not between 2 and {hwm}")]
+    #[error("freelist page {freelist}: listed page {pgid} is not between 2 and {hwm}")]
     FreeOutOfRange { freelist: Pgid, pgid: Pgid, hwm: Pgid },
 
     /// The freelist has a page twice.
-    #[error("freelist page {freelist}: page {pgid} is in it twice")]
+    #[error("freelist page {freelist}: page {pgid} is listed twice")]
     FreeTwice { freelist: Pgid, pgid: Pgid },
 
     /// The freelist has a page that the tree reaches: bbolt would write over it.
-    #[error("freelist page {freelist}: page {pgid} is in it, but in use")]
+    #[error("freelist page {freelist}: page {pgid} is listed as free, but is in use")]
     FreeButUsed { freelist: Pgid, pgid: Pgid },
 
     /// Pages that the tree does not reach and that the freelist does not have.

@@ -15,20 +15,20 @@ pub enum RepairError {
     State(#[from] OfflineError),
     /// The member would come back without what it had promised the others.
     #[error(
-        "{name} is one of {cluster_size} members, and has lost what it had confirmed to the others: {why}"
+        "{name} is one of {cluster_size} members, and has lost entries that it acknowledged to the others: {why}"
     )]
     LostEntries { name: String, cluster_size: usize, why: String },
     /// The member would have other data than the rest of its cluster.
     #[error("{name} is one of {cluster_size} members, and must have the same data as the others")]
     NotAlone { name: String, cluster_size: usize },
     /// The state does not list the member whose log it is.
-    #[error("the data do not list {id}, whose log this is, as a member")]
+    #[error("the WAL belongs to member {id}, which is not in the database's member list")]
     NotAMember { id: MemberId },
     /// Neither the salvaged pages nor a raft snapshot list the member whose log it is.
     #[error("cannot repair member {id} in place: no database or raft snapshot lists its peer URLs")]
     MembersLost { id: MemberId },
     /// A file system is too full.
-    #[error("{} are needed in {}, and {} are free", humanize_bytes(.0.needed), .0.path.display(), humanize_bytes(.0.available))]
+    #[error("not enough disk space: {} needed in {}, {} free", humanize_bytes(.0.needed), .0.path.display(), humanize_bytes(.0.available))]
     NoRoom(Room),
     /// The free room could not be found out.
     #[error(transparent)]
@@ -37,10 +37,10 @@ pub enum RepairError {
     #[error("another process has {} open", path.display())]
     Busy { path: PathBuf },
     /// A dry run cannot judge a mixture of old and new files.
-    #[error("the repair in {} was cut off while it exchanged the files", path.display())]
+    #[error("the repair in {} was interrupted while replacing files", path.display())]
     Unfinished { path: PathBuf },
     /// There was no repair, or all were undone.
-    #[error("{} was never repaired, or each repair is undone already", path.display())]
+    #[error("nothing to undo: {} was never repaired, or every repair is already undone", path.display())]
     NothingToUndo { path: PathBuf },
     /// A file could not be read, written or moved.
     #[error("cannot {action} {}", path.display())]
@@ -61,34 +61,34 @@ impl Explain for RepairError {
     fn advice(&self) -> Advice {
         match self {
             Self::State(OfflineError::InUse { .. }) | Self::Busy { .. } => {
-                advise!("stop etcd, and whatever starts it again, such as systemd or the kubelet; then run this again")
+                advise!("stop etcd and anything that restarts it, such as systemd or the kubelet, then retry")
             }
             Self::State(OfflineError::NoLog { .. }) => advise!(
-                "say where it is" => WalDir,
-                "make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`",
+                "specify the WAL directory" => WalDir,
+                "create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`",
             ),
             Self::State(error) if error.advice().offers(advice::Means::DatabaseOnly) => {
-                advise!("make a new data directory of the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`")
+                advise!("create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`")
             }
             Self::State(error) => error.advice(),
             Self::Room(error) => error.advice(),
             Self::LostEntries { name, .. } | Self::NotAlone { name, .. } => advise!(
-                "while the others have a quorum, replace it: `lifeboat recover replace CLUSTER.yaml {}`",
-                "give all members new data: `lifeboat restore --from-data-dir DIR --all-members NEW`",
+                "if the other members have quorum, replace this one: `lifeboat recover replace CLUSTER.yaml {}`",
+                "restore all members: `lifeboat restore --from-data-dir DIR --all-members NEW`",
             )
             .about(name),
-            Self::NotAMember { .. } => advise!("make a new cluster of these data: `lifeboat restore --from-data-dir DIR`"),
+            Self::NotAMember { .. } => advise!("create a new cluster from this data: `lifeboat restore --from-data-dir DIR`"),
             Self::MembersLost { .. } => advise!(
-                "name a backup of this cluster" => BaseBackup,
+                "specify a backup of this cluster" => BaseBackup,
                 "create a new cluster from the salvaged data: `lifeboat restore --from-data-dir DIR --salvage --data-dir NEW`",
             ),
             Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
-            Self::NoRoom(_) => advise!("free room there", "build the new files and keep the old ones on another disk" => AsideDir),
-            Self::Io { .. } => advise!("check the path and its disk, and run this again; no old file is lost"),
-            Self::Unfinished { .. } => advise!("run `lifeboat repair DIR`, which completes it"),
-            Self::NothingToUndo { .. } => advise!("see its folders lifeboat-repair-N, which have all files that were replaced"),
+            Self::NoRoom(_) => advise!("free up disk space", "build the new files and keep the old ones on another disk" => AsideDir),
+            Self::Io { .. } => advise!("check the path and its disk, then retry; the old files are preserved"),
+            Self::Unfinished { .. } => advise!("run `lifeboat repair DIR` to finish the repair"),
+            Self::NothingToUndo { .. } => advise!("check its lifeboat-repair-N directories, which contain all replaced files"),
         }
     }
 }

@@ -142,7 +142,7 @@ impl ExchangeRecord {
         match record.format == RECORD_FORMAT && record.old.iter().chain(&record.new).all(is_plain) {
             true => Ok(Some(record)),
             false => Err(io_error("read", &path)(io::Error::other(
-                "this version of Lifeboat has not written it",
+                "it was not written by this version of Lifeboat",
             ))),
         }
     }
@@ -403,7 +403,7 @@ impl<'f> Exchange<'f> {
         for file in &repair.old {
             let kept = file.path_below(&folders.folder_of(repair.number), "old");
             link_or_copy(&kept, &file.path_below(&exchange.folder, "new"))
-                .map_err(io_error("take back", &kept))?;
+                .map_err(io_error("restore", &kept))?;
             exchange.record.new.push(file.clone());
         }
         exchange.keep_old_files()?;

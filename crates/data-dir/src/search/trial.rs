@@ -29,25 +29,23 @@ pub(crate) enum Unfit {
     Unreadable(#[from] BoltError),
     #[error("it is damaged: {findings} finding{}", if *findings == 1 { "" } else { "s" })]
     Damaged { findings: u64 },
-    #[error("it looks sound but is damaged: {0}")]
+    #[error("it passes the structural check but is damaged: {0}")]
     Differs(Mismatch),
     #[error(
-        "it looks sound but is damaged: its tree lacks revision {revision}, which other pages of the file have"
+        "it passes the structural check but is damaged: revision {revision} is missing from its tree, though other pages of the file have it"
     )]
     Outdated { revision: i64 },
     #[error("its pages are valid, but the value written at revision {revision} is damaged")]
     DamagedValue { revision: i64 },
     #[error("etcd has purged the entries before {first}")]
     Purged { first: u64 },
-    #[error("the cluster was restored from a backup, so it did not begin empty")]
+    #[error("the cluster was restored from a backup, so it did not start empty")]
     Restored,
-    #[error("it does not end at an entry of any log")]
+    #[error("it does not end at an entry of any available WAL")]
     Detached,
-    #[error("it leads to other records than those in the pages of the database")]
+    #[error("replaying from it produces records that differ from those in the database pages")]
     OtherHistory,
-    #[error(
-        "the log has not led to it: it is of the time before the cluster was restored or made anew"
-    )]
+    #[error("it does not match the WAL: it predates a restore or reinitialisation of the cluster")]
     OtherLife,
     #[error("it lacks writes that the intact database has")]
     FewerWrites,

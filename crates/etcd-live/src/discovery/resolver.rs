@@ -71,7 +71,7 @@ impl SrvResolver {
             match ask_server((server, DNS_PORT).into(), name) {
                 Ok(targets) => return Ok(targets),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    failure = Some(format!("name server {server} does not answer"));
+                    failure = Some(format!("name server {server} did not respond"));
                 }
                 Err(error) => failure = Some(format!("name server {server}: {error}")),
             }
@@ -94,9 +94,11 @@ fn ask_server(server: SocketAddr, name: &str) -> io::Result<Vec<String>> {
     }
     let reply = Packet::parse(&reply).map_err(io::Error::other)?;
     match reply.rcode() {
-        _ if reply.id() != query.id() => Err(io::Error::other("it answers another question")),
+        _ if reply.id() != query.id() => {
+            Err(io::Error::other("the response does not match the query"))
+        }
         RCODE::NoError | RCODE::NameError => Ok(list_targets(&reply)),
-        code => Err(io::Error::other(format!("it answers {code:?}"))),
+        code => Err(io::Error::other(format!("the response code is {code:?}"))),
     }
 }
 
@@ -122,7 +124,7 @@ fn exchange_by_udp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut reply = vec![0; usize::from(u16::MAX)];
     let received = socket.recv(&mut reply)?;
     if received < HEADER_BYTES {
-        return Err(io::Error::other("its answer is cut short"));
+        return Err(io::Error::other("the response is truncated"));
     }
     reply.truncate(received);
     Ok(reply)

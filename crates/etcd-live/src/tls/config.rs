@@ -34,19 +34,19 @@ pub enum TlsSetupError {
     #[error(transparent)]
     Pem(#[from] PemError),
     /// An authority that cannot be used, such as one with a malformed certificate.
-    #[error("cannot use an authority in {}", name_of(path))]
+    #[error("cannot use a CA certificate in {}", name_of(path))]
     Authority { path: PathBuf, source: Box<rustls::Error> },
     /// The key is framed as one, but is damaged, or of a kind that TLS has no use for here.
     #[error(
-        "the key {} is damaged, or neither RSA, P-256, P-384, P-521 nor Ed25519",
+        "the key {} is damaged, or is not an RSA, P-256, P-384, P-521 or Ed25519 key",
         name_of(path)
     )]
     Key { path: PathBuf },
     /// Certificate and key do not fit together.
-    #[error("the key {} belongs to another certificate than {}", name_of(key), name_of(cert))]
+    #[error("the key {} does not match the certificate {}", name_of(key), name_of(cert))]
     Mismatch { cert: PathBuf, key: PathBuf },
     /// Neither `--cacert` nor any root on this machine.
-    #[error("this machine has no trusted authorities")]
+    #[error("this machine has no trusted CA certificates")]
     NoSystemRoots,
 }
 
@@ -55,10 +55,10 @@ impl TlsSetupError {
     pub fn advice(&self) -> Advice {
         match self {
             Self::Pem(error) => error.advice(),
-            Self::Authority { .. } => advise!("check the authority's certificate" => Authority),
-            Self::Key { .. } => advise!("copy the key again, or make one of another kind"),
-            Self::Mismatch { .. } => advise!("give a certificate and a key that belong together"),
-            Self::NoSystemRoots => advise!("give the cluster's authority" => Authority),
+            Self::Authority { .. } => advise!("check the CA certificate" => Authority),
+            Self::Key { .. } => advise!("copy the key again, or generate one of a supported type"),
+            Self::Mismatch { .. } => advise!("specify a matching certificate and key"),
+            Self::NoSystemRoots => advise!("specify the cluster's CA certificate" => Authority),
         }
     }
 }

@@ -76,7 +76,7 @@ pub enum EndKind {
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum WalError {
     /// There is no segment.
-    #[error("there is no WAL segment")]
+    #[error("no WAL segment found")]
     NoSegments,
     /// A segment is missing in the middle.
     #[error("WAL segment {found} follows {before}: the sequence has a gap")]
@@ -94,10 +94,10 @@ pub enum WalError {
         why: Defect,
     },
     /// There are records, but none that says whose log it is.
-    #[error("no record of the WAL says whose log it is")]
+    #[error("the WAL has no metadata record that identifies its member")]
     NoMetadata,
     /// The log is shorter than what it says was committed.
-    #[error("the WAL says that entry {commit} was committed, but its last entry is {last}")]
+    #[error("the WAL records entry {commit} as committed, but its last entry is {last}")]
     ShorterThanCommit {
         /// From the last hard state.
         commit: u64,
@@ -115,7 +115,7 @@ impl WalError {
                 advise!("find the missing segment, or use another member's data")
             }
             Self::Corrupt { .. } | Self::NoMetadata | Self::ShorterThanCommit { .. } => {
-                advise!("use another member's data, or only the database of this one")
+                advise!("use another member's data, or only this member's database")
             }
         }
     }
@@ -161,20 +161,23 @@ pub enum Defect {
 impl fmt::Display for Defect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::CutOff => write!(f, "the record is cut off, and this is not the last segment"),
-            Self::Length => write!(f, "the record is not as long as its frame says"),
+            Self::CutOff => write!(f, "the record is truncated, and this is not the last segment"),
+            Self::Length => write!(f, "the record length does not match its frame"),
             Self::Undecodable => write!(f, "not a WAL record"),
             Self::UnknownType(number) => write!(f, "unknown record type {number}"),
             Self::Crc { stored, computed } => {
-                write!(f, "the CRC is {computed:08x}, but the record says {stored:08x}")
+                write!(f, "CRC mismatch: computed {computed:08x}, stored {stored:08x}")
             }
-            Self::CrcRecord => write!(f, "crc records stand at the head of segments, only there"),
+            Self::CrcRecord => write!(
+                f,
+                "a CRC record is missing from the start of the segment, or appears elsewhere"
+            ),
             Self::Padding => write!(f, "the padding is not zero"),
-            Self::Payload(kind) => write!(f, "the message of the {kind:?} record is not one"),
+            Self::Payload(kind) => write!(f, "cannot decode the {kind:?} record"),
             Self::GoesBack => write!(f, "term or commit is lower than in an earlier record"),
-            Self::OtherMetadata => write!(f, "the log is said to be another member's"),
+            Self::OtherMetadata => write!(f, "the metadata belongs to another member"),
             Self::EntryGap { expected, found } => {
-                write!(f, "entry {found} follows where {expected} should")
+                write!(f, "found entry {found}, expected {expected}")
             }
         }
     }

@@ -119,10 +119,10 @@ impl fmt::Display for CaptureEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TimelineBegan(start) => {
-                write!(f, "timeline {} begins: {}", start.id.number, start.reason)
+                write!(f, "started timeline {}: {}", start.id.number, start.reason)
             }
             Self::Resumed { timeline, after } => {
-                write!(f, "timeline {} goes on after revision {after}", timeline.number)
+                write!(f, "resuming timeline {} after revision {after}", timeline.number)
             }
             Self::Watching { endpoint, after } => {
                 write!(f, "watching {endpoint} after revision {after}")
@@ -130,11 +130,11 @@ impl fmt::Display for CaptureEvent {
             Self::LossyRelease { version, mended_in } => {
                 write!(
                     f,
-                    "the watch of etcd {version} is known to lose events, which shows as a hole or as damage; {mended_in} has mended that"
+                    "watches in etcd {version} are known to lose events, which appears as a gap or as damage in history; this is fixed in {mended_in}"
                 )
             }
             Self::Spooled { spool_bytes } => {
-                write!(f, "{} wait in the spool", humanize_bytes(*spool_bytes))
+                write!(f, "{} queued in the spool", humanize_bytes(*spool_bytes))
             }
             Self::Stored { segment, .. } => write!(
                 f,
@@ -144,32 +144,32 @@ impl fmt::Display for CaptureEvent {
             Self::SpoolFull { spool_bytes } => {
                 write!(
                     f,
-                    "the spool is full with {}: changes stay in etcd until the store takes it, and what etcd compacts meanwhile is a hole",
+                    "the spool is full ({}): capture is paused until the store accepts uploads; revisions that etcd compacts in the meantime become a gap",
                     humanize_bytes(*spool_bytes)
                 )
             }
             Self::LeftInSpool { dir } => write!(
                 f,
-                "the store has not taken all: the next capture sends what is left in {}",
+                "some segments were not uploaded; the next capture will upload them from {}",
                 dir.display()
             ),
             Self::Behind { endpoint, revisions } => write!(
                 f,
-                "{endpoint} has not delivered {revisions} yet; etcd is slow with a revision of tens of thousands of keys"
+                "{endpoint} has not delivered {revisions} yet; etcd is slow to send a revision with tens of thousands of keys"
             ),
             Self::StoppedBehind(revision) => write!(
                 f,
-                "etcd has not confirmed in time that revision {revision} is its last; the next capture goes on from there"
+                "timed out waiting for etcd to confirm that revision {revision} is its latest; the next capture resumes from there"
             ),
             Self::StoppedUnproved(revision) => write!(
                 f,
-                "all is recorded up to revision {revision}, but etcd has not told its hash in time; the next capture or backup brings one"
+                "history is recorded up to revision {revision}, but the request for its hash timed out; the next capture or backup will record one"
             ),
             Self::Hole(revisions) => write!(
                 f,
-                "a hole in history: no member can deliver {revisions} any more; `lifeboat history fill` reads a member's log"
+                "gap in history: no member can deliver {revisions} any more; run `lifeboat history fill DIR` to recover them from a member's WAL"
             ),
-            Self::Filled(revisions) => write!(f, "filled in {revisions} from the member's log"),
+            Self::Filled(revisions) => write!(f, "recovered {revisions} from the member's WAL"),
             Self::ClockStepped(step) => write!(
                 f,
                 "the system clock jumped {} by {}; a restore to an affected time will warn",
@@ -195,7 +195,7 @@ impl fmt::Display for CaptureEvent {
             ),
             Self::BaseMade { manifest, reason } => write!(
                 f,
-                "made the base {} at revision {}: {reason}",
+                "created base backup {} at revision {}: {reason}",
                 manifest.id, manifest.etcd.revision
             ),
             Self::Surveyed(status) => write!(f, "history has {} segments", status.segments),
@@ -209,18 +209,18 @@ impl fmt::Display for CaptureActivity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Watch(endpoint) => return write!(f, "watch {endpoint}"),
-            Self::Resume => "go on with the capture",
+            Self::Resume => "continue the capture",
             Self::AskRevision => "confirm that nothing was missed",
-            Self::AskLease => "ask for the TTLs of leases",
-            Self::AskHash => "ask for the hashes that prove history",
-            Self::AskAuth => "see changes of users and roles",
-            Self::AskCluster => "read the members and the status of the cluster",
+            Self::AskLease => "query lease TTLs",
+            Self::AskHash => "query the hashes that verify history",
+            Self::AskAuth => "detect changes to users and roles",
+            Self::AskCluster => "read the cluster's members and status",
             Self::Spool => "write to the spool",
             Self::Upload => "store segments",
             Self::List => "list the repository",
-            Self::Base => "make a base",
-            Self::OfflineBase => "make a base of history",
-            Self::Fill => "fill a hole",
+            Self::Base => "create a base backup",
+            Self::OfflineBase => "create a base backup from history",
+            Self::Fill => "fill a gap",
             Self::Merge => "merge segments",
         })
     }

@@ -129,7 +129,7 @@ impl<'r> Recorder<'r> {
                 for (revision, changes) in revisions {
                     if !self.agrees_with_past(revision, &changes) {
                         return Ok(ControlFlow::Break(format!(
-                            "the cluster's revision {revision} is not the one that was recorded"
+                            "the cluster's revision {revision} differs from the recorded one"
                         )));
                     }
                     self.add_revision(revision, changes, received).await?;

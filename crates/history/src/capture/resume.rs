@@ -241,7 +241,7 @@ impl LiveState {
         if let Some(base) = base
             && self.has_state_of(base).await == Some(false)
         {
-            return Some(format!("the cluster's past is not that of backup {}", base.id));
+            return Some(format!("the cluster's history differs from that of backup {}", base.id));
         }
         let Some(end) = timeline.last_segment() else {
             let is_left = timeline.start.id.number + 1 < catalog.next_number;

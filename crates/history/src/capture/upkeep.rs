@@ -40,13 +40,15 @@ enum BaseNeed {
 impl BaseNeed {
     fn describe(self) -> &'static str {
         match self {
-            Self::First => "the timeline had none",
-            Self::Broken => "history has a hole or is damaged since the last one",
-            Self::Auth => "only a snapshot has the new users and roles",
+            Self::First => "the timeline had no base backup",
+            Self::Broken => "history has a gap or damage since the previous base",
+            Self::Auth => "only a snapshot captures the new users and roles",
             Self::Cluster => "the members or the etcd version have changed",
-            Self::Keys => "the last one is encrypted to other recipients",
-            Self::Resumed => "the cluster is back on this timeline after a backup of another one",
-            Self::Age => "the last one was old",
+            Self::Keys => "the previous base is encrypted to different recipients",
+            Self::Resumed => {
+                "the cluster returned to this timeline after a backup of another timeline"
+            }
+            Self::Age => "the previous base was too old",
         }
     }
 }

@@ -18,9 +18,9 @@ use units::Revision;
 /// Why a delta cannot be read. It never quotes the delta, whose values may be secrets.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DeltaError {
-    #[error("it does not end with its SHA-256")]
+    #[error("the SHA-256 checksum at its end is missing or wrong")]
     Digest,
-    #[error("it has no event at byte {0}")]
+    #[error("no valid event at byte {0}")]
     Event(usize),
 }
 

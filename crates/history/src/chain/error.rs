@@ -10,20 +10,20 @@ use units::Revision;
 #[expect(missing_docs, reason = "the message of each variant says what it and its fields are")]
 pub enum ChainError {
     #[error(
-        "the source is no folder with a full snapshot of etcd-backup-restore, so it has no point {0}"
+        "the point {0} is not available: the source is not a directory with an etcd-backup-restore full snapshot"
     )]
     NoChain(HistoryPoint),
     #[error("every full snapshot of the chain is marked as excluded")]
     AllExcluded,
-    #[error("no delta of the chain has the change that {0} names")]
+    #[error("no delta of the chain contains a change that matches {0}")]
     NoSuchChange(HistoryPoint),
     #[error(
-        "the chain begins later, with a full snapshot of revision {revision} that was written {written}"
+        "the point is before the start of the chain, whose first full snapshot is at revision {revision}, written {written}"
     )]
     TooEarly { revision: Revision, written: Timestamp },
-    #[error("the chain reaches revision {} and no further: no delta has {missing}", missing.after)]
+    #[error("the chain ends at revision {}: no delta covers {missing}", missing.after)]
     Gap { missing: RevisionRange },
-    #[error("the chain reaches revision {reached} and no further: {why}")]
+    #[error("the chain ends at revision {reached}: {why}")]
     Damaged { reached: Revision, why: String },
     #[error("{first} and {second} differ in revision {revision}")]
     Conflict { revision: Revision, first: String, second: String },
@@ -41,17 +41,17 @@ impl Explain for ChainError {
     fn advice(&self) -> Advice {
         match self {
             Self::NoChain(_) => {
-                advise!("give the folder with the files Full-… and Incr-…, or name no point")
+                advise!("specify the directory with the Full-… and Incr-… files, or omit the point")
             }
             Self::Conflict { .. } => advise!(
-                "the cluster has had two pasts: put the files of the one that is meant into a folder of their own"
+                "the directory contains two diverging histories: move the files of the one you want to a separate directory"
             ),
-            Self::AllExcluded => advise!("give the file that is meant"),
-            Self::NoSuchChange(_) => advise!("give the key whole, as etcd stores it"),
+            Self::AllExcluded => advise!("specify the snapshot file itself"),
+            Self::NoSuchChange(_) => advise!("specify the full key, exactly as etcd stores it"),
             Self::TooEarly { revision, .. }
             | Self::Gap { missing: RevisionRange { after: revision, .. } }
             | Self::Damaged { reached: revision, .. } => {
-                advise!("take the point revision:{}, or bring what is missing from a copy")
+                advise!("use the point revision:{}, or restore the missing files from a copy")
                     .about(revision.to_string())
             }
         }

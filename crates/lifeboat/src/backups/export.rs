@@ -77,8 +77,8 @@ impl ExportArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.is_for_stdout() && io::stdout().is_terminal() {
             return Err(usage(
-                "a snapshot is not written to a terminal",
-                "name a file, or redirect stdout",
+                "refusing to write a snapshot to a terminal",
+                "specify an output file, or redirect stdout",
             ));
         }
         let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
@@ -162,7 +162,8 @@ impl ExportArgs {
             // The copy in the spool has no name, so a signal may end the process at any time.
             let (snapshot, report) =
                 self.prove_snapshot(context.format, context.block_on(fetch(None))?)?;
-            let help = "see to where stdout leads; what has arrived there is incomplete";
+            let help =
+                "check the pipe or file that stdout is redirected to; the output is incomplete";
             copy_snapshot(&snapshot, io::stdout().lock(), "stdout", help)?;
             info_line!("{}", report.trim_end());
             return Ok(());
@@ -178,7 +179,7 @@ impl ExportArgs {
                 &snapshot,
                 part.file(),
                 &self.file.to_string_lossy(),
-                "free space there, and check the disk",
+                "free up disk space, and check the disk",
             )?;
         }
         if interrupt.is_requested() {

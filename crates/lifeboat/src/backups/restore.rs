@@ -78,14 +78,14 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
     match chosen.next {
         _ if failure.exit == Exit::Damaged && chosen.replay.is_some() => Failure {
             help: Some(format!(
-                "`lifeboat verify {}` marks it; then this command replays history on an earlier backup",
+                "run `lifeboat verify {}` to mark the backup as damaged, then rerun this command to replay history from an earlier backup",
                 chosen.backup.id()
             )),
             ..failure
         },
         Some(id) if failure.exit == Exit::Damaged => Failure {
             help: Some(format!(
-                "restore the next one with --at {id}; `lifeboat verify` marks the damaged one, so that it is passed over"
+                "restore the next usable backup with --at {id}, or run `lifeboat verify` to mark the damaged one so that it is skipped"
             )),
             ..failure
         },
@@ -242,14 +242,10 @@ impl RestoreArgs {
                 // That there are none was told before.
                 let Some(unpacked) = unpacked else { return Ok(()) };
                 for (link, target) in &unpacked.links_left_out {
-                    info_line!(
-                        "note: the link {} to {} was not made",
-                        link.display(),
-                        target.display()
-                    );
+                    info_line!("note: skipped the link {} to {}", link.display(), target.display());
                 }
                 info_line!(
-                    "unpacked {} file{} kept with the backup into {}",
+                    "extracted {} included file{} into {}",
                     unpacked.files,
                     plural(unpacked.files),
                     folder.display()
@@ -257,7 +253,7 @@ impl RestoreArgs {
             }
             (None, Some(paths)) => {
                 info_line!(
-                    "note: files were kept with this backup ({paths}); --include-to DIR brings them back"
+                    "note: this backup includes files ({paths}); pass --include-to DIR to restore them"
                 );
             }
             (None, None) => {}
@@ -277,11 +273,9 @@ fn newest_with_files(newest_first: &[ListedBackup]) -> Option<BackupId> {
 fn no_files_kept(with_files: Option<BackupId>) -> String {
     match with_files {
         Some(id) => format!(
-            "no files were kept with this backup; the newest that has some is {id}: restore it aside, with --at {id}, and \
-             take them from there"
+            "this backup includes no files; the latest backup that does is {id}: to get them, \
+             restore it to another directory with --at {id}"
         ),
-        None => {
-            "no files were kept with this backup, nor with any other of this cluster".to_owned()
-        }
+        None => "no backup of this cluster includes files".to_owned(),
     }
 }

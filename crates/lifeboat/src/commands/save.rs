@@ -218,7 +218,7 @@ impl SnapshotSaveArgs {
 pub(crate) fn note_local_locks(target: &Path) {
     if durable::has_only_local_locks(target) {
         info_line!(
-            "note: other machines may not see locks on the file system of {}: two that write this name at once can overwrite each other",
+            "note: the file system of {} may not share locks between machines; concurrent saves to this path can overwrite each other",
             target.display()
         );
     }
@@ -227,7 +227,7 @@ pub(crate) fn note_local_locks(target: &Path) {
 /// Reports which member was chosen and why, and what is wrong with the others.
 fn report_choice(choice: &Choice) {
     for passed in &choice.passed_over {
-        info_line!("passed over {}: {}", passed.endpoint, passed.reason);
+        info_line!("skipped {}: {}", passed.endpoint, passed.reason);
     }
     if let Some(chosen) = choice.candidates.first() {
         info_line!("taking the snapshot from {} ({})", chosen.connection.endpoint(), chosen.why);
@@ -247,7 +247,7 @@ fn show_event(bar: &Mutex<Option<ByteProgress>>, event: &SaveEvent<'_>) {
                 stderr_line!("warning: caused by: {error}");
                 cause = error.source();
             }
-            stderr_line!("beginning again from {next}");
+            stderr_line!("retrying with {next}");
         }
         SaveEvent::Verifying => *bar = None,
         SaveEvent::Found(finding) => findings::print_finding(finding),

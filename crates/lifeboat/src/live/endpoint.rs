@@ -55,7 +55,7 @@ impl EndpointArgs {
 
 /// Some endpoints did not answer. Why is printed for each before this error is made.
 #[derive(Debug, thiserror::Error)]
-#[error("{failed} of {asked} endpoints gave no {what}")]
+#[error("{failed} of {asked} endpoints returned no {what}")]
 pub(crate) struct UnansweredEndpoints {
     what: String,
     asked: usize,
@@ -78,11 +78,11 @@ async fn announced_endpoints(
     let urls = members.members.iter().flat_map(|member| &member.client_urls);
     let endpoints: Result<Vec<Endpoint>, _> = urls.map(|url| url.parse()).collect();
     endpoints.map_err(|error| {
-        let message = format!("a member announces a client URL that cannot be used: {error}");
+        let message = format!("a member advertises an invalid client URL: {error}");
         Failure::new(
             Exit::Failed,
             message,
-            "give the members with --endpoints instead of --cluster",
+            "list the members with --endpoints instead of --cluster",
         )
     })
 }

@@ -73,8 +73,8 @@ impl EndpointHashKvArgs {
             HashComparison::Equal => outcome,
             HashComparison::NotComparable => {
                 stderr_line!(
-                    "warning: the members were compacted to different revisions, so not all hashes \
-                     can be compared; ask again in a moment, or with --rev"
+                    "warning: the members have different compact revisions, so not all hashes \
+                     can be compared; retry in a moment, or pass --rev"
                 );
                 outcome
             }
@@ -154,7 +154,7 @@ fn members_differ(revision: Revision, groups: &[(Revision, Vec<(String, u32)>)])
     Failure::new(
         Exit::Damaged,
         message,
-        "find out which member is right before you take a snapshot; a majority of equal hashes is a hint",
+        "identify the member with the correct data before you take a snapshot; it is most likely one whose hash the majority shares",
     )
 }
 

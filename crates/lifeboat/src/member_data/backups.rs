@@ -58,7 +58,7 @@ impl RepositoryBackups {
                 .backup
                 .manifest
                 .clone();
-            info_line!("fetching the backup {}", manifest.id);
+            info_line!("fetching backup {}", manifest.id);
             let (identities, watcher) = (
                 place.identities(&self.identities, &manifest)?,
                 Show::reading(manifest.db.bytes).watcher(),

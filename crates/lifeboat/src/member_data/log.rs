@@ -129,15 +129,15 @@ impl LogArgs {
         if self.timeline.is_some() {
             return Err(Failure::new(
                 Exit::Usage,
-                "only `history` has timelines",
-                "leave --timeline out",
+                "--timeline applies only to the source `history`",
+                "omit --timeline",
             ));
         }
         if !self.source.is_dir() || self.is_chain(context) {
             return self.print_page(
                 context,
                 &self.read_backup(context, &query)?,
-                "an older backup has more",
+                "an older backup has earlier changes",
             );
         }
         let member = StoppedMember::new(&self.source, self.wal_dir.clone());
@@ -149,7 +149,7 @@ impl LogArgs {
             false => self.print_page(
                 context,
                 &page,
-                "an older backup that the log continues gives more: --base FILE, or --repo URL",
+                "for earlier changes, pass an older backup that the WAL continues from: --base FILE, or --repo URL",
             ),
         }
     }
@@ -158,8 +158,8 @@ impl LogArgs {
         if self.follow {
             return Err(Failure::new(
                 Exit::Usage,
-                "history cannot be followed",
-                "give the data directory of a running member",
+                "--follow is not supported for history",
+                "specify the data directory of a running member",
             ));
         }
         let place = self.repository.repository.place()?;
@@ -181,14 +181,11 @@ impl LogArgs {
         query: &ChangeQuery,
     ) -> Result<ChangePage, Failure> {
         if self.follow {
-            let message = format!(
-                "{} is not a data directory, so it cannot be followed",
-                self.source.display()
-            );
+            let message = format!("cannot follow {}: not a data directory", self.source.display());
             return Err(Failure::new(
                 Exit::Usage,
                 message,
-                "give the data directory of a running member",
+                "specify the data directory of a running member",
             ));
         }
         let (BaseRepositoryArgs { repository, cluster, identities }, spool) =
@@ -246,10 +243,10 @@ impl LogArgs {
         }
         match oldest {
             Some(oldest) if page.has_more => {
-                stderr_line!("older changes: the same command with --before {oldest}");
+                stderr_line!("for older changes, add --before {oldest}");
             }
             Some(_) => {}
-            None => stderr_line!("no such change is known up to revision {}", page.newest),
+            None => stderr_line!("no matching changes up to revision {}", page.newest),
         }
         Ok(())
     }
@@ -275,7 +272,7 @@ impl LogArgs {
             page = read_new_changes(member, query, seen)?;
             if page.compacted > seen {
                 stderr_line!(
-                    "warning: etcd has compacted revisions {seen} to {} before they were read; some may be missing",
+                    "warning: etcd compacted revisions {seen} to {} before they were read; some changes may be missing",
                     page.compacted
                 );
             }

@@ -117,16 +117,16 @@ impl RepairArgs {
         }
         if plan.database_bytes.is_none() {
             return format!(
-                "Nothing to repair: {member} is sound, at revision {revision}.\nIf etcd does not start, look at its flags, its certificates and the free room of its disk.\n"
+                "Nothing to repair: {member} is intact, at revision {revision}.\nIf etcd does not start, check its flags, its certificates and the free disk space.\n"
             );
         }
         let state = match (plan.state.is_exact(), plan.state.point) {
             (true, None) if !plan.state.dropped_v2_keys.is_empty() => {
                 format!("revision {revision}, with every v3 write in its WAL, WITHOUT its v2 keys")
             }
-            (true, None) => format!("revision {revision}, with every write that its log has"),
-            (true, Some(_)) => format!("revision {revision}, as it was then"),
-            (false, _) => format!("revision {revision}, WITHOUT what the warnings name"),
+            (true, None) => format!("revision {revision}, with every write in its WAL"),
+            (true, Some(_)) => format!("rolled back to revision {revision}"),
+            (false, _) => format!("revision {revision}, WITHOUT the data listed in the warnings"),
         };
         if self.dry_run {
             return format!(
@@ -136,11 +136,11 @@ impl RepairArgs {
         let clients = match plan.state.is_exact() && plan.state.point.is_none() {
             true => "",
             false => {
-                " Then restart its clients, such as kube-apiserver: they may have seen writes that are gone."
+                " Then restart its clients, such as kube-apiserver: they may have seen writes that no longer exist."
             }
         };
         format!(
-            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo puts them back.\nStart etcd now, and take a backup.{clients}\n"
+            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo restores them.\nStart etcd now, and take a backup.{clients}\n"
         )
     }
 
@@ -174,7 +174,7 @@ impl RepairArgs {
                 "Would undo the last repair of {dir}, and keep its files in {kept_in}. Nothing was changed.\n"
             ),
             (_, false) => {
-                format!("The last repair of {dir} is undone. Its files are in {kept_in}.\n")
+                format!("Undid the last repair of {dir}. Its files are in {kept_in}.\n")
             }
         }
     }
@@ -182,7 +182,7 @@ impl RepairArgs {
 
 fn report_outdated(OutdatedRepair { folder, changed }: &OutdatedRepair) {
     stderr_line!(
-        "warning: the interrupted repair in {} is not completed, because {} has changed since; the files from before that repair are in {}",
+        "warning: not resuming the interrupted repair in {}, because {} has changed since; the files from before that repair are in {}",
         folder.display(),
         changed.display(),
         folder.join("old").display()
@@ -214,15 +214,13 @@ fn report_plan(plan: &RepairPlan) {
     }
     if let Some(database) = plan.database_bytes.map(humanize_bytes) {
         match plan.log_bytes.map(humanize_bytes) {
-            Some(log) => stderr_line!(
-                "the new database has {database}, and the log is written anew with {log}"
-            ),
-            None => stderr_line!("the new database has {database}; the log stays as it is"),
+            Some(log) => stderr_line!("new database: {database}; rewritten WAL: {log}"),
+            None => stderr_line!("new database: {database}; the WAL is unchanged"),
         }
     }
     for room in &plan.rooms {
         stderr_line!(
-            "room in {}: {} needed, {} free",
+            "disk space in {}: {} needed, {} free",
             room.path.display(),
             humanize_bytes(room.needed),
             humanize_bytes(room.available)

@@ -20,7 +20,7 @@ pub(crate) fn print_first_findings() -> impl FnMut(Finding) {
 }
 
 pub(crate) fn report_state(report: &StateReport) {
-    report.passed_over.iter().for_each(|why| stderr_line!("warning: passed over {why}"));
+    report.passed_over.iter().for_each(|why| stderr_line!("warning: skipped {why}"));
     report.log_damage.iter().for_each(|damage| stderr_line!("warning: {damage}"));
     match report.disagreement {
         None => {}
@@ -34,23 +34,23 @@ pub(crate) fn report_state(report: &StateReport) {
         Some(other) => stderr_line!("warning: {other}"),
     }
     report_v2_keys(&report.dropped_v2_keys);
-    info_line!("the data are made of {}", report.base);
+    info_line!("data source: {}", report.base);
     match (&report.replayed, &report.salvage) {
         (_, Some(salvage)) => report_salvage(salvage),
         (Some(replayed), None) => report_log(report, replayed),
-        (None, None) => info_line!("the write-ahead log was left out, as --db-only says"),
+        (None, None) => info_line!("skipped the WAL (--db-only)"),
     }
     report.point_warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
     if let Some(point) = report.point {
         let later = point.newest.writes_since(report.revision);
         info_line!(
-            "took revision {}, written {}; later revisions left out: {later}",
+            "selected revision {}, written {}; later revisions omitted: {later}",
             report.revision,
             point.written
         );
         if point.guessed_leases > 0 {
             stderr_line!(
-                "warning: the TTL of {} leases is not known; they get {GUESSED_TTL_SECONDS} s",
+                "warning: the TTL of {} leases is unknown; using {GUESSED_TTL_SECONDS} s",
                 point.guessed_leases
             );
         }
@@ -79,15 +79,15 @@ fn report_log(
         DatabaseCheck::Complete => {}
         _ if report.disagreement == Some(Disagreement::SuspectDatabaseKept) => {}
         DatabaseCheck::NewestRecords => info_line!(
-            "note: only the newest records of that database could be held against the log; with --base FILE, an older snapshot that the log continues, all are"
+            "note: only the latest records of that database could be checked against the WAL; to check all of them, pass --base FILE with an older snapshot that the WAL continues from"
         ),
         DatabaseCheck::None => stderr_line!(
-            "warning: the log ends before the database does, so the database could not be checked: a power cut may have taken keys from it"
+            "warning: cannot check the database, because the WAL ends before it; keys may be missing after a power loss"
         ),
     }
     if *index > 0 {
         info_line!(
-            "{entries} entries of the write-ahead log were applied, {beyond_commit} of them beyond the commit that it tells"
+            "applied {entries} WAL entries ({beyond_commit} past the recorded commit index)"
         );
         info_line!(
             "the last entry is {index}{}",
@@ -96,12 +96,13 @@ fn report_log(
     }
     match (report.loss, torn) {
         (Some(loss), _) => stderr_line!(
-            "warning: {loss}\nhelp: a newer backup (--base, --repo) or another member's log (--other-member) may have them; --salvage takes \
-             what the pages of the database have of them"
+            "warning: {loss}\nhelp: a newer backup (--base, --repo) or another member's WAL \
+             (--other-member) may have these writes; --salvage recovers those that are still in \
+             the database pages"
         ),
         (None, Some(torn)) if report.log_damage.is_none() => stderr_line!(
-            "warning: the log breaks off in a write at offset {} of {}: what stood there was not acknowledged, unless the disk has lost \
-             what it had confirmed",
+            "warning: the WAL ends with a partial write at offset {} of {}; that write was never \
+             acknowledged, unless the disk lost synced data",
             torn.offset,
             torn.segment
         ),

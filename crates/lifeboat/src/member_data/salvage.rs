@@ -37,8 +37,8 @@ pub(super) fn report_salvage(salvage: &SalvageReport) {
         (count(|verdict| verdict == KeyVerdict::Sure), count(KeyVerdict::is_suspect));
     let lost = count(|verdict| matches!(verdict, KeyVerdict::Lost | KeyVerdict::Damaged));
     stderr_line!(
-        "warning: the data is salvaged and not exact: {sure} keys are sure, {} unconfirmed, {} suspect, {lost} lost; a key that left \
-         no trace cannot be counted",
+        "warning: the data is salvaged and not exact: {sure} keys are confirmed, {} unconfirmed, \
+         {} suspect, {lost} lost; keys that left no trace cannot be counted",
         salvage.keys.len() - sure - suspect,
         suspect - lost
     );

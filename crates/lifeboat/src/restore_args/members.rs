@@ -77,8 +77,9 @@ impl NewClusterArgs {
                 let mut planned = self.plan_members(DEFAULT_CLUSTER, name, &self.learners)?;
                 if !former.is_empty() && listed != DEFAULT_CLUSTER {
                     planned.notes.push(format!(
-                        "the new cluster is {DEFAULT_CLUSTER}, which no other machine can join; the old one was {listed}: \
-                         --name or --all-members restores its members, --initial-cluster makes others"
+                        "the new cluster is {DEFAULT_CLUSTER}, which no other machine can join; \
+                         the original cluster was {listed}: pass --name or --all-members to \
+                         restore its members, or --initial-cluster to define new ones"
                     ));
                 }
                 planned

@@ -14,12 +14,14 @@ pub(super) fn print_notes(survey: &Survey, bump: u64, database_bytes: u64) {
         info_line!("note: the {kind} alarm of member {:x} was dropped{hint}", alarm.member_id);
     }
     if survey.auth_enabled {
-        info_line!("note: authentication is on, with the users and passwords of the snapshot");
+        info_line!(
+            "note: authentication is enabled, with the users and passwords from the snapshot"
+        );
     }
     if bump == 0 {
         info_line!(
-            "note: revisions go back to {}; restart clients that have seen later ones, or \
-             restore with --bump-revision auto",
+            "note: the revision goes back to {}; restart clients that have seen later revisions, \
+             or restore with --bump-revision auto",
             survey.revision()
         );
     }
@@ -28,8 +30,8 @@ pub(super) fn print_notes(survey: &Survey, bump: u64, database_bytes: u64) {
 /// Advice that keeps the NOSPACE alarm from coming back with the first writes.
 fn no_space_hint(database_bytes: u64) -> String {
     format!(
-        "; the new database has {database_bytes} bytes ({}): start etcd with a --quota-backend-bytes well above \
-         that, or the alarm comes back",
+        "; the new database is {database_bytes} bytes ({}): start etcd with a \
+         --quota-backend-bytes well above that, or the alarm will return",
         output::humanize_bytes(database_bytes)
     )
 }
@@ -45,10 +47,8 @@ pub(super) fn print_owner_note(destination: &Destination, report: &RestoreReport
     match DirectoryOwner::find(&dirs) {
         Some(owner) if owns_all(owner) => {}
         Some(owner) => stderr_line!(
-            "warning: not all that was restored belongs to the directory's owner; if etcd runs as that user: chown -R {owner} {shown}"
+            "warning: some restored files do not belong to the directory's owner; if etcd runs as that user, run: chown -R {owner} {shown}"
         ),
-        None => info_line!(
-            "note: if etcd runs as another user than this command: chown -R USER: {shown}"
-        ),
+        None => info_line!("note: if etcd runs as a different user, run: chown -R USER: {shown}"),
     }
 }

@@ -13,15 +13,15 @@ pub(crate) fn print_notices() -> Notices {
     let print_finding = Mutex::new(print_first_findings());
     Notices::new(move |notice| match notice {
         Notice::ReplayVerified(revision) => info_line!(
-            "replayed history: at revision {revision} it has the HashKV that etcd had answered"
+            "replayed history: the HashKV at revision {revision} matches the one that etcd reported"
         ),
         Notice::ChainReplayed { base, revisions, received } => {
             let deltas = if revisions.is_empty() {
                 String::new()
             } else {
-                format!(", and {revisions} of its deltas")
+                format!(", plus {revisions} from its deltas")
             };
-            info_line!("taking revision {}, {received:.0}: {base}{deltas}", revisions.last);
+            info_line!("using revision {}, {received:.0}: {base}{deltas}", revisions.last);
         }
         Notice::MemberState(report) => report_state(&report),
         Notice::Damage(finding) => print_finding.lock().expect("printing does not panic")(finding),
@@ -35,15 +35,15 @@ pub(crate) fn print_notices() -> Notices {
 pub(crate) fn report_choice(point: &RepositoryPoint) {
     let chosen = &point.chosen;
     warn_fallen(chosen.fallen.as_ref());
-    let nearest = if chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
+    let nearest = if chosen.is_exact { "" } else { " (the nearest before the requested point)" };
     if let Some(replay) = &chosen.replay {
         info_line!(
-            "taking {}{nearest}: {}",
+            "using {}{nearest}: {}",
             replay.describe(&point.requested, Timestamp::now()),
             replay.describe_way(&chosen.backup.manifest)
         );
     } else if !chosen.is_exact {
-        info_line!("taking {}{nearest}", chosen.backup.id());
+        info_line!("using {}{nearest}", chosen.backup.id());
     }
 }
 

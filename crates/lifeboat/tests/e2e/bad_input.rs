@@ -121,10 +121,12 @@ fn a_learner_is_not_saved_from_when_a_voter_is_there() {
         let alone = ["--endpoints", &learner, "snapshot", "save", "--force", text(&file)];
         let run = lifeboat().run(alone);
         let run = match release {
-            Etcd::V3_4 => run.code_is(1).stderr_has(&["refuses Snapshot: the member is a learner"]),
+            Etcd::V3_4 => {
+                run.code_is(1).stderr_has(&["rejected Snapshot: the member is a learner"])
+            }
             _ => run.ok(),
         };
-        run.stderr_has(&["for want of a better one: it is a learner"]);
+        run.stderr_has(&["no better member is available; it is a learner"]);
 
         // It serves no reads, which says nothing of its health.
         let run = lifeboat().run(["--endpoints", &voter, "cluster-health"]).ok();

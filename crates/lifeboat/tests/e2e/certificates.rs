@@ -43,8 +43,8 @@ fn keys_on_p521_and_signatures_with_sha512_work_for_authority_server_and_client(
         };
         list_members("ca", "client-key").ok();
         list_members("server", "pkcs8").ok();
-        list_members("foreign-ca", "client-key").code_is(4).stderr_has(&["not trusted"]);
-        list_members("ca", "server-key").code_is(1).stderr_has(&["belongs to another certificate"]);
+        list_members("foreign-ca", "client-key").code_is(4).stderr_has(&["untrusted CA"]);
+        list_members("ca", "server-key").code_is(1).stderr_has(&["does not match the certificate"]);
     }
 }
 
@@ -65,11 +65,13 @@ fn a_wrong_host_and_an_unknown_user_are_named() {
 
     // etcd reads its certificate anew for each connection.
     certify("server", "-extfile <(echo subjectAltName=DNS:m1.test,IP:10.0.0.1)");
-    client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["but for m1.test, 10.0.0.1"]);
+    client(&cluster, &["member", "list"])
+        .code_is(4)
+        .stderr_has(&["it is valid for m1.test, 10.0.0.1"]);
     certify("server", "-sha1 -extfile server.ext");
     client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["outdated or unknown algorithm"]);
     // Without extensions it is of X.509 version 1.
     certify("server", "");
-    client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["but for no name at all"]);
+    client(&cluster, &["member", "list"]).code_is(4).stderr_has(&["it is valid for no host names"]);
     client(&cluster, &["member", "list", "--insecure-skip-tls-verify"]).ok();
 }

@@ -30,10 +30,10 @@ fn a_real_tool_that_is_missing_or_leads_back_is_said_plainly() {
     let dir = Workdir::new();
     dir.shell("ln -s \"$0\" etcdutl; PATH=$PWD etcdutl defrag")
         .code_is(2)
-        .stderr_has(&["PATH has none"]);
+        .stderr_has(&["not found in PATH"]);
     dir.shell(r#"mkdir bin; printf '#!/bin/sh\nexec ./etcdutl "$@"' >bin/etcdutl; chmod +x bin/*"#)
         .ok();
-    dir.shell("PATH=$PWD/bin etcdutl defrag").code_is(1).stderr_has(&["leads back to lifeboat"]);
+    dir.shell("PATH=$PWD/bin etcdutl defrag").code_is(1).stderr_has(&["resolves to lifeboat"]);
 }
 
 #[test]

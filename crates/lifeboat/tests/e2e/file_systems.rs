@@ -19,10 +19,10 @@ fn saves_and_restores_work_without_locks_and_links_and_take_over_no_leftover() {
     assert_eq!(listing(&dir.path("")), ["data", "s.db.gz", "x.db"]);
 
     dir.shell("umask 077; touch y.db.part; mkdir other.part").ok();
-    run("snapshot save y.db").code_is(5).stderr_has(&["y.db.part", "no locks"]);
+    run("snapshot save y.db").code_is(5).stderr_has(&["y.db.part", "does not support locks"]);
     run("snapshot restore x.db --data-dir other")
         .code_is(5)
-        .stderr_has(&["other.part", "no locks"]);
+        .stderr_has(&["other.part", "does not support locks"]);
 }
 
 #[test]

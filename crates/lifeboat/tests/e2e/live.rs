@@ -100,7 +100,7 @@ fn the_command_timeout_holds_for_endpoint_hashkv() {
     signal("-STOP");
     let run = client(&cluster, &["endpoint", "hashkv", "--command-timeout=1s"]);
     signal("-CONT");
-    run.code_is(4).stderr_has(&["did not answer", "within 1 s"]);
+    run.code_is(4).stderr_has(&["did not respond", "within 1 s"]);
 }
 
 #[test]

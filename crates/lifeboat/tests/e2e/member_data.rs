@@ -98,7 +98,7 @@ fn a_deleted_namespace_comes_back_with_all_that_was_in_it() {
     lifeboat()
         .run(["restore", "--from-data-dir", text(&old), "--at", at, "--all-members", text(&new)])
         .ok()
-        .stderr_has(&["took revision 5"]);
+        .stderr_has(&["selected revision 5"]);
     cluster.start_all();
     assert_eq!(etcd.read_keys(), keys);
     assert!(cluster.revision() > etcd.revision);
@@ -147,7 +147,7 @@ fn a_purged_log_goes_on_from_a_backup_in_the_repository() {
     lifeboat()
         .run(backup.iter().chain(&["--from-data-dir", text(&data_dir)]))
         .ok()
-        .stderr_has(&["made of the backup"]);
+        .stderr_has(&["data source: the backup"]);
 
     let repaired = repair(&data_dir, &with_repo).ok().json();
     assert_eq!((&repaired["base"], &repaired["exact"]), (&"backup".into(), &true.into()));
@@ -176,7 +176,7 @@ fn a_full_disk_is_repaired_by_way_of_another_and_that_is_undone() {
     ];
     let run = Run::of(Command::new("unshare").args(arguments))
         .ok()
-        .stderr_has(&["0 B are free", "--aside-dir"]);
+        .stderr_has(&["0 B free", "--aside-dir"]);
     assert!(run.stdout.contains("Repaired") && run.stdout.contains("Nothing to repair"), "{run}");
 }
 

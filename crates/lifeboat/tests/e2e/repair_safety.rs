@@ -59,14 +59,18 @@ fn an_interrupted_repair_is_not_completed_after_etcd_has_run() {
         if is_released_record {
             use_released_record(&data_dir);
         }
-        repair(&data_dir, &["--dry-run"]).code_is(1).stderr_has(&["was cut off"]);
+        repair(&data_dir, &["--dry-run"])
+            .code_is(1)
+            .stderr_has(&["was interrupted while replacing files"]);
         cluster.start_all();
         etcd.run(20);
         cluster.stop_all();
 
         let served = DiskImage::read(&data_dir).0;
         for flags in [&["--dry-run"][..], &[]] {
-            repair(&data_dir, flags).ok().stderr_has(&["is not completed", "has changed since"]);
+            repair(&data_dir, flags)
+                .ok()
+                .stderr_has(&["not resuming the interrupted repair", "has changed since"]);
             assert!(DiskImage::read(&data_dir).0 == served);
         }
         assert_eq!(repair(&data_dir, &["-w", "json"]).ok().json()["revision"], etcd.revision);

@@ -37,7 +37,10 @@ fn names_urls_and_learners_come_from_the_backup_in_every_form() {
         assert_eq!(restore_members(&dir, &format!("{form} --all-members all{n}")), ["m1", "m2"]);
         assert_eq!(restore_members(&dir, &format!("{form} --data-dir alone{n}")), ["default"]);
         let named = dir.lifeboat(&format!("{form} --name m1 --data-dir named{n}")).ok();
-        named.stderr_has(&[&cluster.initial_cluster(), "m2 was a learner, and stays one"]);
+        named.stderr_has(&[
+            &cluster.initial_cluster(),
+            "m2 was a learner, and is restored as a learner",
+        ]);
         dir.lifeboat(&format!("{form} --name m3")).code_is(2).stderr_has(&["m1", "m2"]);
     }
     cluster.kill_all();

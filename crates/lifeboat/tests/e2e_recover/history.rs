@@ -42,7 +42,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     let mut capture = WatchedRun::start(
         history(&["capture", "--segment-age", "1s"]).args(scene.cluster.connection_flags()),
     );
-    capture.wait_for(|line| line.contains("made the base")).unwrap();
+    capture.wait_for(|line| line.contains("created base backup")).unwrap();
     let (good, recorded) = (write_and_mark("wanted", "good"), write_and_mark("wrong", "bad"));
 
     let script = Run::of(&mut recover("plan", "--as-shell")).ok();

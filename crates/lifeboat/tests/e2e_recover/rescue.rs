@@ -351,7 +351,7 @@ fn the_backup_and_the_logs_of_two_members_give_an_earlier_state() {
         .stderr_has(&["no deletion of the key", "the cluster is in its previous state"]);
     run("before-delete:after the backup/7")
         .ok()
-        .stderr_has(&["made of the backup", "an earlier state"]);
+        .stderr_has(&["data source: the backup", "an earlier state"]);
     scene.assert_serves_backup();
 }
 

@@ -38,9 +38,13 @@ fn what_speaks_against_a_restore_is_told_before_anything_is_fetched() {
         refused(5, &["exists"], &["--data-dir", text(&file)]);
         refused(5, &["exists"], &["--data-dir", text(&data), "--wal-dir", text(&used)]);
         let far = ["--data-dir", text(&data), "--bump-revision", "9223372036854775807"];
-        refused(2, &["cannot be raised"], &far);
+        refused(2, &["cannot be bumped"], &far);
         // It would be unpacked on a file system that has no room at all.
-        refused(1, &["are needed", "bytes"], &["--data-dir", text(&data), "--spool-dir", "/proc"]);
+        refused(
+            1,
+            &["not enough disk space", "bytes"],
+            &["--data-dir", text(&data), "--spool-dir", "/proc"],
+        );
     }
     assert!(!data.exists());
 }
@@ -89,12 +93,12 @@ fn a_plan_says_from_where_for_whom_and_what_room_it_takes_and_does_nothing() {
     for words in [
         "/db.zst",
         "ago)",
-        "revision  600, raised to 1000000600",
+        "revision  600, bumped to 1000000600",
         "lost      all writes since then",
         peers,
         &format!("{} for member m1", text(&m1)),
         &format!("{} for member m2", text(&m2)),
-        "that are free",
+        " free in ",
     ] {
         assert!(said.contains(words), "{words:?} in {said}");
     }

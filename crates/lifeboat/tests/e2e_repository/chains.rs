@@ -90,8 +90,11 @@ fn a_point_of_a_chain_is_found_by_time_or_key_and_replayed_from_the_nearest_snap
         .unwrap();
     chain.assert_gives("revision:19", 19);
 
-    chain.export("revision:5").code_is(1).stderr_has(&["begins later", "revision:6"]);
-    chain.export("revision:37").code_is(1).stderr_has(&["reaches revision 36"]);
+    chain
+        .export("revision:5")
+        .code_is(1)
+        .stderr_has(&["before the start of the chain", "revision:6"]);
+    chain.export("revision:37").code_is(1).stderr_has(&["ends at revision 36"]);
     chain.export("before-delete:/counter").code_is(1).stderr_has(&["no delta"]);
     chain.export("mark:one").code_is(2);
     Chain::without(&["Full-", "Full-", "Full-"]).export("revision:7").code_is(2);
@@ -103,9 +106,9 @@ fn a_gap_or_damage_in_a_chain_says_how_far_it_reaches_and_two_pasts_are_refused(
     chain
         .export("time:2100-01-01")
         .code_is(1)
-        .stderr_has(&["no delta has revisions 12 to 16", "revision:11"]);
+        .stderr_has(&["no delta covers revisions 12 to 16", "revision:11"]);
     assert!(!chain.0.path().join("out.db").exists());
-    chain.assert_gives("latest", 11).stderr_has(&["warning: the chain reaches revision 11"]);
+    chain.assert_gives("latest", 11).stderr_has(&["warning: the chain ends at revision 11"]);
 
     for (part, reached) in
         [("Incr-00000007", 6), ("Incr-00000012", 11), ("Incr-00000017", 16), ("Incr-00000022", 26)]
@@ -165,6 +168,6 @@ fn a_chain_in_a_bucket_is_restored_above_its_last_revision() {
     let mut restore =
         lifeboat().command(["restore", &rclone.url("etcd"), "--at=revision:28", "--data-dir"]);
     let run = observed(restore.arg(folder.path().join("data")).envs(Identity::Admin.env())).ok();
-    let run = run.stderr_has(&["taking revision 28"]);
+    let run = run.stderr_has(&["using revision 28"]);
     assert!(run.stdout.contains("revision 1000000036"), "{run}");
 }

@@ -71,12 +71,12 @@ fn files_of_a_backup_without_any_are_looked_for_in_the_others() {
         repo.run(["restore", "--data-dir", text(&data), "--include-to", text(&to)]).ok()
     };
     repo.backup(&file).ok();
-    restore("first").stderr_has(&["nor with any other"]);
+    restore("first").stderr_has(&["no backup of this cluster includes files"]);
     let backup = ["backup", "--cluster", "prod", "-w", "json", "--from-file", text(&file)];
     let include = ["--include", text(&kept), "--include-unencrypted"];
     let with_files = reported(&repo.run(backup.iter().chain(&include)).ok()).remove(0);
     repo.backup(&file).ok();
-    restore("second").stderr_has(&["no files were kept", &format!("--at {with_files}")]);
+    restore("second").stderr_has(&["this backup includes no files", &format!("--at {with_files}")]);
 }
 
 #[test]

@@ -177,7 +177,7 @@ fn history_is_copied_and_encrypted_anew() {
     old.run(["log", "history"]).code_is(1).stderr_has(&["identit"]);
 
     fs::write(list_segments(&new).pop().unwrap(), "rot").unwrap();
-    rekey().code_is(3).stderr_has(&["keeps its old keys"]);
+    rekey().code_is(3).stderr_has(&["was not re-encrypted"]);
     new.run(["copy", "--all", "--to", text(&cluster.folder().join("third"))])
         .code_is(3)
         .stderr_has(&["was not copied"]);

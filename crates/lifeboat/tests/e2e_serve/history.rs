@@ -46,12 +46,13 @@ fn history_outlasts_reloads_and_restarts_and_its_damage_and_absence_are_told() {
     let mut daemon = Daemon::start(&settings);
     wait_for_value(&daemon, "backups_total", 1);
     wait_for_value(&daemon, "history_revision", write_key(&cluster, "first"));
-    for failure in ["backup failed", "cannot make a base"] {
+    for failure in ["backup failed", "cannot create a base"] {
         assert!(!daemon.said().contains(failure), "{}", daemon.said());
     }
     daemon.reload(&settings, &yaml(&cluster, &cron, &HISTORY.replace("1s", "5m")));
     wait_for_value(&daemon, "history_segment_age_seconds", 300);
-    let watches_again = || daemon.said().split_once("goes on after")?.1.find("history: watching");
+    let watches_again =
+        || daemon.said().split_once("resuming timeline")?.1.find("history: watching");
     until("the second capture", watches_again, || daemon.said());
     let stored_by_stop = write_key(&cluster, "second");
     daemon.stop();

@@ -30,11 +30,13 @@ impl BaseArgs {
                 output::to_json_line(&json!({"cluster": cluster, "manifest": made}))
             }
             (_, Some(made)) => format!(
-                "made backup {} of {cluster}, at revision {}\n",
+                "created backup {} of {cluster} at revision {}\n",
                 made.id, made.etcd.revision
             ),
             (_, None) => {
-                format!("no backup was made: the newest of {cluster} has all that is proved\n")
+                format!(
+                    "no backup created: the latest backup of {cluster} already contains all verified history\n"
+                )
             }
         })
     }

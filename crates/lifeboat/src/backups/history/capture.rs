@@ -139,7 +139,7 @@ impl CaptureArgs {
         };
         options
             .check()
-            .map_err(|error| usage(format!("--{error}"), "correct it, or leave it out"))?;
+            .map_err(|error| usage(format!("--{error}"), "correct the value, or omit the flag"))?;
         Ok(options)
     }
 }

@@ -42,7 +42,9 @@ impl FillArgs {
         output::print_result(&match context.format {
             Format::Json => output::to_json_line(&json!({"cluster": cluster, "filled": filled})),
             _ if filled.is_empty() && failures.is_empty() => {
-                format!("the history of {cluster} has all that this member has\n")
+                format!(
+                    "nothing to fill: the history of {cluster} already has every revision that this member can provide\n"
+                )
             }
             _ => filled
                 .iter()

@@ -70,7 +70,7 @@ impl MarkArgs {
                     mark
                 }
                 None => {
-                    info_line!("waiting until the capture has stored this moment");
+                    info_line!("waiting for the capture to store the current revision");
                     access.mark_present(name, self.wait.0).await?
                 }
             };

@@ -18,7 +18,9 @@ pub(crate) async fn verify_history(
     for (timeline, revisions, outcome) in &report.results {
         let (finding, note) = match outcome {
             ProofOutcome::Proved => (None, ""),
-            ProofOutcome::Unproved => (None, ": whole, but no hash of etcd covers it"),
+            ProofOutcome::Unproved => {
+                (None, ": intact, but no etcd hash is available to verify it")
+            }
             ProofOutcome::Damaged(why) => (Some(why), ""),
         };
         finding.iter().for_each(|why| stderr_line!("finding: {why}"));
@@ -38,8 +40,9 @@ pub(crate) async fn verify_history(
         })?;
     }
     report.find_damage().map_or(Ok(()), |(revisions, _)| {
-        let help = "a running capture makes a new base within a minute; without one, run `lifeboat backup`. \
-            `lifeboat history fill DIR` recovers missing revisions from a member's WAL";
+        let help = "a running capture creates a new base backup within a minute; otherwise, run \
+            `lifeboat backup`. `lifeboat history fill DIR` recovers missing revisions from a \
+            member's WAL";
         Err(Failure::damaged(format!("the history of {cluster} is damaged in {revisions}"), help))
     })
 }

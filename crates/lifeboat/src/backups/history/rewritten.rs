@@ -21,7 +21,7 @@ pub(crate) fn report_copied(
     marks_taken.iter().for_each(|error| stderr_line!("warning: in the destination, {error}"));
     let (result, text) = match segments {
         0 if damaged.is_empty() => {
-            ("present", format!("the history of {cluster} is there already"))
+            ("present", format!("the history of {cluster} already exists in the destination"))
         }
         _ => (
             "copied",
@@ -48,24 +48,24 @@ pub(crate) fn report_rekeyed(
 ) -> Result<(), Failure> {
     let RekeyedHistory { segments, damaged, locked } = rekeyed;
     let (result, text) = match segments {
-        0 if damaged.is_empty() => ("present", "encrypted to these keys already".to_owned()),
-        _ => ("rekeyed", format!("{segments} segment{} encrypted anew", plural(*segments))),
+        0 if damaged.is_empty() => ("present", "already encrypted to these keys".to_owned()),
+        _ => ("rekeyed", format!("{segments} segment{} re-encrypted", plural(*segments))),
     };
     let result = if damaged.is_empty() { result } else { "failed" };
     let json = json!({"cluster": cluster, "name": "history", "result": result, "segments": segments, "locked": locked});
     print_outcome(format, &format!("the history of {cluster}: {text}"), &json)?;
     if !locked.is_empty() {
         stderr_line!(
-            "warning: the store has locked {} of the old segments: the old keys still open them",
+            "warning: {} of the old segments are locked by the store and can still be decrypted with the old keys",
             locked.len()
         );
     }
     if *segments > 0 {
         info_line!(
-            "note: if a capture still runs with the old recipients, give it the new ones, and run this again"
+            "note: if a capture is still running with the old recipients, switch it to the new ones and rerun this command"
         );
     }
-    fail_for_damage(cluster, damaged, "keeps its old keys")
+    fail_for_damage(cluster, damaged, "was not re-encrypted")
 }
 
 fn print_outcome(format: Format, text: &str, json: &serde_json::Value) -> Result<(), Failure> {
@@ -88,6 +88,6 @@ fn fail_for_damage(
     messages.for_each(|message| stderr_line!("warning: {message}"));
     Err(Failure::damaged(
         last,
-        "put it back from a copy, or delete it; `lifeboat verify --all` says what is lost",
+        "restore the segment from a copy, or delete it; `lifeboat verify --all` reports what is lost",
     ))
 }

@@ -59,10 +59,8 @@ fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
     let cluster = &status.cluster;
     let Some((earliest, latest)) = status.earliest.zip(status.latest) else {
         return match status.segments {
-            0 => format!("{cluster}: no history; `lifeboat history capture` records it\n"),
-            _ => format!(
-                "{cluster}: history cannot be restored, as there is no sound backup for it to go on from\n"
-            ),
+            0 => format!("{cluster}: no history; run `lifeboat history capture` to record it\n"),
+            _ => format!("{cluster}: history cannot be restored: it has no valid base backup\n"),
         };
     };
     let mut text = format!(
@@ -83,7 +81,7 @@ fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
             ),
         );
         if timeline.stretches.is_empty() {
-            line("  NO BASE", "there is no sound backup for it to go on from".to_owned());
+            line("  NO BASE", "this timeline has no valid base backup".to_owned());
         }
         for stretch in &timeline.stretches {
             line(
@@ -106,14 +104,14 @@ fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
 
 fn describe_proof(stretch: &StretchStatus) -> String {
     match stretch.unproved[..] {
-        [] => "proved".to_owned(),
+        [] => "verified".to_owned(),
         [all] if (all.after, all.last) == (stretch.from.revision, stretch.until.revision) => {
-            "not proved yet (`lifeboat verify`)".to_owned()
+            "not verified yet (run `lifeboat verify`)".to_owned()
         }
-        [only] => format!("proved but for {only}"),
+        [only] => format!("verified except for {only}"),
         [ref earlier @ .., last] => {
             format!(
-                "proved but for {last}, and {} earlier ones",
+                "verified except for {last} and {} earlier revisions",
                 earlier.iter().map(|range| range.last.writes_since(range.after)).sum::<u64>()
             )
         }

@@ -157,7 +157,7 @@ impl Plan<'_> {
     fn text(&self, problems: &[Failure]) -> String {
         let Self { args, url, manifest, planned, .. } = self;
         let exact =
-            if self.chosen.is_exact { "" } else { " (the nearest before what was asked for)" };
+            if self.chosen.is_exact { "" } else { " (the nearest before the requested point)" };
         let (replay, now) = (self.chosen.replay.as_ref(), Timestamp::now());
         let mut text = match replay {
             Some(replay) => format!(
@@ -170,7 +170,7 @@ impl Plan<'_> {
         let mut line = |name: &str, value: &str| text += &format!("  {name:<9} {value}\n");
         line("from", &format!("{url}/{}", manifest.db_path()));
         let (begun, mut lost) = self.age();
-        line("begun", &begun);
+        line("started", &begun);
         if let Some(replay) = replay {
             line("history", &replay.describe_way(manifest));
             lost = format!(
@@ -181,8 +181,8 @@ impl Plan<'_> {
         }
         let revision = self.chosen.revision();
         let raised = match args.margin() {
-            0 => "not raised".to_owned(),
-            _ => format!("raised to {}", self.restored_revision()),
+            0 => "not bumped".to_owned(),
+            _ => format!("bumped to {}", self.restored_revision()),
         };
         line("revision", &format!("{revision}, {raised}"));
         if let Some(keys) = describe_keys(self.point) {
@@ -196,10 +196,13 @@ impl Plan<'_> {
             line("note", note);
         }
         for (member, data_dir) in args.new_cluster.data_dirs(planned) {
-            line("makes", &format!("{} for member {member}", data_dir.display()));
+            line("creates", &format!("{} for member {member}", data_dir.display()));
         }
         if let Some(encryption) = &manifest.encryption {
-            line("key", &format!("an identity of {}", encryption.recipients.join(" or ")));
+            line(
+                "key",
+                &format!("requires the identity for {}", encryption.recipients.join(" or ")),
+            );
         }
         // History is counted as it is stored, compressed.
         let at_least = if self.chosen.replays_changes() { "at least " } else { "" };
@@ -207,13 +210,19 @@ impl Plan<'_> {
             let [needed, free] = [room.needed, room.available].map(humanize_bytes);
             line(
                 "space",
-                &format!("{at_least}{needed} of {free} that are free, {}", room.path.display()),
+                &format!("{at_least}{needed} needed, {free} free in {}", room.path.display()),
             );
         }
         if let Some(fallen) = self.chosen.fallen.as_ref() {
             let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
             line("WARNING", &fallen.to_string());
-            line("", &format!("this restores {}; the other is taken by --at {other}", manifest.id));
+            line(
+                "",
+                &format!(
+                    "restoring {}; to restore the other backup, pass --at {other}",
+                    manifest.id
+                ),
+            );
         }
         if let Some(doubt) = manifest.etcd.doubt {
             line("WARNING", &format!("there may be newer data: {doubt}"));
@@ -236,7 +245,7 @@ impl Plan<'_> {
         let begun = format!("{started:.0} ({} ago)", age(started, now));
         let lost = match self.manifest.source {
             Source::DataDir { caveat: Some(ref caveat), .. } => {
-                format!(" since the member stopped, and more ({caveat})")
+                format!(" since the member stopped, and some earlier ones ({caveat})")
             }
             // Its data can be much older than the day on which somebody saved it.
             Source::DataDir { .. } => " since the member stopped".to_owned(),

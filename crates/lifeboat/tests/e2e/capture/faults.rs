@@ -106,7 +106,7 @@ fn write_through_faults(cluster: &mut Cluster) -> BTreeMap<(i64, i64), u32> {
     writers[0].compact(cluster.revision() - 1);
 
     let capture = RunningCapture::start(cluster, QUICK);
-    write_during(&mut writers, || capture.wait_for_line("a hole in history"));
+    write_during(&mut writers, || capture.wait_for_line("gap in history"));
     until(
         "the end of the lease",
         || cluster.etcdctl(["get", "expires"]).stdout.is_empty().then_some(()),
@@ -263,7 +263,7 @@ fn the_spool_is_bounded_and_what_it_has_no_room_for_comes_later() {
 fn what_a_killed_capture_has_spooled_is_stored_though_etcd_is_gone() {
     let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     let capture = RunningCapture::start(&cluster, "--segment-age 5m");
-    capture.wait_for_line("made the base");
+    capture.wait_for_line("created base backup");
     cluster.put("last", "words");
     let is_in_journal = |file: &PathBuf| {
         file.extension().is_some_and(|ending| ending == "journal")

@@ -30,7 +30,10 @@ fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
     let capture = RunningCapture::start(&cluster, "--segment-age 1s");
     let marked = run(&cluster, "history mark calm --wait 4m -w json").ok().json();
     assert_eq!(marked["revision"], cluster.revision());
-    assert!(!capture.read_log().contains("made the base"), "the backup that was there is the base");
+    assert!(
+        !capture.read_log().contains("created base backup"),
+        "the backup that was there is the base"
+    );
     cluster.put("shop/cart", "full");
     let leases = list_leases(&cluster);
     let (revision, keys) = (cluster.revision(), cluster.keys_at(0));
@@ -54,8 +57,8 @@ fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
     assert_eq!(list_leases(&cluster), leases);
     assert!(cluster.etcdctl(["lease", "timetolive", &lease]).stdout.contains("TTL(7777s)"));
 
-    capture.wait_for_line("timeline 2 begins: the cluster has the new id");
-    capture.wait_for_line("made the base");
+    capture.wait_for_line("started timeline 2: the cluster has the new id");
+    capture.wait_for_line("created base backup");
     cluster.put("after", "the restore");
     let keys = cluster.keys_at(0);
     capture.wait_until_stored(&cluster, cluster.revision());
@@ -69,16 +72,16 @@ fn a_deletion_is_undone_with_its_leases_and_the_new_cluster_gets_a_timeline() {
 fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() {
     let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     for (key, writes, reason) in [
-        ("a", 3, "1 begins: the first capture"),
-        ("b", 5, "2 begins: the cluster's"),
-        ("c", 0, "3 begins: the cluster's revision went back"),
+        ("a", 3, "started timeline 1: the first capture"),
+        ("b", 5, "started timeline 2: the cluster's"),
+        ("c", 0, "started timeline 3: the cluster's revision went back"),
     ] {
         let write = |count| (0..count).for_each(|_| cluster.put(key, "value"));
         // The first base is empty, so that only the recorded changes can tell the first two lives apart.
         write(if key == "a" { 0 } else { writes });
         let capture = RunningCapture::start(&cluster, "--segment-age 1s");
         capture.wait_for_line(reason);
-        capture.wait_for_line("made the base");
+        capture.wait_for_line("created base backup");
         write(writes);
         run(&cluster, &format!("history mark {key} --wait 4m")).ok();
         capture.wait_until_stored(&cluster, cluster.revision());
@@ -108,14 +111,14 @@ fn new_users_bring_a_new_base_and_a_dead_token_a_new_login() {
             .flag("--bcrypt-cost=4")
             .start();
         let capture = RunningCapture::start(&cluster, &format!("--segment-age 1s {USER}"));
-        capture.wait_for_line("made the base");
+        capture.wait_for_line("created base backup");
         for line in
             ["role add root", "user add root:secret", "user grant-role root root", "auth enable"]
         {
             cluster.etcdctl(line.split(' '));
         }
         cluster.etcdctl([USER, "put", "a", "1"]);
-        capture.wait_for_line("only a snapshot has the new users and roles");
+        capture.wait_for_line("only a snapshot captures the new users and roles");
         cluster.kill(0);
         cluster.start(0);
         cluster.etcdctl([USER, "put", "b", "2"]);
@@ -130,20 +133,20 @@ fn a_hole_is_filled_from_the_log_of_a_running_member() {
     RunningCapture::start(&cluster, "--segment-age 1s").wait_until_stored(&cluster, 1);
     let revision = cluster.write_sample();
     let capture = RunningCapture::start(&cluster, "--segment-age 1s --fill-from data/m1");
-    capture.wait_for_line("filled in revisions 2 to");
+    capture.wait_for_line("recovered revisions 2 to");
     capture.wait_until_stored(&cluster, revision);
     assert_eq!(read_status(&cluster)["timelines"][0]["holes"], serde_json::json!([]));
     run(&cluster, "verify --all").ok();
     let foreign = testbed::fixtures::killed("3.6.14");
     run(&cluster, &format!("history fill {}", foreign.path().display()))
         .code_is(1)
-        .stderr_has(&["of another cluster"]);
+        .stderr_has(&["belongs to another cluster"]);
 }
 
 #[test]
 fn a_new_recipient_brings_a_new_base() {
     let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
-    for reason in ["the timeline had none", "encrypted to other recipients"] {
+    for reason in ["the timeline had no base backup", "encrypted to different recipients"] {
         let recipient = age::x25519::Identity::generate().to_public();
         RunningCapture::start(&cluster, &format!("--recipient {recipient}")).wait_for_line(reason);
     }

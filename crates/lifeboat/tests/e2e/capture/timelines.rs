@@ -70,7 +70,7 @@ fn check_rollback(keeps_id: bool) {
     cluster.etcdctl(["del", "key"]);
     let last = write_on(&cluster, &capture, current, "later");
     if !keeps_id {
-        capture.wait_for_line("the cluster is back on this timeline");
+        capture.wait_for_line("the cluster returned to this timeline");
     }
     capture.stop();
 

@@ -160,7 +160,7 @@ fn history_is_filled_from_a_wal_that_reaches_back_to_no_backup() {
     writer.compact(writer.revision);
     writer.put("after", b"the hole");
     let capture = RunningCapture::start(&cluster, &flags);
-    capture.wait_for_line("a hole in history");
+    capture.wait_for_line("gap in history");
     capture.wait_until_stored(&cluster, writer.revision);
     capture.stop();
     run(&cluster, "verify --all --identity key").ok().stderr_has(&["has a hole"]);
