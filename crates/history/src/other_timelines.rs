@@ -7,7 +7,7 @@ use data_dir::HistoryPoint;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     history::{DatedRevision, HistoryCatalog, Standing, Stretch, TimelineHistory},
-    listing::{ListedBackup, Listing},
+    listing::{ListedBackup, Listing, is_bump},
     manifest::Source,
 };
 use units::Revision;
@@ -63,6 +63,46 @@ impl<'a> Candidates<'a> {
                 && id.is_some_and(|id| *id != own.start.cluster_id && existed(id))
         };
         backups().filter(is_of_other).min_by_key(|backup| backup.manifest.started)
+    }
+
+    /// Describes a later past of the cluster that may have passed the revision too, though it
+    /// cannot be restored there. The point at which that past branched off is not recorded.
+    fn describe_later_past(
+        &self,
+        wanted: Revision,
+        base: &ListedBackup,
+        own: Option<&TimelineHistory>,
+    ) -> Option<String> {
+        let may_have_passed = |seen: Revision| seen >= wanted && !is_bump(wanted, seen);
+        let is_own_backup = |backup: &&ListedBackup| backup.timeline == base.timeline;
+        let own_backups = match own {
+            Some(own) => own.bases(self.listing),
+            None => self.listing.backups.iter().filter(is_own_backup).collect(),
+        };
+        let started = own_backups.iter().map(|backup| backup.manifest.started);
+        let last_live = own.map(TimelineHistory::last_live).or_else(|| started.max())?;
+        let is_later = |other: &&TimelineHistory| match own {
+            Some(own) => other.start.id != own.start.id,
+            None => other.last_live() > last_live,
+        };
+        let later = self.catalog.timelines.iter().rev().take_while(is_later);
+        let recorded = later
+            .flat_map(|other| &other.segments)
+            .map(|segment| segment.name)
+            .find(|name| may_have_passed(name.revisions.last));
+        let backed_up = self.listing.backups.iter().find(|backup| {
+            backup.manifest.started > last_live
+                && may_have_passed(backup.manifest.etcd.revision)
+                && own_backups.iter().all(|own| own.id() != backup.id())
+        });
+        let other = match recorded {
+            Some(name) => format!("timeline {}", name.timeline.number),
+            None => format!("the cluster of backup {}", backed_up?.id()),
+        };
+        Some(format!(
+            "{other} was live later and may have had a different revision {wanted}, which is not \
+             in the repository"
+        ))
     }
 
     pub(crate) fn presence_of(&self, timeline: &TimelineHistory) -> Option<&'a Presence<'a>> {
@@ -248,7 +288,8 @@ fn compare_at_revision(
     own: Option<&TimelineHistory>,
     from: &Candidates<'_>,
 ) -> Vec<String> {
-    let Some(own) = own else { return Vec::new() };
+    let later_past = || from.describe_later_past(wanted, &chosen.backup, own);
+    let Some(own) = own else { return Vec::from_iter(later_past()) };
     let mut doubts = Vec::new();
     for other in from.stretches {
         let id = other.timeline.start.id;
@@ -268,6 +309,9 @@ fn compare_at_revision(
         {
             doubts.push(format!("timeline {} {}", id.number, describe_end(other)));
         }
+    }
+    if doubts.is_empty() {
+        doubts.extend(later_past());
     }
     doubts
 }

@@ -171,6 +171,25 @@ async fn a_timeline_is_left_and_resumed_twice() {
 }
 
 #[tokio::test]
+async fn a_revision_that_a_later_past_may_have_passed_is_warned_of() {
+    for (cluster_id, is_captured) in [("a", true), ("b", true), ("b", false)] {
+        for (restored, is_ambiguous) in [(104, true), (200, true), (BUMP, false)] {
+            let scene = Scene::new().await;
+            let first = scene.begin("a", 0, 100, 50).await;
+            scene.record(first, 0..50, 100).await;
+            if is_captured {
+                let second = scene.begin(cluster_id, 60, restored, 50).await;
+                scene.record(second, 60..110, restored).await;
+            } else {
+                scene.back_up(cluster_id, 60, restored, 50);
+            }
+            let warning = if is_ambiguous { "may have had a different revision 102" } else { "" };
+            scene.expect("revision:102", (1, 102), warning).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_highest_revision_includes_backups_whose_history_is_gone() {
     let scene = Scene::new().await;
     let original = scene.begin("a", 0, 100, 50).await;

@@ -34,6 +34,7 @@ mod window;
 
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
+pub use rollback::is_bump;
 
 /// All that lies in the repository for one cluster.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ const BUMP_MIN: u64 = 500_000_000;
 const ROLLBACK_WITHIN: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Returns true if only the revision bump of a restore explains the step.
-pub(crate) fn is_bump(from: Revision, to: Revision) -> bool {
+pub fn is_bump(from: Revision, to: Revision) -> bool {
     to > from && to.writes_since(from) >= BUMP_MIN
 }
 
