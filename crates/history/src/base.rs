@@ -37,7 +37,7 @@ impl HistoryAccess {
             .stretches(&listing)
             .pop()
             .ok_or_else(|| HistoryError::NoHistory { cluster: self.cluster.clone() })?;
-        let base = &stretch.base_for(stretch.revisions.last).manifest;
+        let base = &self.choose_base(&stretch, stretch.revisions.last).await?.manifest;
         for (timeline, missing, outcome) in &report.results {
             // Damage before the base is not on the way.
             if let ProofOutcome::Damaged(why) = outcome

@@ -5,6 +5,7 @@
 
 use crate::{
     Checkpoint, HistoryAccess, HistoryError, run_blocking,
+    same_past::BaseFit,
     state::{ReplayPurpose, ReplayedDatabase},
 };
 use backup::Watcher;
@@ -15,8 +16,8 @@ use etcd_schema::{
 use repository::{
     BackupId, Manifest,
     history::{
-        HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineId, TimelineStatus,
-        Verdict,
+        HistoryCatalog, HistoryStatus, RevisionRange, Stretch, TimelineHistory, TimelineId,
+        TimelineStatus, Verdict,
     },
     listing::Listing,
 };
@@ -95,49 +96,78 @@ impl HistoryAccess {
             self.report_losses(timeline, &catalog, &listing, options, &mut report).await?;
             // What was found damaged may have been put back from a copy.
             let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
-            let (stretches, damaged) =
-                (unjudged.stretches(&listing), timeline.ranges_with(Verdict::Damaged));
+            let stretches = unjudged.stretches(&listing);
             let end = stretches
                 .last()
                 .map(|last| last.revisions.last)
                 .filter(|_| timeline.start.id == newest);
             for stretch in &stretches {
-                for (at, base) in stretch.bases.iter().enumerate() {
-                    let (base, next) =
-                        (&base.manifest, stretch.bases.get(at + 1).map(|next| &next.manifest));
-                    let revisions = RevisionRange {
-                        after: base.etcd.revision,
-                        last: next.map_or(stretch.revisions.last, |next| next.etcd.revision),
-                    };
-                    let is_judged = timeline.ranges_with(Verdict::Proved).iter().any(|proved| {
-                        proved.after < revisions.last && proved.reaches(revisions.last)
-                    }) || revisions.subtract(&damaged) != [revisions];
-                    let is_newest = next.is_none() && end == Some(revisions.last);
-                    if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
-                        let findings = self
-                            .prove_interval(
-                                timeline.start.id,
-                                base,
-                                next,
-                                revisions,
-                                &mut report.warnings,
-                            )
-                            .await;
-                        let is_sound = findings.as_ref().is_ok_and(|findings| {
-                            !findings
-                                .iter()
-                                .any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
-                        });
-                        if is_sound
-                            || self.is_still_stored(timeline.start.id, base, revisions).await?
-                        {
-                            self.add_findings(timeline, findings?, options, &mut report).await;
-                        }
-                    }
-                }
+                self.verify_stretch(timeline, stretch, end, options, &mut report).await?;
             }
         }
         Ok(report)
+    }
+
+    /// Verifies each interval between two bases. The one that ends at `newest` is always read.
+    async fn verify_stretch(
+        &self,
+        timeline: &TimelineHistory,
+        stretch: &Stretch<'_>,
+        newest: Option<Revision>,
+        options: ProofOptions,
+        report: &mut ProofReport,
+    ) -> Result<(), HistoryError> {
+        let id = timeline.start.id;
+        let [proved, damaged] =
+            [Verdict::Proved, Verdict::Damaged].map(|verdict| timeline.ranges_with(verdict));
+        let mut bases: Vec<_> = stretch.bases.iter().map(|base| &base.manifest).collect();
+        let mut at = 0;
+        while let Some(&base) = bases.get(at) {
+            let next = bases.get(at + 1).copied();
+            let last = next.map_or(stretch.revisions.last, |next| next.etcd.revision);
+            let revisions = RevisionRange { after: base.etcd.revision, last };
+            let is_judged = proved.iter().any(|range| range.after < last && range.reaches(last))
+                || revisions.subtract(&damaged) != [revisions];
+            let is_newest = next.is_none() && newest == Some(last);
+            if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
+                let findings =
+                    self.prove_interval(id, base, next, revisions, &mut report.warnings).await;
+                let is_sound = findings.as_ref().is_ok_and(|findings| {
+                    !findings.iter().any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
+                });
+                if !is_sound && let Some(foreign) = self.find_foreign(timeline, &bases, at).await {
+                    report.warnings.push(format!(
+                        "backup {} was not compared with history: the captured cluster had another \
+                         revision when it was taken, so it may be of a copy of the cluster",
+                        bases.remove(foreign).id
+                    ));
+                    at = foreign - 1;
+                    continue;
+                }
+                if is_sound || self.is_still_stored(id, base, revisions).await? {
+                    self.add_findings(timeline, findings?, options, report).await;
+                }
+            }
+            at += 1;
+        }
+        Ok(())
+    }
+
+    /// Finds which end of the interval that starts at `bases[at]` is of another past. The first
+    /// base is never returned, because history has nothing else to start from.
+    async fn find_foreign(
+        &self,
+        timeline: &TimelineHistory,
+        bases: &[&Manifest],
+        at: usize,
+    ) -> Option<usize> {
+        for (index, base) in bases.iter().enumerate().take(at + 2).skip(at.max(1)) {
+            let fit = self.check_base(timeline.start.id, base).await;
+            if matches!(fit, Ok(BaseFit::Contradicted)) || self.is_ahead(timeline, base).await {
+                return Some(index);
+            }
+        }
+        None
     }
 
     /// Returns false if the base or some of the segments were pruned during the verification.

@@ -131,6 +131,33 @@ async fn a_regular_backup_outlasts_the_bases_and_holds_history_for_five_weeks() 
     }
 }
 
+#[tokio::test]
+async fn a_backup_of_a_copy_is_not_damage_to_history() {
+    // A backup that disagrees with history: taken too early, on time, and too late.
+    for (taken_at, is_damage) in [(370, false), (400, true), (420, false)] {
+        let archive = Archive::new("3.6.14").await;
+        archive.store(360, 380).await;
+        archive.store(380, 400).await;
+        assert_eq!(archive.make_base().await, Some(400));
+        let mut copy = archive.choose("latest").await.unwrap().backup.manifest;
+        // History has another hash at this revision.
+        copy.etcd.revision = Revision(401);
+        (copy.started, copy.finished) = (time_of(taken_at), time_of(taken_at + 1));
+        let path = archive.folder.path().join(copy.path());
+        std::fs::write(path, serde_json::to_vec(&copy).unwrap()).unwrap();
+        archive.store(400, 450).await;
+
+        let report = archive.access.verify(CHECK_ALL).await;
+        let is_intact = report.as_ref().is_ok_and(|report| report.find_damage().is_none());
+        assert_eq!(is_intact, !is_damage, "{report:?}");
+        if is_intact {
+            assert!(report.unwrap().warnings.concat().contains("may be of a copy"));
+            assert_eq!(archive.make_base().await, Some(450));
+            assert_eq!(archive.reach("latest").await, 450);
+        }
+    }
+}
+
 fn sample_at(revision: i64) -> ClusterState {
     let member = br#"{"id":7,"peerURLs":["http://new:2380"],"name":"new"}"#;
     ClusterState {
