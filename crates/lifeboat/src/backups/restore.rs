@@ -179,7 +179,8 @@ impl RestoreArgs {
             problems.for_each(|problem| problem.warn());
             return Err(first);
         }
-        if self.new_cluster.dry_run {
+        // Only a replay shows whether its result fits the quota and has the current members.
+        if self.new_cluster.dry_run && !chosen.replays_changes() {
             return Ok(());
         }
         let (snapshot, rule) = context.block_on(interrupt.cut_short(async {
@@ -189,6 +190,9 @@ impl RestoreArgs {
                 error => error.into(),
             })
         }))?;
+        if self.new_cluster.dry_run {
+            return Ok(());
+        }
         // Before anything is put in place: whatever is wrong with them is known then.
         self.unpack_include(context, &access.repository, manifest, &access.identities)?;
         self.new_cluster.restore(

@@ -59,9 +59,10 @@ fn a_base_built_from_history_has_the_current_members_version_and_alarms() {
         for name in crate::listing(&bases).iter().filter(|name| !first.contains(name)) {
             std::fs::remove_dir_all(bases.join(name)).unwrap();
         }
-        run(&cluster, "restore --all-members new")
-            .ok()
-            .stderr_has(&["warning: the default members", "127.0.0.1:1"]);
+        // The restore fails if its dry run has created anything.
+        for line in ["restore --all-members new --dry-run", "restore --all-members new"] {
+            run(&cluster, line).ok().stderr_has(&["warning: the default members", "127.0.0.1:1"]);
+        }
 
         let manifest = &run(&cluster, "history base -w json").ok().json()["manifest"];
         assert_eq!(manifest["history_base"], true);
