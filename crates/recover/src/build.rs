@@ -127,9 +127,9 @@ impl Explain for BuildError {
         match self {
             Self::Snapshot(error) => error.advice(),
             Self::Restore(error) => error.advice(),
-            Self::Version { .. } => advise!(
-                "set etcd.version in the cluster file to the target version: 3.4, 3.5 or 3.6"
-            ),
+            Self::Version { .. } => {
+                advise!("set etcd.version in the cluster file to the target version: 3.4 to 3.7")
+            }
             Self::OtherRevision { .. } => {
                 advise!("choose another backup, or correct the cluster file")
             }

@@ -5,6 +5,12 @@ pub fn age(then: Timestamp, now: Timestamp) -> String {
     humanize_age(now.as_second() - then.as_second())
 }
 
+/// The age as a phrase: `35s ago`, or `in the future` if clocks differ.
+pub fn ago(then: Timestamp, now: Timestamp) -> String {
+    let suffix = if then.as_second() > now.as_second() { "" } else { " ago" };
+    age(then, now) + suffix
+}
+
 /// How long ago something was, in the one unit that says enough: `35s`, `12m`, `7h`, `3d`.
 pub fn humanize_age(seconds: i64) -> String {
     match seconds {
@@ -18,7 +24,13 @@ pub fn humanize_age(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::humanize_age;
+    use super::{Timestamp, ago, humanize_age};
+
+    #[test]
+    fn a_time_in_the_future_is_not_ago() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        assert_eq!([0, 9].map(|then| ago(at(then), at(5))), ["5s ago", "in the future"]);
+    }
 
     #[test]
     fn an_age_is_told_in_one_unit() {

@@ -8,7 +8,7 @@ mod moment;
 mod point;
 mod revision;
 
-pub use age::{age, humanize_age};
+pub use age::{age, ago, humanize_age};
 pub use bytes::{Letters, exact_bytes, humanize_bytes, parse_bytes, shortage};
 pub use moment::{InvalidTime, Moment, describe_future_time};
 pub use point::{InvalidPoint, Point, is_relative_time};

@@ -15,7 +15,7 @@ use repository::{
     listing::{ListedBackup, Target},
     manifest::{HashKvCheck, HashKvComparison, Source},
 };
-use units::age;
+use units::ago;
 
 /// Show all that is known of a backup
 #[derive(Debug, clap::Args)]
@@ -72,10 +72,7 @@ fn text(url: &str, backup: &ListedBackup) -> String {
         ),
         ("repository", url.to_owned()),
         ("state", state(backup)),
-        (
-            "begun",
-            format!("{:.0} ({} ago)", manifest.started, age(manifest.started, Timestamp::now())),
-        ),
+        ("begun", format!("{:.0} ({})", manifest.started, ago(manifest.started, Timestamp::now()))),
         ("finished", format!("{:.0}", manifest.finished)),
         ("made from", source(&manifest.source)),
         ("etcd", etcd.version.clone().unwrap_or_else(|| "version unknown".to_owned())),

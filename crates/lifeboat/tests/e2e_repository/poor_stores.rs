@@ -52,6 +52,6 @@ fn a_backup_whose_manifest_is_not_confirmed_is_not_denied() {
     let refusal = json!({"path": "manifest.json", "status": 504, "code": "GatewayTimeout"});
     let mock = MockStore::start(json!({"refuse": refusal}));
     let run = Repo::s3(mock.url("s3") + "&retries=0").backup(&snapshot()).code_is(4);
-    assert!(!run.stderr.contains("no backup"), "{run}");
+    assert!(!run.stderr.contains("no new backup"), "{run}");
     run.stderr_has(&["no confirmed backup", "returned an error", "lifeboat list"]);
 }

@@ -10,7 +10,7 @@ use repository::{
     history::{HistoryStatus, StretchStatus},
 };
 use serde::Serialize;
-use units::age;
+use units::ago;
 
 /// Show from when to when history can be restored, its holes, its marks, and what is proved
 ///
@@ -64,13 +64,13 @@ fn describe_status(status: &HistoryStatus, now: Timestamp) -> String {
         };
     };
     let mut text = format!(
-        "{cluster}: recoverable until {:.0}, {} ago, revision {}\n",
+        "{cluster}: recoverable until {:.0}, {}, revision {}\n",
         latest.time,
-        age(latest.time, now),
+        ago(latest.time, now),
         latest.revision
     );
     let mut line = |name: &str, value: String| text += &format!("  {name:<12} {value}\n");
-    line("earliest", format!("{earliest}, {} ago", age(earliest.time, now)));
+    line("earliest", format!("{earliest}, {}", ago(earliest.time, now)));
     line("segments", format!("{}, {}", status.segments, humanize_bytes(status.stored_bytes)));
     for timeline in &status.timelines {
         line(

@@ -16,8 +16,7 @@ use restore::Room;
 use serde::Serialize;
 use source::RepositoryPoint;
 use std::path::PathBuf;
-use units::Revision;
-use units::age;
+use units::{Revision, age, ago};
 
 /// All that is known before.
 pub(super) struct Plan<'a> {
@@ -242,7 +241,7 @@ impl Plan<'_> {
                 String::new(),
             );
         }
-        let begun = format!("{started:.0} ({} ago)", age(started, now));
+        let begun = format!("{started:.0} ({})", ago(started, now));
         let lost = match self.manifest.source {
             Source::DataDir { caveat: Some(ref caveat), .. } => {
                 format!(" since the member stopped, and some earlier ones ({caveat})")
