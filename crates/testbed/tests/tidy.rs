@@ -135,6 +135,56 @@ fn the_changelog_has_the_shape_that_its_readers_expect() {
     assert!(text.lines().any(|line| line.starts_with("- ")), "it has entries");
 }
 
+#[test]
+fn the_troubleshooting_page_quotes_messages_that_exist() {
+    let page = std::fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
+    let (ours, _) = page.split_once("\n## etcd errors\n").expect("etcd's own errors come last");
+    let quotes: Vec<&str> = ours
+        .lines()
+        .filter_map(|row| row.strip_prefix("| ")?.split(" | ").next())
+        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+        .collect();
+    assert!(!quotes.is_empty(), "the first column of its tables quotes messages");
+    let lines = lines_with_strings();
+    let complaints: Vec<String> = quotes
+        .into_iter()
+        .filter(|quote| !lines.iter().any(|line| has_quote(line, quote)))
+        .map(|quote| format!("docs/troubleshooting.md: no message contains `{quote}`"))
+        .collect();
+    nothing_to_say(&complaints);
+}
+
+/// The lines of non-test code that have a string, with continued strings joined into one line.
+fn lines_with_strings() -> Vec<String> {
+    let mut found = Vec::new();
+    for (file, text) in texts(&[".rs"]) {
+        if !file.starts_with("crates/") || !file.contains("/src/") || file.contains("test") {
+            continue;
+        }
+        let code = text.split_once("\nmod tests {").map_or(text.as_str(), |(code, _)| code);
+        let joined: String = code.split("\\\n").map(str::trim_start).collect();
+        let lines = joined.lines().filter(|line| !line.trim_start().starts_with("//"));
+        found.extend(lines.filter(|line| line.contains('"')).map(str::to_owned));
+    }
+    found
+}
+
+/// Whether the line contains the quote, in which `…` matches any text.
+fn has_quote(line: &str, quote: &str) -> bool {
+    let mut rest = line;
+    for part in quote.split('…') {
+        let Some((_, after)) = rest.split_once(part) else { return false };
+        rest = after;
+    }
+    true
+}
+
+#[test]
+fn a_quote_matches_its_parts_in_order() {
+    assert!(has_quote("no backup of {cluster} found", "backup of … found"));
+    assert!(!has_quote("found no backup of {cluster}", "backup of … found"));
+}
+
 /// Targets of inline links, outside of code.
 fn links(text: &str) -> Vec<String> {
     let mut found = Vec::new();
