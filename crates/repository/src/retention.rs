@@ -41,30 +41,33 @@ use units::Revision;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Policy {
-    /// How many of the newest backups. Default: `0`.
+    /// Keep the latest N backups. Default: `0`.
     pub keep_last: u32,
-    /// For how many hours the newest backup of the hour. Hours without a backup do not count. Default: `0`.
+    /// Keep N hourly backups (the latest of each hour; hours without a backup do not count).
+    /// Default: `0`.
     pub keep_hourly: u32,
-    /// The same for days. Default: `0`.
+    /// Keep N daily backups, counted the same way. Default: `0`.
     pub keep_daily: u32,
-    /// The same for ISO weeks, which begin on Monday. Default: `0`.
+    /// Keep N weekly backups (ISO weeks, starting on Monday). Default: `0`.
     pub keep_weekly: u32,
-    /// The same for months. Default: `0`.
+    /// Keep N monthly backups. Default: `0`.
     pub keep_monthly: u32,
-    /// The same for years. Default: `0`.
+    /// Keep N yearly backups. Default: `0`.
     pub keep_yearly: u32,
-    /// All backups that are at most this much older than the newest: `15d`, `36h`, `6mo`, `1y`.
+    /// Keep all backups within this duration of the latest: `15d`, `36h`, `6mo`, `1y`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_within: Option<Within>,
-    /// How far back any revision can be restored, where history is captured. Without it, back to the oldest backup that is kept.
+    /// Point-in-time recovery window, if history is captured. Default: back to the oldest retained
+    /// backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_history: Option<Within>,
-    /// The most space that all backups of the cluster may take in the store: `50GiB`. Default: no limit.
+    /// Maximum total stored size of the cluster's backups. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_total_size: Option<Size>,
-    /// How many verified backups always stay, whatever the other rules say. One always does. Default: `1`.
+    /// Minimum number of verified backups to keep, regardless of other rules. Never less than one.
+    /// Default: `1`.
     pub min_backups: u32,
-    /// The time zone in which days and hours begin, as `Europe/Berlin`. Default: `UTC`.
+    /// Time zone for hour and day boundaries, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(with = "jiff::fmt::serde::tz::required")]
     pub time_zone: TimeZone,
 }

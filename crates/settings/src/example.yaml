@@ -1,6 +1,6 @@
-# Settings of `lifeboat serve`. Lines that begin with `# ` and a setting show what else there is.
-# Check with `lifeboat config check FILE`; a running daemon reads the file again on SIGHUP.
-# No secret stands in this file: passwords, tokens and keys are named by the file that has them.
+# Configuration for `lifeboat serve`. Commented-out settings are optional.
+# Validate with `lifeboat config check FILE`. The daemon reloads this file on SIGHUP.
+# Passwords, tokens and private keys are always read from separate files.
 
 clusters:
   - name: prod
@@ -11,39 +11,39 @@ clusters:
       key: /etc/kubernetes/pki/etcd/healthcheck-client.key
       # server-name: etcd.example.com
       # insecure-skip-verify: true
-    # If etcd has users:
+    # If etcd authentication is enabled:
     # user: backup
     # password-file: /etc/lifeboat/etcd-password
     repositories: [disk, bucket]
     schedule:
       cron: "0 */2 * * *"          # minute, hour, day, month, weekday
       time-zone: Europe/Berlin
-      jitter: 2m                   # not all clusters at once
-      # catch-up: false            # leave out what was missed while nothing ran
-    # history:                     # record every change, to restore any revision or second
+      jitter: 2m                   # spread out start times
+      # catch-up: false            # skip backups missed during downtime
+    # history:                     # continuous backup, for point-in-time recovery
     #   repository: bucket
-    #   segment-age: 10s           # the most that is lost
-    #   fill-from: /var/lib/etcd   # a member on this machine, whose log fills holes
-    verify:                        # of what is encrypted, needs `identities` (below)
+    #   segment-age: 10s           # maximum upload delay (RPO)
+    #   fill-from: /var/lib/etcd   # fill gaps from a local member's WAL
+    verify:                        # encrypted backups require `identities` (below)
       cron: "30 4 * * *"
       time-zone: Europe/Berlin
-      sample: 1/7                  # read a seventh each day, everything in a week
-    include:                       # what a restore will need beside etcd's data
+      sample: 1/7                  # verify every backup once a week
+    include:                       # other files needed for a restore
       - /etc/kubernetes/pki
       - /etc/kubernetes/manifests
-    # include-unencrypted: true    # also where a repository has no recipients
-    # hash-mismatch: fail          # make no backup while members disagree
+    # include-unencrypted: true    # allow in repositories without recipients
+    # hash-mismatch: fail          # fail the backup if members' data differs
     # stale-after: 5h
     # prune: false
-    # retention:                   # in place of the repositories'
+    # retention:                   # overrides the repositories' retention
     #   keep-last: 10
 
 repositories:
   - name: disk
     url: file:///var/backups/etcd
-    recipients:                    # public keys; `age-keygen` makes a pair, and prints yours: age1…
+    recipients:                    # public keys (age1…); create one with `age-keygen`
       - YOUR-PUBLIC-KEY
-    # unencrypted: true            # without recipients, although what is there is encrypted
+    # unencrypted: true            # allow unencrypted backups after encrypted ones
     retention:
       keep-last: 12
       keep-daily: 7
@@ -54,18 +54,18 @@ repositories:
       region: eu-central-1
       # path-style: "true"
       # ca: /etc/lifeboat/s3-ca.pem
-    credential-files:              # or the provider's own: environment, instance role, ~/.aws
+    credential-files:              # omit to use the environment, instance role or ~/.aws
       access-key-id: /etc/lifeboat/s3-access-key-id
       secret-access-key: /etc/lifeboat/s3-secret-access-key
     recipients:
       - YOUR-PUBLIC-KEY
-    # Private keys, only so that `verify` can read what is encrypted. Without them its runs fail
-    # there. Give them to each repository that has recipients, or leave `verify` out.
+    # Private keys. Set them on every repository with recipients, or remove `verify`,
+    # which fails without them.
     # identities: [/etc/lifeboat/identity.txt]
     # passphrase-file: /etc/lifeboat/identity-passphrase
     retention:
       keep-within: 2d
-      # keep-history: 7d           # how far back any revision can be restored
+      # keep-history: 7d           # point-in-time recovery window
       keep-daily: 14
       keep-weekly: 8
       keep-monthly: 12
@@ -81,7 +81,7 @@ repositories:
 # stop-grace: 30s
 
 http:
-  listen: 127.0.0.1:9812           # any other address needs tls and token-file
+  listen: 127.0.0.1:9812           # non-loopback addresses require tls and token-file
   # tls: {cert: /etc/lifeboat/tls.crt, key: /etc/lifeboat/tls.key}
   # token-file: /etc/lifeboat/http-token
 

@@ -44,37 +44,38 @@ use std::{
 };
 use userfile::{Lines, YamlError, name_of, parse_yaml, read_text};
 
-/// The whole file.
+/// Top-level settings.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Settings {
-    /// The clusters to back up. At least one.
+    /// Clusters to back up. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub clusters: Vec<ClusterSettings>,
-    /// Where backups go. At least one.
+    /// Storage locations. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub repositories: Vec<RepositorySettings>,
-    /// Folder for the copy of a snapshot while it is checked and uploaded. It needs as much space as the largest databases that
-    /// are backed up at once. The variable `LIFEBOAT_SPOOL_DIR` overrides it. Default: the system's folder for temporary files.
+    /// Directory for snapshots during verification and upload. Needs disk space for the largest
+    /// databases backed up concurrently. `LIFEBOAT_SPOOL_DIR` overrides it. Default: the system
+    /// temporary directory.
     #[serde(default)]
     pub spool: Option<PathBuf>,
-    /// How many backups of different clusters may run at once. Those of one cluster never overlap. Default: `2`.
+    /// Maximum concurrent backups. Backups of one cluster never overlap. Default: `2`.
     #[serde(default = "default_parallel_backups", deserialize_with = "emptied::or_two")]
     pub parallel_backups: usize,
-    /// How a failed backup is retried.
+    /// Retry policy for failed backups.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub retries: Retries,
-    /// How long a running backup may go on after SIGTERM before it is abandoned. An abandoned backup leaves nothing in the
+    /// Time a running backup has to finish after SIGTERM. An aborted backup leaves nothing in the
     /// repository. Default: `30s`.
     #[serde(default = "Span::half_minute", deserialize_with = "emptied::or_half_minute")]
     pub stop_grace: Span,
     /// Health, metrics and status over HTTP.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub http: HttpSettings,
-    /// Commands to run and URLs to call when something happens.
+    /// Commands and webhooks triggered by events.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub hooks: Vec<Hook>,
-    /// What is logged, and in which format.
+    /// Log level and format.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub log: LogSettings,
 }
@@ -83,130 +84,130 @@ pub struct Settings {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ClusterSettings {
-    /// Its name in the repositories: letters, digits, `.`, `_`, `-`.
+    /// Cluster name in the repositories: letters, digits, `.`, `_`, `-`.
     pub name: ClusterName,
-    /// URLs of its members. Each backup chooses a healthy member that is up to date, a follower before the leader, and tries the
-    /// others if that one fails.
+    /// Member URLs. Each backup uses a healthy, up-to-date member, preferably a follower, and fails
+    /// over to the others.
     #[serde(deserialize_with = "emptied::or_default")]
     pub endpoints: Vec<String>,
-    /// Certificates for the connection to etcd.
+    /// TLS and mTLS certificates.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub tls: ClientTls,
-    /// The etcd user to log in as, if etcd's authentication is on.
+    /// etcd user, if authentication is enabled.
     #[serde(default)]
     pub user: Option<String>,
-    /// File with that user's password on its first line.
+    /// File with the password on its first line.
     #[serde(default)]
     pub password_file: Option<PathBuf>,
-    /// Names of the repositories that every backup goes to. One that fails does not disturb the others.
+    /// Repositories that receive every backup. A failure in one does not affect the others.
     #[serde(deserialize_with = "emptied::or_default")]
     pub repositories: Vec<String>,
-    /// When backups are made.
+    /// Backup schedule.
     pub schedule: Timetable,
-    /// Records every change between backups. A section with nothing in it turns that on with the defaults. Default: no history.
+    /// Continuous backup. An empty section enables it with the defaults. Default: disabled.
     #[serde(default, deserialize_with = "emptied::or_some_default")]
     pub history: Option<HistorySettings>,
-    /// When stored backups are read back and checked, and how many of them. History that is new is verified then too. Default: never.
+    /// Scheduled verification of stored backups and new history. Default: never.
     #[serde(default)]
     pub verify: Option<VerifySettings>,
-    /// Which backups of this cluster are kept. Default: what the repository's `retention` says.
+    /// Retention policy for this cluster. Default: the repository's `retention`.
     #[serde(default)]
     pub retention: Option<Policy>,
-    /// Whether backups that no retention rule keeps are deleted after each successful backup. Without any rule, nothing is
-    /// deleted. Default: `true`.
+    /// Apply the retention policy after each successful backup. Default: `true`.
     #[serde(default = "default_true", deserialize_with = "emptied::or_true")]
     pub prune: bool,
-    /// Files and folders of this host to store beside the snapshot, because a restore will need them: certificates, manifests of
-    /// static pods.
+    /// Local files and directories to store with the snapshot, such as certificates and static pod
+    /// manifests.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include: Vec<PathBuf>,
-    /// Whether such files may go into a repository without recipients, where everybody who can read the repository can read them.
-    /// Default: `false`.
+    /// Allow `include` in repositories without recipients, where anyone with read access can read
+    /// the files. Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include_unencrypted: bool,
-    /// What to do when members disagree on the hash of their data (HashKV). `fail` compares in full at any size, which blocks
-    /// writes on each member in turn. Default: `warn`.
+    /// Action when the members' HashKV values differ. `fail` runs a full comparison at any database
+    /// size, which blocks writes on each member in turn. Default: `warn`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub hash_mismatch: HashMismatch,
-    /// How long there may be no successful backup before the cluster counts as stale. Default: twice the time between two
-    /// scheduled backups.
+    /// Time without a successful backup before the cluster is reported as stale. Default: twice the
+    /// schedule interval.
     #[serde(default)]
     pub stale_after: Option<Span>,
 }
 
-/// Certificates for a connection to etcd.
+/// TLS and mTLS certificates for connecting to etcd.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ClientTls {
-    /// CA certificates, PEM. Default: those that the system trusts.
+    /// CA certificates, PEM. Default: the system CAs.
     pub ca: Option<PathBuf>,
     /// Client certificate, PEM.
     pub cert: Option<PathBuf>,
-    /// Key of the client certificate, PEM.
+    /// Client private key, PEM.
     pub key: Option<PathBuf>,
-    /// The name that the member's certificate must have. Default: the host of its URL.
+    /// Name expected in the member's certificate. Default: the URL's host.
     pub server_name: Option<String>,
-    /// Whether any server certificate is accepted. Whoever is in between can then read everything. Default: `false`.
+    /// Skip server certificate verification. Anyone on the network path can then read all data.
+    /// Default: `false`.
     #[serde(deserialize_with = "emptied::or_default")]
     pub insecure_skip_verify: bool,
 }
 
-/// When backups are made.
+/// Backup schedule.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Timetable {
-    /// Five fields: minute, hour, day, month, weekday; or `@hourly`, `@daily`, `@weekly`.
+    /// Cron expression (minute, hour, day, month, weekday), or `@hourly`, `@daily`, `@weekly`.
     pub cron: String,
-    /// The time zone of the expression, as `Europe/Berlin`. Default: `UTC`.
+    /// Time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default = "default_time_zone", deserialize_with = "emptied::or_utc")]
     pub time_zone: String,
-    /// The longest delay of a start. Each cluster has its own, always the same, so that not all begin at once. Default: `0s`.
+    /// Maximum start delay. Each cluster has its own fixed delay, which spreads the load. Default:
+    /// `0s`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub jitter: Span,
-    /// Whether a backup that was missed while the daemon did not run is made when it starts. Of several, only the newest is.
-    /// Default: `true`.
+    /// At startup, run the latest backup missed while the daemon was down. Default: `true`.
     #[serde(default = "default_true", deserialize_with = "emptied::or_true")]
     pub catch_up: bool,
 }
 
-/// How every change of a cluster is recorded, so that any revision or second can be restored.
+/// Continuous backup, for point-in-time recovery (PITR) to any revision or second.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct HistorySettings {
-    /// Which of the cluster's repositories gets the history. Default: the first.
+    /// Repository that stores the history. Default: the cluster's first.
     pub repository: Option<String>,
-    /// How long changes wait for the store at most, from 1s to 5m. Default: `10s`.
+    /// Maximum delay before changes are uploaded, from 1s to 5m. Default: `10s`.
     #[serde(deserialize_with = "emptied::or_segment_age")]
     pub segment_age: Span,
-    /// How often members are asked for the HashKV that proves history. Default: `4m`.
+    /// Interval between the HashKV queries used to verify history. Default: `4m`.
     #[serde(deserialize_with = "emptied::or_hash_every")]
     pub hash_every: Span,
-    /// Whether members compute that hash above 64 MiB too, which blocks their writes. Otherwise cached compaction hashes are used.
-    /// Default: `false`.
+    /// Compute HashKV even above 64 MiB, which blocks writes on the member. Otherwise cached
+    /// compaction hashes are used. Default: `false`.
     #[serde(deserialize_with = "emptied::or_default")]
     pub full_hash_kv: bool,
-    /// How old the newest backup may get before the capture makes one. Default: `24h`.
+    /// Take a new base backup when the latest backup reaches this age. Default: `24h`.
     #[serde(deserialize_with = "emptied::or_base_every")]
     pub base_every: Span,
-    /// How much may wait in `spool` while the store is away. Default: `1GiB`.
+    /// Disk space in `spool` for buffering changes while the store is unavailable. Default: `1GiB`.
     #[serde(deserialize_with = "emptied::or_max_spool_size")]
     pub max_spool_size: Size,
-    /// The data directory of a member on this machine, whose log fills holes.
+    /// Data directory of a local member whose WAL is used to fill gaps.
     pub fill_from: Option<PathBuf>,
-    /// Where that member's log is. Default: in its data directory.
+    /// That member's WAL directory. Default: inside `fill-from`.
     pub wal_dir: Option<PathBuf>,
 }
 
-/// When stored backups are read back and checked.
+/// Scheduled verification of stored backups.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct VerifySettings {
-    /// As in a schedule.
+    /// Cron expression, as in `schedule`.
     pub cron: String,
-    /// As in a schedule. Default: `UTC`.
+    /// Time zone of the expression. Default: `UTC`.
     #[serde(default = "default_time_zone", deserialize_with = "emptied::or_utc")]
     pub time_zone: String,
-    /// The share of all backups that each run reads: with `1/7`, seven runs read all of them. Default: `1/7`.
+    /// Fraction of backups verified per run: with `1/7`, seven runs cover all. Default: `1/7`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub sample: Share,
 }
@@ -222,56 +223,58 @@ pub enum HashMismatch {
     Fail,
 }
 
-/// A place where backups are stored.
+/// A storage location for backups.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RepositorySettings {
-    /// The name that clusters and commands refer to it by.
+    /// Name used by clusters and commands.
     pub name: String,
-    /// A folder, or a URL: `file:///…`, `s3://bucket/prefix`, `gcs://…`, `azblob://…`, `oss://…`. Without credentials.
+    /// Directory, or URL without credentials: `file:///…`, `s3://bucket/prefix`, `gcs://…`,
+    /// `azblob://…`, `oss://…`.
     pub url: String,
-    /// Options of the store, as they may stand in its URL: `endpoint`, `region`, `path-style`, `ca`, `sse`.
+    /// Store options, also accepted in the URL: `endpoint`, `region`, `path-style`, `ca`, `sse`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub options: BTreeMap<String, String>,
-    /// Credentials of the store, each by the name of a file that has it: `access-key-id`, `secret-access-key`, `session-token`.
-    /// Default: what the provider's own tools would use.
+    /// Files containing `access-key-id`, `secret-access-key` and `session-token`. Default: the
+    /// provider's credential chain.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub credential_files: BTreeMap<String, PathBuf>,
-    /// Public keys (`age1…`) that backups are encrypted to. Default: none, and backups are not encrypted.
+    /// Public keys (`age1…`) to encrypt backups to. Default: no encryption.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub recipients: Vec<String>,
-    /// Whether unencrypted backups may follow encrypted ones. If not, a list of recipients that was lost by mistake makes the
-    /// backup fail instead of exposing it. Default: `false`.
+    /// Allow unencrypted backups after encrypted ones. Otherwise they fail, which guards against
+    /// accidentally removed recipients. Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub unencrypted: bool,
-    /// Files of identities (private keys). Only `verify` needs them, to read encrypted backups; making backups needs none.
+    /// Identity files (private keys). `verify` needs them to read encrypted backups; taking backups
+    /// does not.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub identities: Vec<PathBuf>,
-    /// File with the passphrase of those files.
+    /// File with the passphrase for `identities`.
     #[serde(default)]
     pub passphrase_file: Option<PathBuf>,
-    /// Which backups are kept. Default: all.
+    /// Retention policy. Default: keep all.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub retention: Policy,
-    /// The most bytes per second that are uploaded to it: `20MiB/s`. Default: no limit.
+    /// Upload rate limit: `20MiB/s`. Default: no limit.
     #[serde(default)]
     pub bandwidth_limit: Option<String>,
-    /// The level of zstd, 1 to 19. Default: `1`.
+    /// zstd level, 1 to 19. Default: `1`.
     #[serde(default = "default_compression_level", deserialize_with = "emptied::or_default_level")]
     pub compression_level: i32,
 }
 
-/// How a failed backup is retried, until the next one is due.
+/// Retries of a failed backup. They stop when the next backup is due.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Retries {
-    /// How many attempts there are, the first one included. Default: `5`.
+    /// Maximum attempts, including the first. Default: `5`.
     #[serde(deserialize_with = "emptied::or_five")]
     pub attempts: u32,
-    /// The wait after the first failure; it doubles with each further one. Default: `30s`.
+    /// Initial backoff, doubled after each failure. Default: `30s`.
     #[serde(deserialize_with = "emptied::or_half_minute")]
     pub first_wait: Span,
-    /// The longest wait. Default: `10m`.
+    /// Maximum backoff. Default: `10m`.
     #[serde(deserialize_with = "emptied::or_ten_minutes")]
     pub longest_wait: Span,
 }
@@ -280,43 +283,45 @@ pub struct Retries {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct HttpSettings {
-    /// Address and port; `null` turns the server off. Any address but loopback needs `tls` and `token-file`. A change takes
-    /// effect only at a restart. Default: `127.0.0.1:9812`.
+    /// Listen address; `null` disables the server. Non-loopback addresses require `tls` and
+    /// `token-file`. Changes require a restart. Default: `127.0.0.1:9812`.
     pub listen: Option<SocketAddr>,
-    /// The server's certificate. Default: none, plain HTTP.
+    /// Server certificate. Default: plain HTTP.
     pub tls: Option<ServerTls>,
-    /// File with the bearer token that requests must carry, on its first line. `/healthz` and `/readyz` need none.
+    /// File with the required bearer token on its first line. `/healthz` and `/readyz` need no
+    /// token.
     pub token_file: Option<PathBuf>,
 }
 
-/// A server's certificate.
+/// The HTTP server's certificate.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ServerTls {
-    /// Certificate and its chain, PEM.
+    /// Certificate chain, PEM.
     pub cert: PathBuf,
-    /// Key of the certificate, PEM.
+    /// Private key, PEM.
     pub key: PathBuf,
 }
 
-/// A command to run or a URL to call when something happens. Needs either `command` or `webhook-file`.
+/// A command or webhook triggered by events. Requires either `command` or `webhook-file`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Hook {
-    /// The events that it is for: `success`, `failure`, `stale`, `damage`.
+    /// Events that trigger the hook.
     pub on: Vec<HookEvent>,
-    /// Program and arguments; the event comes as JSON on its standard input. Of the daemon's variables it has only
-    /// `PATH`, `HOME` and `LANG`, as others may hold keys of stores; and those that tell of the event: `LIFEBOAT_EVENT`,
-    /// `LIFEBOAT_CLUSTER`, `LIFEBOAT_REPOSITORY`, `LIFEBOAT_BACKUPS` (by spaces), `LIFEBOAT_REVISION`, `LIFEBOAT_REASON`.
+    /// Program and arguments. Receives the event as JSON on standard input, and in
+    /// `LIFEBOAT_EVENT`, `LIFEBOAT_CLUSTER`, `LIFEBOAT_REPOSITORY`, `LIFEBOAT_BACKUPS`
+    /// (space-separated), `LIFEBOAT_REVISION` and `LIFEBOAT_REASON`. Inherits only `PATH`, `HOME`
+    /// and `LANG`, because other variables may hold credentials.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub command: Vec<String>,
-    /// File with the URL that the event is posted to as JSON. A file, because such URLs are secrets.
+    /// File with the URL to POST the event to, as JSON. Webhook URLs are secrets.
     #[serde(default)]
     pub webhook_file: Option<PathBuf>,
-    /// File with a bearer token for that URL.
+    /// File with the webhook's bearer token.
     #[serde(default)]
     pub bearer_file: Option<PathBuf>,
-    /// How long it may take before it is stopped. Default: `30s`.
+    /// Time limit for the hook. Default: `30s`.
     #[serde(default = "Span::half_minute", deserialize_with = "emptied::or_half_minute")]
     pub timeout: Span,
 }
@@ -335,15 +340,15 @@ pub enum HookEvent {
     Damage,
 }
 
-/// What is logged, and in which format.
+/// Log level and format.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct LogSettings {
-    /// `text` or `json`. A change of this and the level takes effect only at a restart. Default: `text`.
+    /// Log format. Changing the format or level requires a restart. Default: `text`.
     #[serde(deserialize_with = "emptied::or_default")]
     pub format: LogFormat,
-    /// `error`, `warn`, `info`, `debug` or `trace`; also for one part, as `info,repository=debug`. Frames of HTTP/2 are logged only
-    /// with `h2=debug`. Default: `info`.
+    /// `error`, `warn`, `info`, `debug` or `trace`, optionally per module: `info,repository=debug`.
+    /// HTTP/2 frames are logged only with `h2=debug`. Default: `info`.
     #[serde(deserialize_with = "emptied::or_info")]
     pub level: String,
 }

@@ -348,7 +348,7 @@ impl DocumentedSetting {
                     self.section,
                     self.name
                 );
-                if is_section { "see there" } else { "none" }
+                if is_section { "see section" } else { "none" }
             }
         };
         format!("| `{}` | {} | {default} | {} |\n", self.name, describe_kind(&self.kind), self.text)
@@ -399,16 +399,16 @@ fn describe_kind(kind: &str) -> String {
         return format!("list of {}", describe_kind(inner));
     }
     match kind {
-        "BTreeMap<String, String>" => "names and texts",
-        "BTreeMap<String, PathBuf>" => "names and files",
-        "String" | "ClusterName" | "TimeZone" => "text",
+        "BTreeMap<String, String>" => "string map",
+        "BTreeMap<String, PathBuf>" => "path map",
+        "String" | "ClusterName" | "TimeZone" => "string",
         "PathBuf" => "path",
-        "bool" => "`true` or `false`",
-        "u32" | "i32" | "usize" => "number",
-        "Span" | "Within" => "time, as `30s`, `5m`, `2d`",
-        "Size" => "size, as `50GiB`",
-        "Share" => "share, as `1/7`",
-        "SocketAddr" => "address and port",
+        "bool" => "boolean",
+        "u32" | "i32" | "usize" => "integer",
+        "Span" | "Within" => "duration",
+        "Size" => "size",
+        "Share" => "fraction",
+        "SocketAddr" => "`IP:PORT`",
         "Policy" => "[retention](#retention)",
         "HashMismatch" => "`warn` or `fail`",
         "LogFormat" => "`text` or `json`",
@@ -426,7 +426,7 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
     let mut sections = documented(include_str!("lib.rs"));
     let retention = documented(include_str!("../../repository/src/retention.rs"));
     let (_, _, rules) = retention.into_iter().find(|(name, ..)| name == "Policy").unwrap();
-    let text = "Which backups of a cluster are kept. Whatever one rule keeps is kept. Without any rule, all are.";
+    let text = "A backup is kept if any rule keeps it. With no rules, all backups are kept.";
     sections.push(("Retention".to_owned(), text.to_owned(), rules));
     sections
 }
@@ -435,12 +435,12 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
 fn the_reference_says_what_the_doc_comments_say() {
     let path = "../../docs/reference/configuration.md";
     let mut page = format!(
-        "# Settings\n\nThe file of `lifeboat serve`, and of every command that is given a name from it. `lifeboat config example` prints the example\nbelow, `lifeboat config check` says everything that is wrong with a file.\n\nThis page is made of the doc comments in `crates/settings/src/lib.rs`: to change it, change them and run that crate's tests with\n`UPDATE_DOCS=1`.\n\n## Example\n\n```yaml\n{}```\n",
+        "# Configuration file reference\n\nThis file configures `lifeboat serve` and defines cluster and repository names for other commands.\n`lifeboat config example` prints the example below; `lifeboat config check` validates a file.\nDurations are written as `30s`, `5m` or `2d`, and sizes as `50GiB`.\n\nGenerated from the doc comments in `crates/settings/src/lib.rs` by\n`UPDATE_DOCS=1 cargo test -p settings`.\n\n## Example\n\n```yaml\n{}```\n",
         Settings::example()
     );
     for (name, text, settings) in all_documented() {
         write!(page, "\n## {name}\n\n{text}\n\n").unwrap();
-        page += "| setting | type | default | |\n| --- | --- | --- | --- |\n";
+        page += "| Setting | Type | Default | Description |\n| --- | --- | --- | --- |\n";
         settings.iter().for_each(|setting| page += &setting.row());
     }
     if std::env::var_os("UPDATE_DOCS").is_some() {

@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use units::Revision;
 
-/// One verified backup of one cluster. Once the backup has started, changes to the spec are ignored, and the condition
-/// `SpecChanged` says so.
+/// A single verified backup of an etcd cluster. Spec changes after the backup starts are ignored
+/// and reported in the `SpecChanged` condition.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "lifeboat.dev",
@@ -41,27 +41,28 @@ use units::Revision;
 pub struct EtcdBackupSpec {
     /// The etcd cluster to back up.
     pub cluster: ClusterAccess,
-    /// Name of a BackupStore in the object's namespace.
+    /// BackupStore name, in the same namespace.
     #[schemars(length(min = 1))]
     pub store_name: String,
-    /// Where the backup is made: in the operator, or in a Job's pod near the cluster.
+    /// Run the backup in the operator or in a Job's pod.
     #[serde(default)]
     pub run_as: RunAs,
-    /// Options for that pod, if `runAs` is `Job`.
+    /// Pod options for `runAs: Job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobOptions>,
-    /// What to do when the members' HashKV values differ. `Fail` compares in full at any size, which blocks writes on each member in turn.
+    /// Action when the members' HashKV values differ. `Fail` runs a full comparison at any database
+    /// size, which blocks writes on each member in turn.
     #[serde(default)]
     pub hash_mismatch: HashMismatch,
-    /// How many attempts are made before the backup counts as failed.
+    /// Maximum number of attempts.
     #[serde(default = "default_attempts")]
     #[schemars(range(min = 1, max = 20))]
     pub attempts: u32,
-    /// Whether the backup in the store is kept or deleted when this object is deleted.
+    /// Whether deleting this object also deletes the stored backup.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// Delete this object so many seconds after the backup has succeeded or failed. Whether the backup in the store
-    /// goes too is up to `deletionPolicy`.
+    /// Delete this object N seconds after the backup finishes. `deletionPolicy` applies to the
+    /// stored backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub ttl_seconds_after_finished: Option<i64>,
@@ -125,76 +126,74 @@ pub enum DeletionPolicy {
     Delete,
 }
 
-/// The state of the backup, and what was stored.
+/// The observed state of the backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupStatus {
-    /// The phase of the backup.
+    /// Current phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<BackupPhase>,
-    /// `Succeeded`: whether the backup was stored, with the reason if not. `Ended`: true once the backup has succeeded
-    /// or failed. `Stored`: whether the backup is still in the store. `ClusterChanged`: earlier backups under this name
-    /// are of another cluster. `SpecChanged`: a change of the spec is ignored. `Deleted`: why an object that is being
-    /// deleted is still there.
+    /// `Succeeded`: the backup was stored. `Ended`: it succeeded or failed. `Stored`: it is still
+    /// in the store. `ClusterChanged`: earlier backups under this name came from a different
+    /// cluster. `SpecChanged`: a spec change is ignored. `Deleted`: why deletion is blocked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
-    /// The generation of the object that this status describes.
+    /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The cluster's name in the store. The backup is there, whatever the spec says now.
+    /// Cluster name that the backup is stored under, regardless of later spec changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// The BackupStore that holds the backup, whatever the spec says now.
+    /// BackupStore that holds the backup, regardless of later spec changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_name: Option<String>,
-    /// The spec at the time of the first attempt. It applies until the object is gone, also to the deletion; later
-    /// changes are ignored.
+    /// The spec in effect, recorded at the first attempt. It also applies to deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun_with: Option<EtcdBackupSpec>,
-    /// How many attempts were made.
+    /// Number of attempts so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
-    /// How many of these attempts certainly left nothing in the store.
+    /// Number of attempts known to have stored nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_nothing: Option<u32>,
-    /// When the next attempt is made.
+    /// Time of the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub retry_at: Option<Time>,
-    /// The name of the backup in the store.
+    /// Backup name in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// The URL of the snapshot.
+    /// Snapshot URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uri: Option<String>,
-    /// The newest revision in the snapshot.
+    /// Latest revision in the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub revision: Option<Revision>,
-    /// The size of the snapshot in readable units.
+    /// Human-readable snapshot size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
-    /// The size of the snapshot in bytes.
+    /// Snapshot size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
-    /// How many bytes the backup takes in the store.
+    /// Stored size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_bytes: Option<u64>,
-    /// The SHA-256 digest of the snapshot, in hexadecimal.
+    /// SHA-256 checksum of the snapshot, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// The version of etcd that the snapshot is from.
+    /// etcd version of the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_version: Option<String>,
-    /// How the snapshot compares with the members.
+    /// Result of the HashKV comparison.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verification: Option<BackupVerification>,
-    /// When the backup started.
+    /// Start time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub started_at: Option<Time>,
-    /// When the backup succeeded or failed.
+    /// Time of success or failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub finished_at: Option<Time>,
@@ -204,15 +203,16 @@ pub struct EtcdBackupStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupVerification {
-    /// The HashKV of the snapshot at its revision.
+    /// The snapshot's HashKV at its revision.
     pub hash_kv: u32,
     /// Members with the same HashKV.
     pub agreed: Vec<String>,
-    /// Members with another HashKV: their data differ from the snapshot.
+    /// Members whose data differs from the snapshot.
     pub differed: Vec<String>,
-    /// Members that did not answer.
+    /// Members that did not respond.
     pub unasked: Vec<String>,
-    /// How the members were compared: `full` (with the snapshot), `compaction` (with each other, by cached hashes) or `skipped`.
+    /// Comparison method: `full` (members against the snapshot), `compaction` (members against each
+    /// other, using cached hashes) or `skipped`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
 }

@@ -16,8 +16,8 @@ pub const GROUP: &str = "etcd.database.coreos.com";
 /// The version of that API group.
 pub const VERSION: &str = "v1beta2";
 
-/// One backup of a cluster, or one in every interval, stored as a plain snapshot file in a bucket. For users of the
-/// CoreOS etcd-operator; needs `lifeboat operator --coreos-compat`.
+/// A single or periodic backup, stored as a plain snapshot file in a bucket. Compatible with the
+/// CoreOS etcd-operator; requires `lifeboat operator --coreos-compat`.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "etcd.database.coreos.com",
@@ -37,27 +37,28 @@ pub const VERSION: &str = "v1beta2";
 )]
 #[serde(rename_all = "camelCase")]
 pub struct CoreosBackupSpec {
-    /// URLs of the cluster's members. The backup is taken from the best of them; if that fails, from the next.
+    /// Member URLs. The backup uses the best member and fails over to the next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub etcd_endpoints: Vec<String>,
-    /// The kind of store: `S3`, `ABS`, `GCS` or `OSS`. The field `s3`, `abs`, `gcs` or `oss` then says where in it.
+    /// Storage backend: `S3`, `ABS`, `GCS` or `OSS`. Also set the matching field: `s3`, `abs`,
+    /// `gcs` or `oss`.
     pub storage_type: String,
-    /// The interval, the number of backups to keep, and the timeout.
+    /// Interval, retention and timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_policy: Option<BackupPolicy>,
-    /// Name of a Secret with `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`.
+    /// Secret with `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`.
     #[serde(default, rename = "clientTLSSecret", skip_serializing_if = "Option::is_none")]
     pub client_tls_secret: Option<String>,
-    /// A bucket of Amazon S3, or of a store with the same API.
+    /// Amazon S3 or S3-compatible object storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Source>,
-    /// A container of Azure Blob Storage.
+    /// Azure Blob Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abs: Option<AbsSource>,
-    /// A bucket of Google Cloud Storage.
+    /// Google Cloud Storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcs: Option<GcsSource>,
-    /// A bucket of Alibaba Cloud OSS.
+    /// Alibaba Cloud OSS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oss: Option<OssSource>,
 }
@@ -66,13 +67,13 @@ pub struct CoreosBackupSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPolicy {
-    /// The longest time that a backup may take, in seconds. 0: no limit.
+    /// Backup timeout in seconds. 0: no limit.
     #[serde(default)]
     pub timeout_in_second: i64,
-    /// Seconds between two backups. 0: make one backup only.
+    /// Seconds between backups. 0: a single backup.
     #[serde(default)]
     pub backup_interval_in_second: i64,
-    /// How many backups of an interval are kept, including those made by the CoreOS operator. 0: all.
+    /// Number of periodic backups to keep, including the CoreOS operator's. 0: all.
     #[serde(default)]
     pub max_backups: i64,
 }
@@ -83,14 +84,14 @@ pub struct BackupPolicy {
 pub struct S3Source {
     /// `BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name.
     pub path: String,
-    /// Name of a Secret with the files `credentials` and `config` as in `~/.aws`; their profile `default` is used.
-    /// Default: the pod's own cloud identity.
+    /// Secret with `credentials` and `config` as in `~/.aws`; the `default` profile is used.
+    /// Default: the pod's cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aws_secret: Option<String>,
-    /// The URL of the store's API. Default: the one of AWS.
+    /// API endpoint URL. Default: AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// Whether requests have the bucket in the URL's path instead of its host name.
+    /// Use path-style instead of virtual-hosted-style URLs.
     #[serde(default)]
     pub force_path_style: bool,
 }
@@ -101,7 +102,7 @@ pub struct S3Source {
 pub struct AbsSource {
     /// `CONTAINER/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name.
     pub path: String,
-    /// Name of a Secret with `storage-account` and `storage-key`, and `cloud` unless it is the public cloud.
+    /// Secret with `storage-account`, `storage-key` and, outside the public cloud, `cloud`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abs_secret: Option<String>,
 }
@@ -112,7 +113,7 @@ pub struct AbsSource {
 pub struct GcsSource {
     /// `BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name.
     pub path: String,
-    /// Name of a Secret with `credentials.json`. Default: the pod's own cloud identity.
+    /// Secret with `credentials.json`. Default: the pod's cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gcp_secret: Option<String>,
 }
@@ -123,10 +124,10 @@ pub struct GcsSource {
 pub struct OssSource {
     /// `BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name.
     pub path: String,
-    /// Name of a Secret with `accessKeyID` and `accessKeySecret`.
+    /// Secret with `accessKeyID` and `accessKeySecret`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oss_secret: Option<String>,
-    /// The URL of the store's API. Default: `https://oss-cn-hangzhou.aliyuncs.com`.
+    /// API endpoint URL. Default: `https://oss-cn-hangzhou.aliyuncs.com`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
 }
@@ -138,14 +139,14 @@ pub struct CoreosBackupStatus {
     /// Whether the last backup succeeded.
     #[serde(default)]
     pub succeeded: bool,
-    /// Why the last backup failed, and what to do about it. Empty while another attempt follows.
+    /// Why the last backup failed, and how to fix it. Empty while a retry is pending.
     // Written even when empty: if it were left out, a reason that the CoreOS operator has written would stay.
     #[serde(default, rename = "Reason", deserialize_with = "null_as_empty")]
     pub reason: String,
-    /// The version of etcd that the last snapshot is from.
+    /// etcd version of the last snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_version: Option<String>,
-    /// The newest revision in the last snapshot.
+    /// Latest revision in the last snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub etcd_revision: Option<Revision>,
@@ -157,29 +158,29 @@ pub struct CoreosBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_execution_date: Option<Time>,
-    /// The path of the last snapshot, in the form of the spec.
+    /// Path of the last snapshot, formatted as in the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// The SHA-256 digest of the last snapshot, in hexadecimal.
+    /// SHA-256 checksum of the last snapshot, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// The size of the last snapshot in bytes.
+    /// Size of the last snapshot in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
-    /// The path that a snapshot is being written to now.
+    /// Path currently being written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writing: Option<String>,
-    /// How many attempts were made since the last successful backup.
+    /// Number of attempts since the last success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
-    /// When the next attempt is made.
+    /// Time of the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub retry_at: Option<Time>,
-    /// The generation of the object that this status describes.
+    /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// `Succeeded`: whether the last backup succeeded. `Pruned`: whether the files beyond `maxBackups` were deleted.
+    /// `Succeeded`: the last backup succeeded. `Pruned`: files beyond `maxBackups` were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,

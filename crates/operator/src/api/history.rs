@@ -10,22 +10,23 @@ use units::Revision;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HistorySpec {
-    /// How long changes wait for the store at most, from `1s` to `5m`. Default: `10s`.
+    /// Maximum delay before changes are uploaded, from `1s` to `5m`. Default: `10s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]
     pub segment_age: Option<String>,
-    /// How often members are asked for the HashKV that proves history. Default: `4m`.
+    /// Interval between the HashKV queries used to verify history. Default: `4m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]
     pub hash_every: Option<String>,
-    /// Whether members compute that hash above 64 MiB too, which blocks their writes. Default: `false`.
+    /// Compute HashKV even above 64 MiB, which blocks writes on the member. Default: `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_hash_kv: Option<bool>,
-    /// How old the newest backup may get before the capture makes one. Default: `24h`.
+    /// Take a new base backup when the latest backup reaches this age. Default: `24h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]
     pub base_every: Option<String>,
-    /// How much may wait in the operator's spool while the store is away. Default: `1GiB`.
+    /// Disk space for buffering changes in the operator while the store is unavailable. Default:
+    /// `1GiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+ ?([kKmMgGtT]i?)?B?$"))]
     pub max_spool_size: Option<String>,
@@ -35,24 +36,24 @@ pub struct HistorySpec {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduleHistoryStatus {
-    /// The earliest moment that can be restored.
+    /// Earliest restorable time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub recoverable_from: Option<Time>,
-    /// The latest moment that can be restored.
+    /// Latest restorable time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub recoverable_until: Option<Time>,
-    /// The latest revision that can be restored.
+    /// Latest restorable revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub revision: Option<Revision>,
-    /// The timeline of that revision.
+    /// Timeline of the latest restorable revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,
-    /// How many ranges of revisions in between were never recorded.
+    /// Number of gaps (unrecorded revision ranges).
     pub holes: u64,
-    /// How many ranges of revisions in between were found damaged.
+    /// Number of damaged revision ranges.
     pub damaged_ranges: u64,
 }
 
@@ -60,21 +61,21 @@ pub struct ScheduleHistoryStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredHistory {
-    /// What was asked for. The choice is made anew if that changes.
+    /// The requested point. Changing it triggers a new selection.
     pub asked: StorePoint,
-    /// When the choice was made.
+    /// Time of the selection.
     #[schemars(with = "TimeSchema")]
     pub chosen_at: Time,
-    /// The choice, as `BACKUP@REVISION` or the name of a backup.
+    /// The selected point: `BACKUP@REVISION` or a backup name.
     pub point: String,
     /// When the restored revision was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub time: Option<Time>,
-    /// The highest revision that history had recorded. `bumpRevision` raises revisions above it.
+    /// Highest revision recorded in history. `bumpRevision` bumps past it.
     #[schemars(with = "i64")]
     pub recorded_revision: Revision,
-    /// Why the choice may not be what was meant, such as a hole or another timeline.
+    /// Warnings about the selected point, such as a gap or a different timeline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

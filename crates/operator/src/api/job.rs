@@ -10,25 +10,25 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct JobOptions {
-    /// The image of the pods. Default: the operator's own image.
+    /// Container image. Default: the operator's image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// The pods' ServiceAccount. It needs no rights in Kubernetes; its cloud identity is used for a store without
-    /// credentials.
+    /// ServiceAccount of the pods. It needs no RBAC permissions; stores without credentials use its
+    /// cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account_name: Option<String>,
-    /// The user that the pods run as. Default for backups: the image's user. Default for restores: the user of etcd's
-    /// container if the target is a StatefulSet, otherwise root, which can write any volume.
+    /// Pod security context. Default user for backups: the image's. For restores: the etcd
+    /// container's if the target is a StatefulSet, otherwise root, which can write to any volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<JobUser>,
-    /// Resource requests and limits of the pods.
+    /// Resource requests and limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<ResourcesSchema>")]
     pub resources: Option<ResourceRequirements>,
-    /// Labels that a node must have to run the pods.
+    /// Node labels required to schedule the pods.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints of nodes that the pods tolerate.
+    /// Pod tolerations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<TolerationSchema>")]
     pub tolerations: Vec<Toleration>,
@@ -38,15 +38,15 @@ pub struct JobOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct JobUser {
-    /// The user id. In a restore it owns the new data.
+    /// User ID. In a restore, this user owns the new data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub run_as_user: Option<i64>,
-    /// The group id.
+    /// Group ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub run_as_group: Option<i64>,
-    /// The group that gets access to the volume, if the volume's type supports that.
+    /// Group that is granted access to the volume, if the volume type supports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub fs_group: Option<i64>,

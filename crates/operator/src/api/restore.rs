@@ -8,10 +8,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use units::Revision;
 
-/// Restores a backup into a running cluster or into a volume. Nothing starts until `confirm` holds the target's name.
-/// Old data are renamed, never deleted. Once the restore has started, only `job` and `readySeconds` can be changed;
-/// other changes are ignored, and the condition `SpecChanged` says so. Deleting the object stops the restore and puts
-/// the old data back.
+/// Restores a backup to a running cluster or a volume, once `confirm` is set to the target's name.
+/// Old data is renamed, never deleted. After the restore starts, only `job` and `readySeconds` can
+/// change; other changes are ignored and reported in the `SpecChanged` condition. Deleting the
+/// object stops the restore and rolls back to the old data.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "lifeboat.dev",
@@ -36,23 +36,25 @@ use units::Revision;
 pub struct EtcdRestoreSpec {
     /// The backup to restore.
     pub source: RestoreSource,
-    /// Where to restore it.
+    /// The restore destination.
     pub target: RestoreTarget,
-    /// The name of the StatefulSet or PersistentVolumeClaim that will be written to. Nothing happens until it is set.
+    /// Name of the target StatefulSet or PersistentVolumeClaim. The restore waits until this is
+    /// set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm: Option<String>,
-    /// How far revisions are raised, so that no client sees an old revision again.
+    /// Whether to bump the revision so that clients never see an old revision again.
     #[serde(default)]
     pub bump_revision: BumpRevision,
-    /// The version of etcd that will run on the data, such as `3.6`. Default: the version in the backup.
+    /// etcd version that will run on the restored data, such as `3.6`. Default: the backup's
+    /// version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^v?[0-9]+\.[0-9]+"))]
     pub target_version: Option<String>,
-    /// Options for the pods that write the volumes. Can be changed at any time: a pod that has not started yet is then
+    /// Options for the restore pods. Can be changed at any time; pods that have not started are
     /// replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobOptions>,
-    /// How many seconds the restored cluster may take to become healthy before the old data are put back. Can be
+    /// Seconds to wait for the restored cluster to become healthy before rolling back. Can be
     /// changed at any time.
     #[serde(default = "default_ready_seconds")]
     #[schemars(range(min = 10))]
@@ -66,19 +68,19 @@ pub struct EtcdRestoreSpec {
     {"required": ["backupName"]}, {"required": ["store"]}, {"required": ["url"]}
 ]))]
 pub struct RestoreSource {
-    /// Name of an EtcdBackup in the object's namespace.
+    /// EtcdBackup name, in the same namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1))]
     pub backup_name: Option<String>,
     /// A backup in a BackupStore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StorePoint>,
-    /// URL of a plain snapshot in an object store, with the store's options after a `?`:
+    /// URL of a plain snapshot in object storage, with store options as query parameters:
     /// `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^(s3|gcs|azblob|oss)://[^@]+$"))]
     pub url: Option<String>,
-    /// Credentials for that URL. Default: the cloud identity of the pods, set by `job.serviceAccountName`.
+    /// Credentials for `url`. Default: the cloud identity of `job.serviceAccountName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_credentials: Option<StoreCredentials>,
 }
@@ -87,14 +89,14 @@ pub struct RestoreSource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StorePoint {
-    /// Name of a BackupStore in the object's namespace.
+    /// BackupStore name, in the same namespace.
     #[schemars(length(min = 1))]
     pub name: String,
-    /// The cluster's name in the store.
+    /// Cluster name in the store.
     #[schemars(length(min = 1))]
     pub cluster: String,
-    /// Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or the name of a backup. With history also
-    /// `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.
+    /// Restore point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z` or a backup name. With
+    /// history, also `mark:NAME`, `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.
     #[serde(default = "default_store_point")]
     #[schemars(length(min = 1))]
     pub at: String,
@@ -107,14 +109,13 @@ pub struct StorePoint {
     {"required": ["statefulSet"]}, {"required": ["pvc"]}, {"required": ["files"]}
 ]))]
 pub struct RestoreTarget {
-    /// A StatefulSet whose pods run etcd, each with its own volume. It is stopped, gets the new data, and is started
-    /// and verified.
+    /// An etcd StatefulSet with one volume per pod. It is stopped, restored, started and verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stateful_set: Option<StatefulSetTarget>,
-    /// New data directories in a volume that no pod uses.
+    /// Create data directories in an unused volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pvc: Option<PvcTarget>,
-    /// The snapshot itself as a file in a volume.
+    /// Write the snapshot file to a volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesTarget>,
 }
@@ -123,28 +124,27 @@ pub struct RestoreTarget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StatefulSetTarget {
-    /// The name of the StatefulSet.
+    /// StatefulSet name.
     #[schemars(length(min = 1))]
     pub name: String,
-    /// How to reach the cluster once it runs again.
+    /// Connection to the restored cluster.
     pub cluster: ClusterAccess,
-    /// The container that runs etcd. Default: the only container, or the one named `etcd`.
+    /// The etcd container. Default: the only container, or the one named `etcd`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<String>,
-    /// etcd's `--data-dir` in that container. Default: what its arguments or environment variables say.
+    /// etcd's `--data-dir`. Default: read from the container's arguments or environment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^/"))]
     pub data_dir: Option<String>,
-    /// All members with their peer URLs, in the order of the pods. Each name is etcd's `--name` in its pod. Default:
-    /// the members in the backup, if they are named like the pods.
+    /// All members, in pod order. Default: the backup's members, if their names match the pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<RestoredMember>,
-    /// How many members the restored cluster has. Default: the replicas of the StatefulSet.
+    /// Number of members after the restore. Default: the StatefulSet's replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 9))]
     pub replicas: Option<i32>,
-    /// Name of a Deployment to scale to 0 during the restore: another operator that would otherwise scale the
-    /// StatefulSet up again.
+    /// Deployment to scale to 0 during the restore: another operator that would scale the
+    /// StatefulSet back up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspend_deployment: Option<String>,
 }
@@ -153,10 +153,10 @@ pub struct StatefulSetTarget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredMember {
-    /// The name of the member: etcd's `--name`.
+    /// The member's `--name`.
     #[schemars(regex(pattern = r"^[^,=/\s]+$"))]
     pub name: String,
-    /// The peer URLs of the member: etcd's `--initial-advertise-peer-urls`.
+    /// The member's `--initial-advertise-peer-urls`.
     #[schemars(length(min = 1), inner(regex(pattern = r"^https?://[^/@?#]+$")))]
     pub peer_urls: Vec<String>,
 }
@@ -165,10 +165,10 @@ pub struct RestoredMember {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PvcTarget {
-    /// Name of a PersistentVolumeClaim in the object's namespace.
+    /// PersistentVolumeClaim name, in the same namespace.
     #[schemars(length(min = 1))]
     pub claim_name: String,
-    /// The members to create data directories for, each in a folder with the member's name.
+    /// Members to create data directories for. Each directory is named after its member.
     #[schemars(length(min = 1))]
     pub members: Vec<RestoredMember>,
 }
@@ -177,10 +177,10 @@ pub struct PvcTarget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FilesTarget {
-    /// Name of a PersistentVolumeClaim in the object's namespace.
+    /// PersistentVolumeClaim name, in the same namespace.
     #[schemars(length(min = 1))]
     pub claim_name: String,
-    /// The path of the file in the volume.
+    /// File path in the volume.
     #[serde(default = "default_snapshot_path")]
     #[schemars(regex(pattern = r"^([^/.]|\.[^/.])[^/]*(/([^/.]|\.[^/.])[^/]*)*$"))]
     pub path: String,
@@ -225,65 +225,65 @@ pub enum RestorePhase {
     Failed,
 }
 
-/// The state of the restore, and what it needs to remember.
+/// The observed state of the restore.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdRestoreStatus {
-    /// The phase of the restore.
+    /// Current phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<RestorePhase>,
-    /// `Succeeded`: whether the restore succeeded, with the reason if not. `SpecChanged`: a change of the spec came too
-    /// late and is ignored. `RevisionFallen`: the latest backup has a lower revision than an earlier one; the message
+    /// `Succeeded`: the restore succeeded. `SpecChanged`: a late spec change is ignored.
+    /// `RevisionFallen`: the latest backup has a lower revision than an earlier one; the message
     /// names both.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
-    /// The generation of the object that this status describes.
+    /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The object that is written to, such as `statefulset/etcd`.
+    /// Target object, such as `statefulset/etcd`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// The spec at the time when the restore started to change something, as JSON. It applies until the end.
+    /// The spec in effect, as JSON, recorded when the restore started making changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun_with: Option<String>,
-    /// The name of this restore on the volumes. Old data are kept under it.
+    /// Run ID. Old data is kept in each volume under this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
-    /// The backup that is restored. Before the restore is confirmed, the one that would be restored now. For
-    /// `source.url`, that URL.
+    /// The backup being restored, or `source.url`. Before confirmation, the backup that would be
+    /// restored now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
-    /// The revision of the backup, with the history on top of it.
+    /// Revision of the backup, including replayed history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub revision: Option<Revision>,
-    /// The point that was chosen, if the store has history of the cluster.
+    /// The selected point, if the store has history for the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<RestoredHistory>,
-    /// How many replicas the StatefulSet had before.
+    /// The StatefulSet's original replica count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
-    /// How many replicas the Deployment in `suspendDeployment` had before.
+    /// Original replica count of `suspendDeployment`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_replicas: Option<i32>,
-    /// The source with the exact backup that was chosen.
+    /// The source, resolved to an exact backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
-    /// The revision that the restored cluster starts with.
+    /// Initial revision of the restored cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub restored_revision: Option<Revision>,
-    /// The HashKV that each member must have at that revision.
+    /// Expected HashKV at `restoredRevision`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<u32>,
-    /// The volumes that are written.
+    /// Target volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeStatus>,
-    /// Why the old data are put back.
+    /// Cause of the failure or rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<RestoreFailure>,
-    /// When etcd was started again on the old data.
+    /// When etcd was restarted on the old data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub started_again_at: Option<Time>,
@@ -291,11 +291,11 @@ pub struct EtcdRestoreStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub phase_since: Option<Time>,
-    /// When the restore started.
+    /// Start time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub started_at: Option<Time>,
-    /// When the restore succeeded or failed.
+    /// Time of success or failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub finished_at: Option<Time>,
@@ -305,11 +305,11 @@ pub struct EtcdRestoreStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreFailure {
-    /// The phase in which the restore failed.
+    /// Phase that failed.
     pub phase: RestorePhase,
-    /// The reason as one word.
+    /// Machine-readable reason.
     pub reason: String,
-    /// What happened, as a sentence.
+    /// Human-readable details.
     pub message: String,
 }
 
@@ -317,21 +317,21 @@ pub struct RestoreFailure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeStatus {
-    /// The name of the PersistentVolumeClaim.
+    /// PersistentVolumeClaim name.
     pub claim: String,
-    /// The claim's uid when the restore started. A claim of the same name with another uid has other data.
+    /// The claim's UID when the restore started, used to detect a replaced claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claim_uid: Option<String>,
-    /// The path of etcd's data directory in the volume when the restore started.
+    /// Data directory path in the volume when the restore started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// The member whose data are in the volume.
+    /// Member that uses the volume.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub member: String,
-    /// The peer URLs of that member.
+    /// The member's peer URLs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peer_urls: Vec<String>,
-    /// The phase of the volume.
+    /// Current phase of the volume.
     pub phase: VolumePhase,
 }
 

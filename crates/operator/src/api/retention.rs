@@ -12,38 +12,38 @@ const SPAN: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RetentionSpec {
-    /// Keep the newest N backups.
+    /// Keep the latest N backups.
     #[serde(default)]
     pub keep_last: u32,
-    /// Keep the newest backup of each of the last N hours that have one.
+    /// Keep N hourly backups (the latest of each hour that has one).
     #[serde(default)]
     pub keep_hourly: u32,
-    /// Keep the newest backup of each of the last N days that have one.
+    /// Keep N daily backups (the latest of each day that has one).
     #[serde(default)]
     pub keep_daily: u32,
-    /// Keep the newest backup of each of the last N ISO weeks that have one.
+    /// Keep N weekly backups (the latest of each ISO week that has one).
     #[serde(default)]
     pub keep_weekly: u32,
-    /// Keep the newest backup of each of the last N months that have one.
+    /// Keep N monthly backups (the latest of each month that has one).
     #[serde(default)]
     pub keep_monthly: u32,
-    /// Keep the newest backup of each of the last N years that have one.
+    /// Keep N yearly backups (the latest of each year that has one).
     #[serde(default)]
     pub keep_yearly: u32,
-    /// Keep all backups that are at most this much older than the newest one: `36h`, `15d`, `4w`, `6mo`, `1y`.
+    /// Keep all backups within this duration of the latest: `36h`, `15d`, `4w`, `6mo`, `1y`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = SPAN))]
     pub keep_within: Option<String>,
-    /// How far back any revision can be restored, where history is recorded: `7d`. Default: back to the oldest backup
-    /// that is kept.
+    /// Point-in-time recovery window, if history is recorded: `7d`. Default: back to the oldest
+    /// retained backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = SPAN))]
     pub keep_history: Option<String>,
-    /// The most space that all backups of the cluster may take in the store together: `50GiB`.
+    /// Maximum total stored size of the cluster's backups: `50GiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+ ?([kKmMgGtT]i?)?B?$"))]
     pub max_total_size: Option<String>,
-    /// Always keep at least this many verified backups.
+    /// Minimum number of verified backups to keep.
     #[serde(default = "default_min_backups")]
     #[schemars(range(min = 1))]
     pub min_backups: u32,

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use units::Revision;
 
-/// Makes backups on a schedule, and deletes those that retention does not keep. Backups of one schedule never overlap:
-/// one that is due while the last still runs is skipped. Changing the value of the annotation `lifeboat.dev/run-now`
-/// starts a backup at once.
+/// Creates backups on a schedule and applies a retention policy. A backup that is due while the
+/// previous one is running is skipped. To start a backup immediately, change the
+/// `lifeboat.dev/run-now` annotation.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "lifeboat.dev",
@@ -44,44 +44,45 @@ use units::Revision;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleSpec {
-    /// When to make backups, as a cron expression with minute, hour, day, month and weekday, or `@hourly`, `@daily`,
-    /// `@weekly`, `@monthly`, `@yearly`.
+    /// Cron expression (minute, hour, day, month, weekday), or `@hourly`, `@daily`, `@weekly`,
+    /// `@monthly`, `@yearly`.
     #[schemars(regex(
         pattern = r"^(@(hourly|daily|weekly|monthly|yearly|annually)|[^ @][^ ]*( +[^ ]+){4})$"
     ))]
     pub schedule: String,
-    /// The time zone of the schedule, such as `Europe/Berlin`.
+    /// Time zone, such as `Europe/Berlin`.
     #[serde(default = "default_time_zone")]
     #[schemars(length(min = 1))]
     pub time_zone: String,
-    /// Make no new backups and record no history for now.
+    /// Pause backups and history capture.
     #[serde(default)]
     pub suspend: bool,
-    /// How many seconds late a backup may start; one that is later is skipped. Default: no limit, so the newest missed
-    /// backup is always made up for.
+    /// Skip a backup that is more than N seconds late. Default: no deadline, so the latest missed
+    /// backup always runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub starting_deadline_seconds: Option<i64>,
-    /// Delay each start by up to this many seconds. Every schedule has its own fixed delay, so that hundreds of them do
-    /// not start at once.
+    /// Maximum start delay in seconds. Each schedule has its own fixed delay, which spreads the
+    /// load.
     #[serde(default)]
     #[schemars(range(min = 0, max = 86400))]
     pub jitter_seconds: i64,
-    /// Which backups of the cluster are kept in the store. Default: all. This applies to all backups of the cluster in
-    /// that store, also to manual ones and those of other schedules: if policies differ, the stricter one wins.
+    /// Retention policy. Applies to all of the cluster's backups in the store, including manual
+    /// ones and those of other schedules; the stricter policy wins. Default: keep all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
-    /// Record every change of the template's cluster in its store, so that any revision or second can be restored. `{}`
-    /// takes the defaults. The operator itself does that, whatever `runAs` says. Default: no history.
+    /// Continuous backup for point-in-time recovery (PITR) to any revision or second, for the
+    /// template's cluster and store. `{}` enables the defaults. Runs in the operator, regardless of
+    /// `runAs`. Default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySpec>,
     /// The EtcdBackups to create.
     pub template: BackupTemplate,
-    /// How many successful EtcdBackup objects are kept. Backups in the store are kept as `retention` says.
+    /// Number of successful EtcdBackup objects to keep. `retention` controls the stored backups.
     #[serde(default = "default_history_limit")]
     #[schemars(range(min = 0, max = 1000))]
     pub successful_history_limit: u32,
-    /// How many failed EtcdBackup objects are kept.
+    /// Number of failed EtcdBackup objects to keep.
     #[serde(default = "default_history_limit")]
     #[schemars(range(min = 0, max = 1000))]
     pub failed_history_limit: u32,
@@ -101,30 +102,30 @@ pub struct BackupTemplate {
     pub spec: EtcdBackupSpec,
 }
 
-/// The state of the schedule.
+/// The observed state of the schedule.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleStatus {
-    /// `Ready`: whether backups can be made on schedule and the last one succeeded. `Retained`: whether old backups
-    /// were deleted after the last backup. `RevisionFallen`: the newest backup has a lower revision than an earlier
-    /// one. `Recording`: whether history can restore the newest changes.
+    /// `Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was
+    /// applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than
+    /// an earlier one. `Recording`: history can restore the latest changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
-    /// The generation of the object that this status describes.
+    /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// What history can restore, as of at most half a minute ago.
+    /// Restorable range of history, at most 30 seconds out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<ScheduleHistoryStatus>,
-    /// The EtcdBackup that is running.
+    /// The running EtcdBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<String>,
-    /// The last scheduled time that was handled.
+    /// Last scheduled time handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_schedule_time: Option<Time>,
-    /// The next scheduled time.
+    /// Next scheduled time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub next_schedule_time: Option<Time>,
@@ -132,18 +133,18 @@ pub struct EtcdBackupScheduleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_success_time: Option<Time>,
-    /// The revision of the last successful backup.
+    /// Revision of the last successful backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub last_success_revision: Option<Revision>,
-    /// The name of the last successful backup in the store.
+    /// Name of the last successful backup in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success_backup: Option<String>,
-    /// When a backup last failed for good, after all its attempts.
+    /// When a backup last failed after all attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub last_failure_time: Option<Time>,
-    /// The last value of `lifeboat.dev/run-now` that was handled.
+    /// Last `lifeboat.dev/run-now` value handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run_now: Option<String>,
 }

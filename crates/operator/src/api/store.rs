@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A place for backups: a bucket with its credentials and encryption.
+/// A storage location for backups, with its credentials and encryption keys.
 #[derive(CustomResource, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "lifeboat.dev",
@@ -34,38 +34,38 @@ use std::collections::BTreeMap;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStoreSpec {
-    /// `s3://bucket/prefix`, `gcs://…`, `azblob://…` or `oss://…`, without credentials. `file:///…` is allowed only
-    /// below a folder that the operator was given with `--file-stores`.
+    /// `s3://bucket/prefix`, `gcs://…`, `azblob://…` or `oss://…`, without credentials. `file:///…`
+    /// must be under a directory passed to the operator with `--file-stores`.
     #[schemars(regex(pattern = r"^(s3|gcs|azblob|oss|file)://[^@?#]+$"))]
     pub url: String,
-    /// Options of the store, such as `endpoint`, `region`, `path-style` and `sse`. Options that name a file are not
-    /// allowed.
+    /// Store options, such as `endpoint`, `region`, `path-style` and `sse`. Options that refer to
+    /// files are not allowed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// Credentials for the store. Default: the operator's own cloud identity (IRSA, workload identity), unless it runs
-    /// with `--no-ambient-credentials`. A Job uses the identity of its pod.
+    /// Store credentials. Default: the operator's cloud identity (IRSA, workload identity), unless
+    /// it runs with `--no-ambient-credentials`. A Job uses its pod's identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<StoreCredentials>,
-    /// Certificate authorities for the store, as PEM. Default: those of the system.
+    /// CA certificates for the store, as PEM. Default: the system CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<SecretKey>,
-    /// Who can decrypt the backups. Default: backups are not encrypted.
+    /// Encryption keys. Default: no encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<StoreEncryption>,
-    /// Allow unencrypted backups although the newest backup in the store is encrypted. Without this, a lost list of
-    /// recipients cannot lead to an unencrypted backup.
+    /// Allow unencrypted backups when the latest backup in the store is encrypted. Otherwise they
+    /// fail, which guards against accidentally removed recipients.
     #[serde(default)]
     pub unencrypted: bool,
-    /// The zstd compression level.
+    /// zstd compression level.
     #[serde(default = "default_compression_level")]
     #[schemars(range(min = 1, max = 19))]
     pub compression_level: i32,
-    /// The most bytes per second to upload: `20MiB/s`.
+    /// Upload rate limit: `20MiB/s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+ ?([kKMG]i?)?B?(/s)?$"))]
     pub bandwidth_limit: Option<String>,
-    /// Create an EtcdBackup object for every backup in the store, whoever made it, so that the backups of a lost
-    /// cluster show up again. Deleting such an object deletes no backup.
+    /// Create an EtcdBackup for every backup in the store, for example after losing a cluster.
+    /// Deleting these objects does not delete backups.
     #[serde(default)]
     pub sync: bool,
 }
@@ -74,8 +74,9 @@ pub struct BackupStoreSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreCredentials {
-    /// Name of a Secret in the object's namespace with `access-key-id` and `secret-access-key`, and `session-token` if
-    /// there is one. Names such as `AWS_ACCESS_KEY_ID` work too, and so does a file `credentials` as in `~/.aws`.
+    /// Secret in the same namespace with `access-key-id`, `secret-access-key` and optionally
+    /// `session-token`. Names such as `AWS_ACCESS_KEY_ID`, or a `credentials` file as in `~/.aws`,
+    /// also work.
     #[schemars(length(min = 1))]
     pub secret_name: String,
 }
@@ -84,10 +85,10 @@ pub struct StoreCredentials {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {
-    /// Name of a Secret in the object's namespace.
+    /// Secret name, in the same namespace.
     #[schemars(length(min = 1))]
     pub secret_name: String,
-    /// The key in that Secret.
+    /// Key in the Secret.
     #[schemars(length(min = 1))]
     pub key: String,
 }
@@ -96,12 +97,12 @@ pub struct SecretKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StoreEncryption {
-    /// Public keys (`age1…`) that backups are encrypted to. Never write a private key here: everybody who can read the
-    /// object can read it.
+    /// Public keys (`age1…`) to encrypt backups to. Never put a private key here: anyone who can
+    /// read the object can see it.
     #[schemars(length(min = 1), inner(regex(pattern = r"^age1[a-z0-9]{20,}$")))]
     pub recipients: Vec<String>,
-    /// The private keys, which are needed for restores only. One must belong to one of `recipients`: the condition
-    /// `Decryptable` tells whether it does.
+    /// Private keys, required only for restores. The `Decryptable` condition reports whether one
+    /// matches `recipients`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identities: Option<SecretKey>,
 }
@@ -110,25 +111,24 @@ pub struct StoreEncryption {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStoreStatus {
-    /// `Ready`: whether the store is reachable and writable. `CreateOnly`: whether the store refuses to create an
-    /// object twice, which keeps two writers from harming each other. `ObjectLock`: whether new objects are locked
-    /// against deletion for some time, which delays pruning. `Decryptable`: whether the private key here can decrypt
-    /// new backups.
+    /// `Ready`: the store is reachable and writable. `CreateOnly`: it supports conditional writes,
+    /// which protect concurrent writers. `ObjectLock`: new objects are temporarily immutable, which
+    /// delays pruning. `Decryptable`: the private key can decrypt new backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
-    /// The id of the repository in the store. Backups are written only to this repository. If it is gone, for example
-    /// because a disk is not mounted, no new one is created in its place. To accept another repository, set the
-    /// annotation `lifeboat.dev/forget-repository` to this id.
+    /// ID of the only repository that backups are written to. If it disappears (an unmounted disk,
+    /// for example), it is not recreated. To accept a different repository, set the
+    /// `lifeboat.dev/forget-repository` annotation to this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository_id: Option<String>,
-    /// The generation of the object that this status describes.
+    /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// How many backups the store had when it was last checked. It is checked every ten minutes.
+    /// Number of backups at the last check (every ten minutes).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<u64>,
-    /// When the store was last checked.
+    /// Time of the last check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub checked_at: Option<Time>,

@@ -4,14 +4,15 @@ use super::{ValidationRules, coreos_definition, definitions};
 use serde_json::Value;
 use std::fmt::Write;
 
-const ABOUT: &str = "# Kubernetes: reference of the kinds
+const ABOUT: &str = "# Kubernetes CRD reference
 
-`lifeboat.dev/v1alpha1`. All are namespaced, and name only what is in their own namespace: Secrets, stores, claims. How to begin:
-[kubernetes.md](../kubernetes/overview.md). `kubectl get lifeboat` lists all of them. At the end: the [EtcdBackup](#etcdbackup-of-the-coreos-operator) that
-the CoreOS etcd-operator had.
+The custom resources in `lifeboat.dev/v1alpha1` are namespaced and can only reference Secrets,
+stores and claims in their own namespace. `kubectl get lifeboat` lists them all. See also the
+[operator overview](../kubernetes/overview.md) and the
+[CoreOS-compatible EtcdBackup](#etcdbackup-of-the-coreos-operator).
 
-This page is made of the doc comments in `crates/operator/src/api`: to change it, change them and run that crate's tests with
-`UPDATE_DOCS=1`.
+Generated from the doc comments in `crates/operator/src/api` by
+`UPDATE_DOCS=1 cargo test -p operator`.
 ";
 
 /// A type that several kinds use, with a section of its own.
@@ -26,25 +27,25 @@ const SHARED: [SharedPart; 3] = [
     SharedPart {
         field: "cluster",
         title: "Cluster",
-        about: "An etcd cluster: what it is called, and how its members are reached.",
+        about: "The name and connection settings of an etcd cluster.",
     },
     SharedPart {
         field: "job",
         title: "Job options",
-        about: "How the pods run that do the work near a cluster.",
+        about: "Options for backup and restore pods.",
     },
     SharedPart {
         field: "retention",
         title: "Retention",
-        about: "Which backups of a cluster are kept. What one rule keeps is kept; without any rule, all are.",
+        about: "A backup is kept if any rule keeps it. With no rules, all backups are kept.",
     },
 ];
 
 /// Fields whose types are Kubernetes' own, with what to call these types.
 const FOREIGN: [(&str, &str); 3] = [
-    ("conditions", "list of conditions"),
-    ("resources", "as in a container"),
-    ("tolerations", "list, as in a pod"),
+    ("conditions", "`Condition` list"),
+    ("resources", "`ResourceRequirements`"),
+    ("tolerations", "`Toleration` list"),
 ];
 
 /// Builds the whole page.
@@ -77,7 +78,7 @@ impl ReferencePage {
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let (kind, about) = (text(&names["kind"]), text(&schema["description"]));
         let (plural, short) = (text(&names["plural"]), text(&names["shortNames"][0]));
-        self.put(&format!("\n## {kind}\n\n{about} `kubectl get {plural}`, or `{short}`.\n"));
+        self.put(&format!("\n## {kind}\n\n{about} Resource: `{plural}` (`{short}`).\n"));
         for part in ["spec", "status"] {
             self.add_section("###", &format!("{kind} {part}"), "", &schema["properties"][part]);
         }
@@ -88,12 +89,12 @@ impl ReferencePage {
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let (about, name) = (text(&schema["description"]), text(&definition["metadata"]["name"]));
         self.put(&format!(
-            "\n## EtcdBackup of the CoreOS operator\n\n`etcd.database.coreos.com/v1beta2`. {about} `kubectl get {name}`.\n"
+            "\n## EtcdBackup of the CoreOS operator\n\n`etcd.database.coreos.com/v1beta2`. {about} Resource: `{name}`.\n"
         ));
-        for (part, title) in [("spec", "its spec"), ("status", "its status")] {
+        for part in ["spec", "status"] {
             self.add_section(
                 "###",
-                &format!("EtcdBackup of the CoreOS operator: {title}"),
+                &format!("CoreOS EtcdBackup {part}"),
                 "",
                 &schema["properties"][part],
             );
@@ -108,7 +109,7 @@ impl ReferencePage {
         if !about.trim().is_empty() {
             self.put(&format!("{}\n\n", about.trim()));
         }
-        self.put("| field | type | |\n| --- | --- | --- |\n");
+        self.put("| Field | Type | Description |\n| --- | --- | --- |\n");
         self.add_rows("", schema);
     }
 
@@ -173,14 +174,14 @@ fn type_name(name: &str, schema: &Value) -> String {
     }
     match text(&schema["type"]) {
         "string" if schema["format"] == "date-time" => "time".to_owned(),
-        "string" => "text".to_owned(),
-        "integer" => format!("number{}", number_range(schema)),
-        "boolean" => "`true` or `false`".to_owned(),
-        "array" if schema["items"]["type"] == "string" => "list of texts".to_owned(),
+        "string" => "string".to_owned(),
+        "integer" => format!("integer{}", number_range(schema)),
+        "boolean" => "boolean".to_owned(),
+        "array" if schema["items"]["type"] == "string" => "string list".to_owned(),
         "array" => "list".to_owned(),
-        _ if schema["additionalProperties"].is_object() => "names and texts".to_owned(),
+        _ if schema["additionalProperties"].is_object() => "string map".to_owned(),
         _ if schema["properties"]["storeName"].is_object() => {
-            "[spec of an EtcdBackup](#etcdbackup-spec)".to_owned()
+            "[EtcdBackup spec](#etcdbackup-spec)".to_owned()
         }
         _ => "object".to_owned(),
     }
@@ -203,7 +204,7 @@ fn exactly_one(schema: &Value) -> Option<String> {
         .map(|choice| format!("`{}`", text(&choice["required"][0])))
         .collect();
     let (last, others) = fields.split_last()?;
-    Some(format!("Exactly one of {} and {last} is given.", others.join(", ")))
+    Some(format!("Set exactly one of {} and {last}.", others.join(", ")))
 }
 
 fn contains(list: &Value, name: &str) -> bool {

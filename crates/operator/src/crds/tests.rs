@@ -169,11 +169,11 @@ fn the_reference_says_what_the_definitions_say() {
     let page = reference_page();
     for row in [
         "| `cluster` | [Cluster](#cluster), **required** |",
-        "| `source.store.cluster` | text, **required** |",
-        "| `target.statefulSet.dataDir` | text |",
-        "| `template.spec` | [spec of an EtcdBackup](#etcdbackup-spec), **required** |",
+        "| `source.store.cluster` | string, **required** |",
+        "| `target.statefulSet.dataDir` | string |",
+        "| `template.spec` | [EtcdBackup spec](#etcdbackup-spec), **required** |",
         "| `service.scheme` | `http`, `https`, default `http` |",
-        "| `s3.path` | text, **required** | `BUCKET/PATH/FILE`.",
+        "| `s3.path` | string, **required** | `BUCKET/PATH/FILE`.",
     ] {
         assert!(page.contains(row), "{row}");
     }
