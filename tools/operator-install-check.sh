@@ -13,7 +13,7 @@ trap 'rm -rf "$work"' EXIT
 
 rendered() {
   echo '# The operator for all namespaces: kubectl apply --server-side -f lifeboat-operator.yaml'
-  echo '# Made of deploy/operator/base by tools/operator-install-check.sh --update. The image stands in two places.'
+  echo '# Generated from deploy/operator/base by tools/operator-install-check.sh --update. The image is set in two places.'
   "$LIFEBOAT_KUBECTL" kustomize deploy/operator
 }
 

@@ -234,7 +234,7 @@ def check_monitoring(folder):
 
 def check_notes():
     with helm.Chart.load(CHART) as chart:
-        for values, watched in (({}, "all namespaces"), ({"watchNamespaces": ["a", "b"]}, "a, b"), ({"namespaced": True}, "that namespace alone")):
+        for values, watched in (({}, "all namespaces"), ({"watchNamespaces": ["a", "b"]}, "a, b"), ({"namespaced": True}, "only that namespace")):
             rendered = chart.render(values=values, name="lifeboat", namespace="backup")
             (notes,) = [text for path, text in rendered.items() if path.endswith("NOTES.txt")]
             check(f"watches {watched}." in notes and "What remains:" in notes, f"the notes say that it watches {watched}")

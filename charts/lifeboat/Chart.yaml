@@ -1,6 +1,6 @@
 apiVersion: v2
 name: lifeboat
-description: Backups and restores of etcd as Kubernetes objects
+description: Kubernetes operator for etcd backup, restore and point-in-time recovery
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -1,51 +1,51 @@
-# The operator's image, and that of the pods it starts.
+# Image for the operator and for the backup and restore pods.
 image:
   repository: lifeboat
   # Default: the chart's appVersion.
   tag: ""
-  # sha256:…, in place of a tag.
+  # Image digest (sha256:…), used instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # Names of image pull Secrets.
   pullSecrets: []
 
-# One works, the others wait to take over.
+# One replica is the leader; the others are on standby.
 replicas: 1
 
-# Which namespaces are watched: none means all. A role is bound in each of them.
+# Namespaces to watch, each with its own RoleBinding. Empty means all namespaces.
 watchNamespaces: []
-# Watch the release's own namespace alone, without any right outside of it: then an administrator applies the kinds.
+# Watch only the release's namespace, with no RBAC outside it. An administrator must apply the CRDs.
 namespaced: false
 
 crds:
-  # The kinds are installed and upgraded with the chart. Uninstall always keeps them, and so their objects.
+  # Install and upgrade the CRDs with the chart. Uninstall always keeps the CRDs and their objects.
   install: true
 
-# Follow EtcdBackups of etcd.database.coreos.com/v1beta2 too, as the CoreOS etcd-operator did. Stop that one first. Their definition
-# comes with crds.install; one that is there already, of that operator's making, is none of the release: see README.md.
+# Also handle CoreOS etcd-operator EtcdBackups (etcd.database.coreos.com/v1beta2). Stop that operator
+# first. crds.install includes their CRD; if the CoreOS operator already created it, see README.md.
 coreosCompat: false
 
-# Roles by which whoever may view or edit a namespace may do the same with our kinds in it.
+# Add Lifeboat's resources to the built-in view and edit roles.
 aggregatedRoles: true
 
-# How many backups the operator makes at once.
+# Maximum number of concurrent backups.
 parallelBackups: 4
-# How many seconds what runs may go on when the operator is stopped.
+# Seconds that running backups have to finish when the operator is stopped.
 stopGraceSeconds: 20
-# error, warn, info, debug, trace, or PART=LEVEL.
+# error, warn, info, debug, trace, or MODULE=LEVEL.
 logLevel: info
 # json or text.
 logFormat: json
-# Further words of `lifeboat operator`. Where tenants share it: --no-ambient-credentials.
+# Extra arguments for `lifeboat operator`. In a multi-tenant cluster, add --no-ambient-credentials.
 extraArgs: []
-# Further variables of its container: of a proxy, or of a cloud's identity.
+# Extra environment variables, for example for a proxy or a cloud identity.
 extraEnv: []
-# Further volumes, and where they are mounted: certificates, or a folder of BackupStores of file://, which needs
-# extraArgs: [--file-stores=FOLDER] too.
+# Extra volumes and mounts, for example for certificates or file:// BackupStores. The latter also
+# require extraArgs: [--file-stores=DIRECTORY].
 extraVolumes: []
 extraVolumeMounts: []
 
-# Where snapshots lie while they are made: parallelBackups times the largest database.
+# Temporary disk space for snapshots. Allow parallelBackups times the largest database.
 spool:
   sizeLimit: 20Gi
 
@@ -54,7 +54,7 @@ resources:
   limits: {memory: 512Mi}
 
 serviceAccount:
-  # For a cloud's identity (IRSA, workload identity), which BackupStores without credentials use.
+  # For a cloud identity (IRSA, workload identity), used by BackupStores without credentials.
   annotations: {}
 
 podAnnotations: {}
@@ -66,10 +66,10 @@ topologySpreadConstraints: []
 priorityClassName: ""
 
 networkPolicy:
-  # Nothing but health and metrics can be reached.
+  # Allow ingress only to the health and metrics port.
   enabled: true
 
-# The rest needs the kinds of the Prometheus operator, or a Grafana that looks for ConfigMaps.
+# These require the Prometheus Operator CRDs, or a Grafana that loads dashboards from ConfigMaps.
 serviceMonitor:
   enabled: false
   labels: {}
@@ -77,7 +77,7 @@ serviceMonitor:
 prometheusRule:
   enabled: false
   labels: {}
-  # A schedule whose last success is longer ago than this many seconds is told of. Default: 25 hours, for daily backups.
+  # Alert when a schedule has no successful backup for this long. Default: 25 hours, for daily backups.
   staleAfterSeconds: 90000
 dashboard:
   enabled: false

@@ -1,6 +1,6 @@
-# A backup every half hour into a volume: ConfigMap, claim, CronJob.
-# The volume should not be on the disks of the cluster that it saves; see backup-s3.yaml for a bucket.
-# The certificates with which etcd knows its clients:
+# Backs up to a volume every 30 minutes: ConfigMap, PersistentVolumeClaim and CronJob.
+# Keep the volume off the disks of the cluster being backed up. For a bucket, see backup-s3.yaml.
+# Create a Secret with the etcd client certificates:
 #   kubectl create secret generic lifeboat-etcd --from-file=ca.crt --from-file=tls.crt --from-file=tls.key
 apiVersion: v1
 kind: ConfigMap
@@ -14,7 +14,7 @@ data:
   LIFEBOAT_CACERT: /etc/lifeboat/pki/ca.crt
   LIFEBOAT_CERT: /etc/lifeboat/pki/tls.crt
   LIFEBOAT_KEY: /etc/lifeboat/pki/tls.key
-  # The spool; as large as the database.
+  # The spool needs as much disk space as the database.
   TMPDIR: /spool
 ---
 apiVersion: v1
@@ -34,7 +34,7 @@ metadata:
   labels: {app.kubernetes.io/name: lifeboat}
 spec:
   schedule: "*/30 * * * *"
-  # Lifeboat lets no two runs of a cluster write at once; Kubernetes need not even try.
+  # Lifeboat allows only one writer per cluster at a time.
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 600
   successfulJobsHistoryLimit: 3
@@ -58,7 +58,7 @@ spec:
             runAsGroup: 65532
             fsGroup: 65532
             seccompProfile: {type: RuntimeDefault}
-          # The image has no shell: what must happen one after the other are containers one after the other.
+          # The image has no shell, so sequential steps are separate containers.
           initContainers:
           - name: backup
             image: lifeboat:latest

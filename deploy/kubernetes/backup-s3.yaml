@@ -1,7 +1,7 @@
-# A backup every half hour into a bucket: ConfigMap, CronJob.
-# The certificates with which etcd knows its clients:
+# Backs up to a bucket every 30 minutes: ConfigMap and CronJob.
+# Create a Secret with the etcd client certificates:
 #   kubectl create secret generic lifeboat-etcd --from-file=ca.crt --from-file=tls.crt --from-file=tls.key
-# Credentials of the store; with a role for service accounts (IRSA) leave the Secret out and let the token be mounted:
+# Create a Secret with the store credentials (with IRSA, omit it and mount the token instead):
 #   kubectl create secret generic lifeboat-store --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
 apiVersion: v1
 kind: ConfigMap
@@ -15,7 +15,7 @@ data:
   LIFEBOAT_CACERT: /etc/lifeboat/pki/ca.crt
   LIFEBOAT_CERT: /etc/lifeboat/pki/tls.crt
   LIFEBOAT_KEY: /etc/lifeboat/pki/tls.key
-  # The spool; as large as the database.
+  # The spool needs as much disk space as the database.
   TMPDIR: /spool
 ---
 apiVersion: batch/v1
@@ -25,7 +25,7 @@ metadata:
   labels: {app.kubernetes.io/name: lifeboat}
 spec:
   schedule: "*/30 * * * *"
-  # Lifeboat lets no two runs of a cluster write at once; Kubernetes need not even try.
+  # Lifeboat allows only one writer per cluster at a time.
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 600
   successfulJobsHistoryLimit: 3
@@ -49,7 +49,7 @@ spec:
             runAsGroup: 65532
             fsGroup: 65532
             seccompProfile: {type: RuntimeDefault}
-          # The image has no shell: what must happen one after the other are containers one after the other.
+          # The image has no shell, so sequential steps are separate containers.
           initContainers:
           - name: backup
             image: lifeboat:latest

@@ -1,6 +1,6 @@
-# A cluster that kubeadm made: etcd runs as a static pod on the control-plane nodes, its certificates lie in
-# /etc/kubernetes/pki/etcd. Each run is made on one of these nodes and asks the etcd beside it. For namespace kube-system.
-# Credentials of the store; with a role for service accounts (IRSA) leave the Secret out and let the token be mounted:
+# For kubeadm clusters, where etcd is a static pod with certificates in /etc/kubernetes/pki/etcd.
+# Each Job runs on a control-plane node and backs up the local member. Apply it in kube-system.
+# Create a Secret with the store credentials (with IRSA, omit it and mount the token instead):
 #   kubectl create secret generic lifeboat-store --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
 apiVersion: v1
 kind: ConfigMap
@@ -14,7 +14,7 @@ data:
   LIFEBOAT_CACERT: /etc/kubernetes/pki/etcd/ca.crt
   LIFEBOAT_CERT: /etc/kubernetes/pki/etcd/healthcheck-client.crt
   LIFEBOAT_KEY: /etc/kubernetes/pki/etcd/healthcheck-client.key
-  # The spool; as large as the database.
+  # The spool needs as much disk space as the database.
   TMPDIR: /spool
 ---
 apiVersion: batch/v1
@@ -24,7 +24,7 @@ metadata:
   labels: {app.kubernetes.io/name: lifeboat}
 spec:
   schedule: "*/30 * * * *"
-  # Lifeboat lets no two runs of a cluster write at once; Kubernetes need not even try.
+  # Lifeboat allows only one writer per cluster at a time.
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 600
   successfulJobsHistoryLimit: 3
@@ -42,7 +42,7 @@ spec:
           restartPolicy: Never
           automountServiceAccountToken: false
           enableServiceLinks: false
-          # On a control-plane node, beside its etcd. Before Kubernetes 1.20 the label is node-role.kubernetes.io/master.
+          # Run on a control-plane node. Before Kubernetes 1.20 the label is node-role.kubernetes.io/master.
           hostNetwork: true
           nodeSelector:
             node-role.kubernetes.io/control-plane: ""
@@ -50,11 +50,11 @@ spec:
           - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
           - {key: node-role.kubernetes.io/master, operator: Exists, effect: NoSchedule}
           securityContext:
-            # The keys on the host are root's. Without capabilities root may read what it owns, and little more.
+            # root owns the keys on the host. Without capabilities, root can read little beyond its own files.
             runAsUser: 0
             runAsGroup: 0
             seccompProfile: {type: RuntimeDefault}
-          # The image has no shell: what must happen one after the other are containers one after the other.
+          # The image has no shell, so sequential steps are separate containers.
           initContainers:
           - name: backup
             image: lifeboat:latest

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Prints one of the manifests here for a given cluster:
+# Prints one of the manifests in this directory, adapted to a cluster:
 #   render.sh FILE [--image IMAGE] [--old]
-# --old writes batch/v1beta1 for Kubernetes before 1.21; the fields are the same. Everything else is edited by hand:
+# --old writes batch/v1beta1 for Kubernetes before 1.21; the fields are the same. Edit everything else manually:
 # endpoints, schedule and bucket are in the ConfigMap at the top of each file.
 set -euo pipefail
 usage() { echo "usage: render.sh FILE [--image IMAGE] [--old]" >&2; exit 2; }

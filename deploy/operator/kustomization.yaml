@@ -1,4 +1,4 @@
-# All namespaces. An overlay of your own begins with the same lines; README.md says what else stands in it.
+# Watches all namespaces. See README.md for an example overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [base]

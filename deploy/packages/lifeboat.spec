@@ -2,7 +2,7 @@
 Name: lifeboat
 Version: %{lifeboat_version}
 Release: 1
-Summary: Backs up etcd clusters and brings them back
+Summary: Backup, point-in-time recovery and disaster recovery for etcd
 License: Apache-2.0
 Requires(post): /usr/sbin/useradd
 AutoReqProv: no
@@ -14,8 +14,8 @@ AutoReqProv: no
 %global _binary_payload w6.gzdio
 
 %description
-Lifeboat makes verified backups of etcd, keeps them on disk or in a bucket,
-and restores a whole cluster from them.
+Lifeboat takes verified etcd backups, stores them on disk or in object storage,
+and restores entire clusters from them.
 
 %install
 cp -a "%{lifeboat_tree}/." "%{buildroot}"

@@ -22,36 +22,40 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a, repository: r}
       exp_annotations:
-        summary: No new backup of a in r
+        summary: 'No recent backup of a in r'
         description: >-
-          None was made in two periods of the schedule. `lifeboat list` shows what there is; lifeboat_backup_failures_total
-          and the daemon's log say why runs fail.
+          No backup has succeeded within stale-after (by default, two schedule intervals). Check
+          lifeboat_backup_failures_total and the daemon's log for the cause; `lifeboat list` shows
+          the existing backups.
   - {eval_time: 24m, alertname: LifeboatNotRunning}
   - eval_time: 26m
     alertname: LifeboatNotRunning
     exp_alerts:
     - exp_labels: {severity: critical, job: lifeboat, instance: i}
       exp_annotations:
-        summary: Lifeboat on i does not answer
-        description: No other alert can fire while it does not. Start it again; a missed run is made up once.
+        summary: 'Lifeboat on i is not responding'
+        description: >-
+          No other Lifeboat alert can fire while the daemon is down. Restart it; it then runs the
+          latest missed backup.
   - {eval_time: 24m, alertname: LifeboatStoreUnreachable}
   - eval_time: 26m
     alertname: LifeboatStoreUnreachable
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a, repository: r}
       exp_annotations:
-        summary: Repository r of a cannot be reached
-        description: Neither backups nor clearing up happen there. Other repositories go on.
+        summary: 'Repository r of a is unreachable'
+        description: >-
+          Backups and pruning cannot run in this repository. Other repositories are not affected.
   - {eval_time: 9m, alertname: LifeboatMembersDiffer}
   - eval_time: 10m
     alertname: LifeboatMembersDiffer
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a}
       exp_annotations:
-        summary: 1 members of a hold other data than the rest
+        summary: '1 members of a have inconsistent data'
         description: >-
-          Members of one etcd cluster disagreed on a revision when it was backed up. `lifeboat endpoint hashkv --cluster`
-          shows which; a member that differs is replaced, not repaired.
+          The members' HashKV values differed during a backup. Run `lifeboat endpoint hashkv
+          --cluster` to find the member that differs, and replace it instead of repairing it.
 
 - interval: 1m
   input_series:
@@ -66,10 +70,11 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a, repository: r}
       exp_annotations:
-        summary: The newest backup of a in r has older data than one before
+        summary: 'The latest backup of a in r has a lower revision than an earlier one'
         description: >-
-          The cluster began anew, empty or from an old copy, or a member that is cut off was backed up. Compare it with
-          `lifeboat list` before anything else: older backups may hold what the cluster has lost. They are kept.
+          The cluster was reinitialised, empty or from an old copy, or the backup came from a
+          partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
+          earlier ones, which may hold data that the cluster has lost.
   - {eval_time: 25m, alertname: LifeboatRevisionFell}
   - {eval_time: 9m, alertname: LifeboatNewRepository}
   - eval_time: 10m
@@ -77,10 +82,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: a, repository: r}
       exp_annotations:
-        summary: 'A new repository was made for a: r'
+        summary: 'A new repository was created for a: r'
         description: >-
-          There was none where the settings point to. If there should have been one, a disk is not mounted, or the settings
-          name another place.
+          No repository existed at the configured location. If you expected one, check that the disk
+          is mounted and the URL is correct.
   - {eval_time: 100m, alertname: LifeboatNewRepository}
 
 # Damage alerts for a day, whether the counter was there before (a) or is born with it (b).
@@ -98,10 +103,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: b, repository: r}
       exp_annotations:
-        summary: 1 damaged backups of b in r
+        summary: '1 damaged backups of b in r'
         description: >-
-          Read back, they are not what was written. Restore skips them. Look at the store, make a new backup, and run
-          `lifeboat verify --all`.
+          These backups failed verification, and restores skip them. Check the storage backend, take
+          a new backup, and run `lifeboat verify --all`.
 
 - interval: 1m
   input_series:
@@ -128,16 +133,17 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: a, repository: r}
       exp_annotations:
-        summary: Backups of a were not found sound for 8d 3h 0m 0s
-        description: A backup that nobody reads back is a hope. See the verification schedule in the settings.
+        summary: 'No successful verification of the backups of a for 8d 3h 0m 0s'
+        description: >-
+          Damaged backups may go unnoticed. Check the `verify` schedule in the configuration file.
   - {eval_time: 43h, alertname: LifeboatFewBackups}
   - eval_time: 45h
     alertname: LifeboatFewBackups
     exp_alerts:
     - exp_labels: {severity: warning, cluster: a, repository: r}
       exp_annotations:
-        summary: 2 backups of a are left in r
-        description: Retention alone does not go below min-backups. Somebody or something else deleted them.
+        summary: 'Only 2 backups of a remain in r'
+        description: Retention never goes below min-backups, so something else deleted backups.
 
 # A hook's failure alerts for an hour, whether the counter was there before (0) or is born with it (1).
 - interval: 1m
@@ -153,15 +159,19 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, hook: "0"}
       exp_annotations:
-        summary: 1 events did not reach hook 0 of the settings within an hour
-        description: Hooks are counted from 0. What they should have told is in the daemon's log, and why they failed.
+        summary: 'Hook 0 failed for 1 events in the last hour'
+        description: >-
+          Hooks are numbered from 0 in the configuration file. The daemon's log has the events and
+          the cause.
   - eval_time: 210m
     alertname: LifeboatHookFails
     exp_alerts:
     - exp_labels: {severity: warning, hook: "1"}
       exp_annotations:
-        summary: 1 events did not reach hook 1 of the settings within an hour
-        description: Hooks are counted from 0. What they should have told is in the daemon's log, and why they failed.
+        summary: 'Hook 1 failed for 1 events in the last hour'
+        description: >-
+          Hooks are numbered from 0 in the configuration file. The daemon's log has the events and
+          the cause.
   - {eval_time: 300m, alertname: LifeboatHookFails}
 
 # History is behind where it never began or has stopped, but not where segments are merely long. New damage alerts for a day.
@@ -190,22 +200,26 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: never, repository: r}
       exp_annotations:
-        summary: The newest changes of never in r cannot be restored
-        description: History is not stored, or has no base. The daemon's log says why.
+        summary: 'The latest changes to never in r cannot be restored'
+        description: History is not being stored, or has no base backup. Check the daemon's log.
     - exp_labels: {severity: critical, cluster: stopped, repository: r}
       exp_annotations:
-        summary: The newest changes of stopped in r cannot be restored
-        description: History is not stored, or has no base. The daemon's log says why.
+        summary: 'The latest changes to stopped in r cannot be restored'
+        description: History is not being stored, or has no base backup. Check the daemon's log.
   - {eval_time: 9m, alertname: LifeboatHistoryDamaged}
   - eval_time: 20m
     alertname: LifeboatHistoryDamaged
     exp_alerts:
     - exp_labels: {severity: critical, cluster: long, repository: r}
       exp_annotations:
-        summary: The history of long in r is damaged
-        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+        summary: 'The history of long in r is damaged'
+        description: >-
+          Restores stop before the damaged range, and history capture takes a new base backup. Check
+          the storage backend and run `lifeboat history status`.
     - exp_labels: {severity: critical, cluster: other, repository: r}
       exp_annotations:
-        summary: The history of other in r is damaged
-        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+        summary: 'The history of other in r is damaged'
+        description: >-
+          Restores stop before the damaged range, and history capture takes a new base backup. Check
+          the storage backend and run `lifeboat history status`.
   - {eval_time: 25h, alertname: LifeboatHistoryDamaged}

@@ -1,45 +1,49 @@
-# Alerts for clusters that Lifeboat backs up. Every series has the labels cluster and repository where it is about both.
-# lifeboat.rules.test.yaml shows when each fires and when it does not: promtool test rules lifeboat.rules.test.yaml
+# Alerts for `lifeboat serve`. Series carry the labels cluster and repository where they apply.
+# Tests: promtool test rules lifeboat.rules.test.yaml
 #
-# Counters are compared with what they were, and with nothing where they did not exist: one that is born with its first
-# event would never increase() otherwise.
+# Counters are compared with their earlier value, or with 0 if they did not exist yet, because
+# increase() misses a counter's first event.
 groups:
 - name: lifeboat
   rules:
   - alert: LifeboatNoBackup
-    # The daemon's own judgement: no success in two periods of the schedule, or in what stale-after says.
+    # Computed by the daemon from stale-after.
     expr: lifeboat_backup_stale == 1
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'No new backup of {{ $labels.cluster }} in {{ $labels.repository }}'
+      summary: 'No recent backup of {{ $labels.cluster }} in {{ $labels.repository }}'
       description: >-
-        None was made in two periods of the schedule. `lifeboat list` shows what there is; lifeboat_backup_failures_total
-        and the daemon's log say why runs fail.
+        No backup has succeeded within stale-after (by default, two schedule intervals). Check
+        lifeboat_backup_failures_total and the daemon's log for the cause; `lifeboat list` shows the
+        existing backups.
   - alert: LifeboatRevisionFell
-    # An etcd's revision only rises. Retention keeps the older backups meanwhile.
+    # An etcd revision normally only increases.
     expr: lifeboat_backup_revision_fell == 1
     labels: {severity: critical}
     annotations:
-      summary: 'The newest backup of {{ $labels.cluster }} in {{ $labels.repository }} has older data than one before'
+      summary: 'The latest backup of {{ $labels.cluster }} in {{ $labels.repository }} has a lower revision than an earlier one'
       description: >-
-        The cluster began anew, empty or from an old copy, or a member that is cut off was backed up. Compare it with
-        `lifeboat list` before anything else: older backups may hold what the cluster has lost. They are kept.
+        The cluster was reinitialised, empty or from an old copy, or the backup came from a
+        partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
+        earlier ones, which may hold data that the cluster has lost.
   - alert: LifeboatNewRepository
     expr: lifeboat_repositories_created_total - (lifeboat_repositories_created_total offset 1h or lifeboat_repositories_created_total * 0) > 0
     labels: {severity: warning}
     annotations:
-      summary: 'A new repository was made for {{ $labels.cluster }}: {{ $labels.repository }}'
+      summary: 'A new repository was created for {{ $labels.cluster }}: {{ $labels.repository }}'
       description: >-
-        There was none where the settings point to. If there should have been one, a disk is not mounted, or the settings
-        name another place.
+        No repository existed at the configured location. If you expected one, check that the disk
+        is mounted and the URL is correct.
   - alert: LifeboatNotRunning
     expr: up{job="lifeboat"} == 0
     for: 15m
     labels: {severity: critical}
     annotations:
-      summary: 'Lifeboat on {{ $labels.instance }} does not answer'
-      description: No other alert can fire while it does not. Start it again; a missed run is made up once.
+      summary: 'Lifeboat on {{ $labels.instance }} is not responding'
+      description: >-
+        No other Lifeboat alert can fire while the daemon is down. Restart it; it then runs the
+        latest missed backup.
   - alert: LifeboatVerificationFailed
     expr: |
       lifeboat_verification_damaged_backups_total
@@ -48,33 +52,34 @@ groups:
     annotations:
       summary: '{{ $value }} damaged backups of {{ $labels.cluster }} in {{ $labels.repository }}'
       description: >-
-        Read back, they are not what was written. Restore skips them. Look at the store, make a new backup, and run
-        `lifeboat verify --all`.
+        These backups failed verification, and restores skip them. Check the storage backend, take a
+        new backup, and run `lifeboat verify --all`.
   - alert: LifeboatVerificationStale
     expr: time() - lifeboat_verification_last_success_timestamp_seconds > 8 * 86400
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: 'Backups of {{ $labels.cluster }} were not found sound for {{ $value | humanizeDuration }}'
-      description: A backup that nobody reads back is a hope. See the verification schedule in the settings.
+      summary: 'No successful verification of the backups of {{ $labels.cluster }} for {{ $value | humanizeDuration }}'
+      description: >-
+        Damaged backups may go unnoticed. Check the `verify` schedule in the configuration file.
   - alert: LifeboatStoreUnreachable
     expr: lifeboat_store_up == 0
     for: 15m
     labels: {severity: critical}
     annotations:
-      summary: 'Repository {{ $labels.repository }} of {{ $labels.cluster }} cannot be reached'
-      description: Neither backups nor clearing up happen there. Other repositories go on.
+      summary: 'Repository {{ $labels.repository }} of {{ $labels.cluster }} is unreachable'
+      description: >-
+        Backups and pruning cannot run in this repository. Other repositories are not affected.
   - alert: LifeboatFewBackups
-    # Retention never goes below its floor (min-backups): that fewer are left than it, and than there were, means that
-    # they were lost. A new cluster has few, and loses none.
+    # The second condition excludes new clusters, which have few backups but have lost none.
     expr: |
       lifeboat_store_backups < lifeboat_retention_min_backups
         and lifeboat_store_backups < max_over_time(lifeboat_store_backups[7d:1h])
     for: 1d
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value }} backups of {{ $labels.cluster }} are left in {{ $labels.repository }}'
-      description: Retention alone does not go below min-backups. Somebody or something else deleted them.
+      summary: 'Only {{ $value }} backups of {{ $labels.cluster }} remain in {{ $labels.repository }}'
+      description: Retention never goes below min-backups, so something else deleted backups.
   - alert: LifeboatHookFails
     expr: |
       sum without (reason) (lifeboat_hook_failures_total)
@@ -82,26 +87,28 @@ groups:
           or sum without (reason) (lifeboat_hook_failures_total) * 0) > 0
     labels: {severity: warning}
     annotations:
-      summary: '{{ $value }} events did not reach hook {{ $labels.hook }} of the settings within an hour'
-      description: Hooks are counted from 0. What they should have told is in the daemon's log, and why they failed.
+      summary: 'Hook {{ $labels.hook }} failed for {{ $value }} events in the last hour'
+      description: >-
+        Hooks are numbered from 0 in the configuration file. The daemon's log has the events and the
+        cause.
   - alert: LifeboatMembersDiffer
     expr: lifeboat_hashkv_differing_members > 0
     labels: {severity: critical}
     annotations:
-      summary: '{{ $value }} members of {{ $labels.cluster }} hold other data than the rest'
+      summary: '{{ $value }} members of {{ $labels.cluster }} have inconsistent data'
       description: >-
-        Members of one etcd cluster disagreed on a revision when it was backed up. `lifeboat endpoint hashkv --cluster`
-        shows which; a member that differs is replaced, not repaired.
+        The members' HashKV values differed during a backup. Run `lifeboat endpoint hashkv
+        --cluster` to find the member that differs, and replace it instead of repairing it.
   - alert: LifeboatHistoryBehind
-    # The time is 0 where the capture never began or history has no base, so that fires as well.
+    # The timestamp is 0 if capture never started or history has no base, so this also fires then.
     expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'The newest changes of {{ $labels.cluster }} in {{ $labels.repository }} cannot be restored'
-      description: History is not stored, or has no base. The daemon's log says why.
+      summary: 'The latest changes to {{ $labels.cluster }} in {{ $labels.repository }} cannot be restored'
+      description: History is not being stored, or has no base backup. Check the daemon's log.
   - alert: LifeboatHistoryDamaged
-    # Damage stays in the repository until it is pruned, so only what is new alerts, for a day.
+    # Damage stays in the repository until it is pruned, so only new damage alerts, for one day.
     expr: |
       lifeboat_history_damaged_ranges - (lifeboat_history_damaged_ranges offset 1d or lifeboat_history_damaged_ranges * 0) > 0
         or lifeboat_verification_damaged_ranges_total
@@ -109,4 +116,6 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: 'The history of {{ $labels.cluster }} in {{ $labels.repository }} is damaged'
-      description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+      description: >-
+        Restores stop before the damaged range, and history capture takes a new base backup. Check
+        the storage backend and run `lifeboat history status`.

@@ -32,31 +32,36 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: never}
       exp_annotations:
-        summary: No backup of schedule a/never for 1d 2h 0m 0s
-        description: '`kubectl describe etcdbackupschedule` and the conditions of its EtcdBackups say why.'
+        summary: 'No successful backup for schedule a/never in 1d 2h 0m 0s'
+        description: >-
+          Check `kubectl describe etcdbackupschedule` and the conditions of its EtcdBackups.
   - eval_time: 10m
     alertname: LifeboatScheduleNotFollowed
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: odd}
       exp_annotations:
-        summary: Schedule a/odd makes no backups
-        description: 'Its spec or its store does not allow it, or its last backup failed: `kubectl describe etcdbackupschedule` says why.'
+        summary: 'Schedule a/odd is not producing backups'
+        description: >-
+          Its spec or store prevents backups, or its last backup failed. Check `kubectl describe
+          etcdbackupschedule`.
   - {eval_time: 10m, alertname: LifeboatRevisionFallen}
   - eval_time: 40m
     alertname: LifeboatRevisionFallen
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: fell}
       exp_annotations:
-        summary: The newest backup of schedule a/fell has older data than one before it
-        description: 'etcd may have begun anew, or lost writes. Retention keeps the earlier backups: `kubectl describe etcdbackupschedule` names them.'
+        summary: 'The latest backup of schedule a/fell has a lower revision than an earlier one'
+        description: >-
+          etcd may have been reinitialised or lost writes. Retention keeps the earlier backups;
+          `kubectl describe etcdbackupschedule` names them.
   - {eval_time: 40m, alertname: LifeboatScheduleLate}
   - eval_time: 60m
     alertname: LifeboatScheduleLate
     exp_alerts:
     - exp_labels: {severity: warning, namespace: a, name: late}
       exp_annotations:
-        summary: Schedule a/late was due 50m 0s ago
-        description: The operator is behind, or waits for a backup that does not end.
+        summary: 'Schedule a/late was due 50m 0s ago'
+        description: The operator is behind, or is waiting for a backup that has not finished.
 
 # Failures: the first of a new counter counts (a), one after which it went well does not (b), old ones neither (c).
 - interval: 1m
@@ -80,8 +85,9 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: n, cluster: a, store: s, reason: Cluster}
       exp_annotations:
-        summary: 'Backups of a into n/s fail: Cluster'
-        description: No attempt of the last hour was better. The EtcdBackup's condition has the message.
+        summary: 'Backups of a to n/s are failing: Cluster'
+        description: >-
+          No attempt succeeded in the last hour. The EtcdBackup's Succeeded condition has the error.
   - {eval_time: 170m, alertname: LifeboatBackupFails}
 
 # Stores and the operator itself.
@@ -108,31 +114,34 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, namespace: n, name: down}
       exp_annotations:
-        summary: BackupStore n/down is not reachable, or not writable
-        description: '`kubectl describe backupstore` says why.'
+        summary: 'BackupStore n/down is unreachable or not writable'
+        description: Check `kubectl describe backupstore` for the cause.
   - eval_time: 6m
     alertname: LifeboatStoreKeyUnfit
     exp_alerts:
     - exp_labels: {severity: critical, namespace: n, name: wrong}
       exp_annotations:
-        summary: Backups into n/wrong cannot be decrypted with the private key that is there
-        description: Its recipients and its private key do not belong together. The condition Decryptable names both.
+        summary: 'Backups in n/wrong cannot be decrypted with the configured private key'
+        description: >-
+          The private key matches none of the BackupStore's recipients. See the Decryptable
+          condition.
   - {eval_time: 35m, alertname: LifeboatNoOperator}
   - eval_time: 37m
     alertname: LifeboatNoOperator
     exp_alerts:
     - exp_labels: {severity: critical}
       exp_annotations:
-        summary: No Lifeboat operator is at work
-        description: No other alert can fire while there is none, and no backup is made.
+        summary: 'No Lifeboat operator is active'
+        description: >-
+          No backups run and no other Lifeboat alert can fire until an operator is the leader.
   - {eval_time: 30m, alertname: LifeboatObjectsNotFollowed}
   - eval_time: 40m
     alertname: LifeboatObjectsNotFollowed
     exp_alerts:
     - exp_labels: {severity: warning, kind: EtcdBackup}
       exp_annotations:
-        summary: Objects of kind EtcdBackup cannot be followed
-        description: The operator's log names them, and the reason.
+        summary: 'The operator cannot watch or reconcile EtcdBackup objects'
+        description: Check the operator's log for the objects and the cause.
 
 # History is behind where it never began or has stopped, but not where segments are merely long. New damage alerts for a day.
 - interval: 1m
@@ -158,18 +167,24 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: never}
       exp_annotations:
-        summary: The newest changes of schedule a/never cannot be restored
-        description: History is not stored, or has no base. The schedule's condition Recording says why.
+        summary: 'The latest changes for schedule a/never cannot be restored'
+        description: >-
+          History is not being stored, or has no base backup. Check the schedule's Recording
+          condition.
     - exp_labels: {severity: critical, namespace: a, name: stopped}
       exp_annotations:
-        summary: The newest changes of schedule a/stopped cannot be restored
-        description: History is not stored, or has no base. The schedule's condition Recording says why.
+        summary: 'The latest changes for schedule a/stopped cannot be restored'
+        description: >-
+          History is not being stored, or has no base backup. Check the schedule's Recording
+          condition.
   - {eval_time: 9m, alertname: LifeboatHistoryDamaged}
   - eval_time: 20m
     alertname: LifeboatHistoryDamaged
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: long}
       exp_annotations:
-        summary: The history of schedule a/long is damaged
-        description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+        summary: 'The history of schedule a/long is damaged'
+        description: >-
+          Restores stop before the damaged range, and history capture takes a new base backup. Check
+          the storage backend and run `lifeboat history status`.
   - {eval_time: 25h, alertname: LifeboatHistoryDamaged}

@@ -1,7 +1,7 @@
-# Alerts of the operator. STALE_AFTER is prometheusRule.staleAfterSeconds. When each fires:
+# Operator alerts. STALE_AFTER is prometheusRule.staleAfterSeconds. Tests:
 # deploy/prometheus/operator.rules.test.yaml.
 #
-# A counter that is born with its first event never increase()s: one that was not there an hour ago counts as well.
+# increase() misses a counter's first event, so counters that did not exist an hour ago also count.
 groups:
 - name: lifeboat-operator
   rules:
@@ -12,22 +12,27 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'No backup of schedule {{ $labels.namespace }}/{{ $labels.name }} for {{ $value | humanizeDuration }}'
-      description: '`kubectl describe etcdbackupschedule` and the conditions of its EtcdBackups say why.'
+      summary: 'No successful backup for schedule {{ $labels.namespace }}/{{ $labels.name }} in {{ $value | humanizeDuration }}'
+      description: >-
+        Check `kubectl describe etcdbackupschedule` and the conditions of its EtcdBackups.
   - alert: LifeboatScheduleNotFollowed
     expr: lifeboat_schedule_ready == 0
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} makes no backups'
-      description: 'Its spec or its store does not allow it, or its last backup failed: `kubectl describe etcdbackupschedule` says why.'
+      summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} is not producing backups'
+      description: >-
+        Its spec or store prevents backups, or its last backup failed. Check `kubectl describe
+        etcdbackupschedule`.
   - alert: LifeboatRevisionFallen
     expr: lifeboat_schedule_revision_fallen == 1
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'The newest backup of schedule {{ $labels.namespace }}/{{ $labels.name }} has older data than one before it'
-      description: 'etcd may have begun anew, or lost writes. Retention keeps the earlier backups: `kubectl describe etcdbackupschedule` names them.'
+      summary: 'The latest backup of schedule {{ $labels.namespace }}/{{ $labels.name }} has a lower revision than an earlier one'
+      description: >-
+        etcd may have been reinitialised or lost writes. Retention keeps the earlier backups;
+        `kubectl describe etcdbackupschedule` names them.
   - alert: LifeboatBackupFails
     expr: |
       (increase(lifeboat_backup_failures_total[1h]) > 0
@@ -38,36 +43,39 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: 'Backups of {{ $labels.cluster }} into {{ $labels.namespace }}/{{ $labels.store }} fail: {{ $labels.reason }}'
-      description: No attempt of the last hour was better. The EtcdBackup's condition has the message.
+      summary: 'Backups of {{ $labels.cluster }} to {{ $labels.namespace }}/{{ $labels.store }} are failing: {{ $labels.reason }}'
+      description: >-
+        No attempt succeeded in the last hour. The EtcdBackup's Succeeded condition has the error.
   - alert: LifeboatScheduleLate
     expr: time() - lifeboat_schedule_next_run_timestamp_seconds > 1800
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} was due {{ $value | humanizeDuration }} ago'
-      description: The operator is behind, or waits for a backup that does not end.
+      description: The operator is behind, or is waiting for a backup that has not finished.
   - alert: LifeboatStoreUnreachable
     expr: lifeboat_store_up == 0
     for: 15m
     labels: {severity: critical}
     annotations:
-      summary: 'BackupStore {{ $labels.namespace }}/{{ $labels.name }} is not reachable, or not writable'
-      description: '`kubectl describe backupstore` says why.'
+      summary: 'BackupStore {{ $labels.namespace }}/{{ $labels.name }} is unreachable or not writable'
+      description: Check `kubectl describe backupstore` for the cause.
   - alert: LifeboatStoreKeyUnfit
     expr: lifeboat_store_key_fits == 0
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'Backups into {{ $labels.namespace }}/{{ $labels.name }} cannot be decrypted with the private key that is there'
-      description: Its recipients and its private key do not belong together. The condition Decryptable names both.
+      summary: 'Backups in {{ $labels.namespace }}/{{ $labels.name }} cannot be decrypted with the configured private key'
+      description: >-
+        The private key matches none of the BackupStore's recipients. See the Decryptable condition.
   - alert: LifeboatNoOperator
     expr: (sum(lifeboat_operator_leader) or vector(0)) < 1
     for: 15m
     labels: {severity: critical}
     annotations:
-      summary: No Lifeboat operator is at work
-      description: No other alert can fire while there is none, and no backup is made.
+      summary: 'No Lifeboat operator is active'
+      description: >-
+        No backups run and no other Lifeboat alert can fire until an operator is the leader.
   - alert: LifeboatObjectsNotFollowed
     expr: |
       rate(lifeboat_operator_reconciliation_failures_total[15m]) > 0
@@ -75,21 +83,25 @@ groups:
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: 'Objects of kind {{ $labels.kind }} cannot be followed'
-      description: The operator's log names them, and the reason.
+      summary: 'The operator cannot watch or reconcile {{ $labels.kind }} objects'
+      description: Check the operator's log for the objects and the cause.
   - alert: LifeboatHistoryBehind
-    # The time is 0 where the capture never began or history has no base, so that fires as well.
+    # The timestamp is 0 if capture never started or history has no base, so this also fires then.
     expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'The newest changes of schedule {{ $labels.namespace }}/{{ $labels.name }} cannot be restored'
-      description: History is not stored, or has no base. The schedule's condition Recording says why.
+      summary: 'The latest changes for schedule {{ $labels.namespace }}/{{ $labels.name }} cannot be restored'
+      description: >-
+        History is not being stored, or has no base backup. Check the schedule's Recording
+        condition.
   - alert: LifeboatHistoryDamaged
-    # Damage stays in the repository until it is pruned, so only what is new alerts, for a day.
+    # Damage stays in the repository until it is pruned, so only new damage alerts, for one day.
     expr: |
       lifeboat_history_damaged_ranges - (lifeboat_history_damaged_ranges offset 1d or lifeboat_history_damaged_ranges * 0) > 0
     labels: {severity: critical}
     annotations:
       summary: 'The history of schedule {{ $labels.namespace }}/{{ $labels.name }} is damaged'
-      description: Restores stop before the damage, and the capture makes a new base. Look at the store, and at `lifeboat history status`.
+      description: >-
+        Restores stop before the damaged range, and history capture takes a new base backup. Check
+        the storage backend and run `lifeboat history status`.

@@ -20,7 +20,7 @@ spec:
       serviceAccountName: {{ include "lifeboat.name" . }}
       automountServiceAccountToken: true
       enableServiceLinks: false
-      # More than the grace: what runs is finished, or given up cleanly.
+      # Longer than --stop-grace, so running backups finish or abort cleanly.
       terminationGracePeriodSeconds: {{ add .Values.stopGraceSeconds 40 }}
       securityContext:
         runAsNonRoot: true

@@ -8,7 +8,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [create] # which cannot be allowed by name
+  verbs: [create] # cannot be restricted by resource name
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   resourceNames: [{{ include "lifeboat.name" . }}]

@@ -3,7 +3,7 @@
 {{- $rules := (fromYaml (.Files.Get "files/role.yaml")).rules }}
 {{- $kind := ternary "Role" "ClusterRole" .Values.namespaced }}
 {{- if and .Values.namespaced .Values.watchNamespaces }}
-{{- fail "watchNamespaces and namespaced exclude each other: namespaced watches the release's own namespace alone" }}
+{{- fail "watchNamespaces and namespaced exclude each other: namespaced watches only the release's namespace" }}
 {{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
@@ -15,7 +15,7 @@ metadata:
   labels: {{- include "lifeboat.labels" . | nindent 4 }}
 rules: {{- toYaml $rules | nindent 0 }}
 {{- if .Values.coreosCompat }}
-# patch: a finalizer of the CoreOS operator is taken away when an object is deleted.
+# patch: removes the CoreOS operator's finalizer when an object is deleted.
 - apiGroups: [etcd.database.coreos.com]
   resources: [etcdbackups]
   verbs: [get, list, watch, patch]

@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   name: lifeboat-operator
 spec:
-  # A second one waits, and takes over when the first is gone.
+  # Additional replicas are on standby and take over if the leader fails.
   replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: lifeboat, app.kubernetes.io/component: operator}
@@ -14,7 +14,7 @@ spec:
       serviceAccountName: lifeboat-operator
       automountServiceAccountToken: true
       enableServiceLinks: false
-      # More than --stop-grace: what runs is finished, or given up cleanly.
+      # Longer than --stop-grace, so running backups finish or abort cleanly.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -28,7 +28,7 @@ spec:
         imagePullPolicy: IfNotPresent
         args: [operator, --all-namespaces]
         env:
-        # Of the pods that it starts: the same as above.
+        # Image for backup and restore pods. Keep it the same as the operator's.
         - {name: LIFEBOAT_IMAGE, value: "lifeboat:latest"}
         - {name: LIFEBOAT_SPOOL_DIR, value: /spool}
         - {name: TMPDIR, value: /spool}
@@ -52,6 +52,6 @@ spec:
         volumeMounts:
         - {name: spool, mountPath: /spool}
       volumes:
-      # Holds the snapshots that are being made: --parallel-backups times the largest database.
+      # Temporary space for snapshots. Allow --parallel-backups times the largest database.
       - name: spool
         emptyDir: {sizeLimit: 20Gi}

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: lifeboat
   labels:
-    # What the operator's own pod is; pods of Jobs run where the clusters are.
+    # Applies to the operator's pod. Job pods run in the etcd clusters' namespaces.
     pod-security.kubernetes.io/enforce: restricted

@@ -1,4 +1,4 @@
-# Nothing but health and metrics can be reached. Where the operator goes is not limited: etcds and stores are anywhere.
+# Allows ingress only for health and metrics. Egress is unrestricted, because etcd and stores can be anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# Whether the definitions of our kinds are there, and new enough. Without it, only the first is looked at.
+# Lets the operator check that the CRDs are up to date. Without it, it only checks that they exist.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

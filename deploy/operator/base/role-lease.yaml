@@ -1,4 +1,4 @@
-# Of several operators one works: the Lease by which they elect it, in their own namespace.
+# Leader election, using a Lease in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -6,7 +6,7 @@ metadata:
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  verbs: [create] # which cannot be allowed by name
+  verbs: [create] # cannot be restricted by resource name
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   resourceNames: [lifeboat-operator]

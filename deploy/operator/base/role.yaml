@@ -1,11 +1,11 @@
-# What the operator does in the namespaces that it watches. Each line is one that the code asks for;
-# tools/operator-install-check.sh asks a real API server what else would be allowed.
+# The operator's permissions in the namespaces that it watches. The code uses every rule;
+# crates/operator/tests/e2e_install.rs checks them against a real API server.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: lifeboat-operator
 rules:
-# Our own kinds: a schedule makes and clears EtcdBackups; finalizers are written into EtcdBackups and EtcdRestores.
+# Lifeboat's resources. Schedules create and delete EtcdBackups; EtcdBackups and EtcdRestores get finalizers.
 - apiGroups: [lifeboat.dev]
   resources: [backupstores]
   verbs: [get, list, watch]
@@ -21,11 +21,11 @@ rules:
 - apiGroups: [lifeboat.dev]
   resources: [backupstores/status, etcdbackups/status, etcdbackupschedules/status, etcdrestores/status]
   verbs: [patch]
-# Credentials, certificates and keys that our objects name. Never listed: who cannot name a Secret gets none.
+# Referenced credentials, certificates and keys. Secrets are read by name and never listed.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get]
-# Where the members of a cluster are, and whether they find each other before they are ready.
+# Discover members, and check that they can resolve each other before they are ready.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list]
@@ -35,14 +35,14 @@ rules:
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get]
-# Backups and restores in pods of their own.
+# Backup and restore Jobs.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [pods]
   verbs: [list]
-# A restore: who uses the volumes, and etcd stopped and started again.
+# Restores: check which pods use the volumes, and stop and restart etcd.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list]
@@ -52,7 +52,7 @@ rules:
 - apiGroups: [apps]
   resources: [statefulsets/scale, deployments/scale]
   verbs: [patch]
-# What happened, as kubectl describe shows it.
+# Events, shown by kubectl describe.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

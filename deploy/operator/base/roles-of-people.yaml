@@ -1,5 +1,5 @@
-# Who may view or edit a namespace may do the same with our kinds in it. Editing an EtcdRestore can stop and rewrite the
-# etcd of that namespace, and an EtcdBackup can read its Secrets into a store: both are what `edit` may do by itself.
+# Adds Lifeboat's resources to the built-in view and edit roles. An EtcdRestore can stop and overwrite etcd in its
+# namespace, and an EtcdBackup can read that namespace's Secrets into a store. `edit` already allows both.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

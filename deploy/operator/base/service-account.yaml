@@ -2,5 +2,5 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: lifeboat-operator
-# Its token is mounted where it is needed, and nowhere else.
+# The token is mounted only where it is needed.
 automountServiceAccountToken: false

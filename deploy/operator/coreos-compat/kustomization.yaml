@@ -1,4 +1,4 @@
-# All namespaces, and EtcdBackups of the CoreOS etcd-operator too: docs/migrate/from-coreos-operator.md says how to move.
+# All namespaces, plus CoreOS etcd-operator EtcdBackups. See docs/migrate/from-coreos-operator.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../base, crd.yaml]

@@ -1,11 +1,11 @@
-# One namespace, without any right outside of it: who installs this need not be an administrator of the cluster. The
-# definitions of our kinds are not in here; an administrator applies them once: lifeboat crds | kubectl apply --server-side -f -
+# Watches one namespace, with no RBAC outside it, so installing it does not require a cluster administrator.
+# The CRDs are not included. An administrator applies them once: lifeboat crds | kubectl apply --server-side -f -
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../base]
 transformers:
 - |
-  # The namespace: change it here. It stands in the bindings too.
+  # Change the namespace here. It is also used in the RoleBindings.
   apiVersion: builtin
   kind: NamespaceTransformer
   metadata: {name: namespace, namespace: etcd}

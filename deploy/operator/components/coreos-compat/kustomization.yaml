@@ -1,6 +1,6 @@
-# Follow EtcdBackups of etcd.database.coreos.com/v1beta2 too: the flag, and the rights for it. Add it to an overlay of yours:
+# Adds the flag and RBAC to handle etcd.database.coreos.com/v1beta2 EtcdBackups. In your overlay:
 #   components: [../lifeboat/deploy/operator/components/coreos-compat]
-# Their definition is not in here: it is in ../../coreos-compat, or `lifeboat crds --coreos-compat` prints it.
+# The CRD is not included: use ../../coreos-compat or `lifeboat crds --coreos-compat`.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
@@ -9,7 +9,7 @@ patches:
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --coreos-compat}
 - target: {kind: "^(Cluster)?Role$", name: ^lifeboat-operator$}
   patch: |
-    # patch: a finalizer of the CoreOS operator is taken away when an object is deleted.
+    # patch: removes the CoreOS operator's finalizer when an object is deleted.
     - op: add
       path: /rules/-
       value: {apiGroups: [etcd.database.coreos.com], resources: [etcdbackups], verbs: [get, list, watch, patch]}
