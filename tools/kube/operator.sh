@@ -298,7 +298,7 @@ removed() {
   say "clusters, objects, kinds and $(stored) backups are still there"
 }
 # What deploy/operator/README.md tells people.
-as_told() { sed -n '/^## Remove/,$p' deploy/operator/README.md | grep '^kubectl delete' | bash -euo pipefail; }
+as_told() { sed -n '/^## Uninstall/,$p' deploy/operator/README.md | grep '^kubectl delete' | bash -euo pipefail; }
 removed as_told
 # gone KIND NAME: at once, with nobody to help.
 gone() { kubectl delete "$1" "$2" --timeout=60s >/dev/null; }
