@@ -215,8 +215,8 @@ impl Cli {
             let exit_code = exit_code_of_usage(invoked_as, &error);
             // A key begins with dashes, so clap takes it for a flag, and its message would repeat the key.
             if userfile::holds_key(&error.to_string()) {
-                stderr_line!("error: a key itself is given, where the name of its file belongs");
-                stderr_line!("help: write the key into a file, and give its path");
+                stderr_line!("error: expected a file path, but the argument is a key");
+                stderr_line!("help: save the key to a file and pass its path");
                 std::process::exit(exit_code);
             }
             // A failure to print leaves nothing better to do than to end.
@@ -305,7 +305,7 @@ fn pass_on_if_foreign(error: &clap::Error, has_own_command: bool) {
     if has_own_command {
         // The user counts on Lifeboat's checks here.
         stderr_line!(
-            "warning: lifeboat does not know one of these arguments, so {} runs the command",
+            "warning: lifeboat does not support one of these arguments, so {} runs the command",
             tool.display()
         );
     }

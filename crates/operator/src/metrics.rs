@@ -169,7 +169,7 @@ impl Metrics {
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("lifeboat");
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-        registry.register("build", "Version of the running operator", build);
+        registry.register("build", "Lifeboat version", build);
         let r = &mut registry;
         Self {
             leader: register_metric(r, "operator_leader", "1 if this process is the leader"),
@@ -179,15 +179,11 @@ impl Metrics {
                 "Number of backups currently running in the operator",
             ),
             backups: register_metric(r, "backups", "Number of successful backups"),
-            failures: register_metric(
-                r,
-                "backup_failures",
-                "Number of failed backup attempts, by reason",
-            ),
+            failures: register_metric(r, "backup_failures", "Failed backup attempts, by reason"),
             last_success: register_in_unit(
                 r,
                 "backup_last_success_timestamp",
-                "Completion time of the latest successful backup",
+                "Time when the latest backup completed",
                 Unit::Seconds,
             ),
             last_revision: register_metric(
@@ -210,7 +206,7 @@ impl Metrics {
             pruned: register_metric(
                 r,
                 "prune_removed_backups",
-                "Number of backups deleted by retention",
+                "Backups deleted by the retention policy",
             ),
             store_up: register_metric(
                 r,

@@ -137,7 +137,7 @@ fn add_steps_of_absent_hosts(
         return;
     }
     let names: Vec<_> = absent.iter().map(|(_, host)| host.label.as_str()).collect();
-    let note = format!("it may have been, on {}: no answer", names.join(", "));
+    let note = format!("may have started on {}: no response", names.join(", "));
     let steps = list_steps(plan);
     let begun = |step: &RunStep| {
         let begun = |line: &JournalLine| {

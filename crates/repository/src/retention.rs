@@ -250,10 +250,10 @@ impl fmt::Display for RetentionReason {
             Self::LatestRegular => write!(f, "the latest regular backup"),
             Self::BasesNotCounted => write!(f, "history bases not counted"),
             Self::LastMade => {
-                write!(f, "created last, although an earlier backup has a higher revision")
+                write!(f, "the last that was made, though an earlier one is newer by revision")
             }
             Self::HigherRevision { revision } => {
-                write!(f, "its revision {revision} is higher than that of later backups")
+                write!(f, "its revision {revision} is higher than that of later ones")
             }
             Self::Floor { min_backups } => write!(f, "floor: min-backups {min_backups}"),
             Self::Future { started } => write!(f, "dated in the future: {started:.0}"),
@@ -261,16 +261,13 @@ impl fmt::Display for RetentionReason {
             Self::Last { rank, of } => write!(f, "last {rank} of {of}"),
             Self::Newest { period, rank, of } => write!(f, "{period} {rank} of {of}"),
             Self::Within(within) => write!(f, "within {within}"),
-            Self::HistoryBase => write!(f, "base backup for history"),
+            Self::HistoryBase => write!(f, "history goes on from it"),
             Self::Marked { name } => write!(f, "the base of mark {name}"),
             Self::NoRuleKeeps => write!(f, "no rule keeps it"),
             Self::Unverified => write!(f, "never verified, and a newer one is"),
-            Self::Damaged => write!(f, "damaged, and a newer one is intact"),
+            Self::Damaged => write!(f, "damaged, and a newer one is not"),
             Self::Doubtful => {
-                write!(
-                    f,
-                    "taken from a lagging member, and an earlier backup is at least as recent"
-                )
+                write!(f, "of a member that was behind, and an earlier one is as new")
             }
             Self::OverSize { max } => write!(f, "over max-total-size {max}"),
         }

@@ -32,7 +32,7 @@ pub enum TextDefect {
     #[error("it is larger than {} MiB, so it is probably the wrong file", BYTES_MAX >> 20)]
     TooLarge,
     /// Nothing is in it.
-    #[error("the value is empty")]
+    #[error("it is empty")]
     Empty,
     /// Its first line, which is what counts, has nothing in it.
     #[error("its first line is empty")]

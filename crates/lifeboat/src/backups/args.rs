@@ -113,8 +113,8 @@ impl RepositoryArgs {
             (Some(named), _) => open_configured(named),
             (None, Some(repo)) => place(repo),
             (None, None) => Err(usage(
-                "no repository is given",
-                "give --repo URL or set LIFEBOAT_REPO; a folder will do",
+                "no repository specified",
+                "pass --repo URL or set LIFEBOAT_REPO; a local directory also works",
             )),
         }
     }
@@ -175,7 +175,7 @@ pub(crate) fn open_configured(
     repository: &RepositorySettings,
 ) -> Result<ChosenRepository, Failure> {
     let opened = RepositoryAccess::open(repository, report_waiting()).map_err(|error| {
-        let message = format!("repository {} of the config file cannot be used", repository.name);
+        let message = format!("cannot use repository {} from the config file", repository.name);
         Failure::caused(Exit::Usage, message, &error, "correct its settings")
     })?;
     Ok(ChosenRepository {
@@ -188,8 +188,8 @@ pub(crate) fn open_configured(
 fn ask_which_repository(several: &[RepositorySettings]) -> Failure {
     let names: Vec<_> = several.iter().map(|repository| repository.name.as_str()).collect();
     usage(
-        format!("the config file names several repositories: {}", names.join(", ")),
-        "say which one is meant, with --repo",
+        format!("the config file defines several repositories: {}", names.join(", ")),
+        "select one with --repo",
     )
 }
 
@@ -197,7 +197,7 @@ fn unknown_repository(repo: &str, known: &[RepositorySettings]) -> Failure {
     let known: Vec<_> = known.iter().map(|repository| repository.name.as_str()).collect();
     usage(
         format!("the config file has no repository {repo}; it has: {}", known.join(", ")),
-        format!("correct the name, or write ./{repo} if a folder is meant"),
+        format!("correct the name, or write ./{repo} for a local directory"),
     )
 }
 
@@ -253,9 +253,9 @@ impl IdentityArgs {
             return Ok(passphrase.into());
         }
         if !io::stdin().is_terminal() {
-            return Err(io::Error::other("there is no terminal to ask for the passphrase"));
+            return Err(io::Error::other("no terminal is available for a passphrase prompt"));
         }
-        rpassword::prompt_password(format!("Passphrase of {}: ", identity.display()))
+        rpassword::prompt_password(format!("Passphrase for {}: ", identity.display()))
             .map(SecretString::from)
     }
 }
@@ -296,7 +296,7 @@ pub(crate) fn read_cluster_setting() -> Result<Option<ClusterName>, Failure> {
 pub(crate) fn require_cluster_name(flag: Option<&ClusterName>) -> Result<ClusterName, Failure> {
     let name = flag.map_or_else(read_cluster_setting, |name| Ok(Some(name.clone())))?;
     name.ok_or_else(|| {
-        usage("the cluster has no name", "give --cluster NAME: its name in the repository")
+        usage("no cluster name specified", "pass --cluster NAME, the name in the repository")
     })
 }
 
@@ -311,7 +311,7 @@ fn no_such_cluster(
     Failure::new(
         Exit::Failed,
         format!("{url} has no backups of cluster {unknown}; it has: {known}"),
-        "check the name of the cluster, and the repository",
+        "check the cluster name and the repository URL",
     )
 }
 
@@ -334,7 +334,7 @@ pub(crate) async fn one_cluster(
         [] => Err(Failure::new(
             Exit::Failed,
             format!("{} has no backups", repository.store().url()),
-            "make one with `lifeboat backup`",
+            "create one with `lifeboat backup`",
         )),
         several => {
             let names: Vec<_> = several.iter().map(ClusterName::as_str).collect();
@@ -345,7 +345,7 @@ pub(crate) async fn one_cluster(
                     repository.store().url(),
                     names.join(", ")
                 ),
-                "say which one is meant, with --cluster",
+                "select one with --cluster",
             ))
         }
     }

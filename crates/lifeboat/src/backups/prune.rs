@@ -275,7 +275,7 @@ fn decisions(plan: &PrunePlan) -> Vec<DecisionJson> {
     let unreadable = plan.unreadable.iter().map(|(id, error)| DecisionJson {
         name: id.to_string(),
         keep: true,
-        reasons: vec![format!("unreadable: {error}")],
+        reasons: vec![format!("it cannot be read: {error}")],
         stored_bytes: 0,
         outcome: PruneOutcome::Kept,
     });
@@ -286,8 +286,8 @@ fn why(fate: OrphanFate) -> &'static str {
     match fate {
         OrphanFate::Remove => "unfinished, and older than the grace period",
         OrphanFate::TooYoung => "unfinished, but younger than the grace period",
-        OrphanFate::Running => "backup in progress",
-        OrphanFate::Closed => "abandoned; only its marker remains",
+        OrphanFate::Running => "it is being written",
+        OrphanFate::Closed => "given up; only what keeps it so is left",
     }
 }
 

@@ -67,7 +67,7 @@ fn endpoint_health_says_which_member_is_dead() {
 #[track_caller]
 pub(crate) fn common_hash(cluster: &Cluster) -> u64 {
     // A member that has just started may not have heard of the last revision.
-    let compared = |run: &Run| run.code == Some(0) && !run.stderr.contains("compacted");
+    let compared = |run: &Run| run.code == Some(0) && !run.stderr.contains("not all hashes");
     let arguments = ["endpoint", "hashkv", "--cluster", "-w", "json"];
     let answer = wait_for_answer(cluster, &arguments, compared).json();
     let hashes = answer.as_array().unwrap().iter().map(|member| &member["HashKV"]["hash"]);

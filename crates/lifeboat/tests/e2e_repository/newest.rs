@@ -21,8 +21,8 @@ fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_
     let named = repo.run(restore.iter().chain(&["--at", &older])).ok();
     assert!(named.stdout.contains(&format!("restoring {older}")), "{named}");
     assert!(named.stdout.contains("WARNING") && named.stdout.contains(&newer), "{named}");
-    repo.run(["list"]).ok().stderr_has(&["warning: the revision went backwards", "--began-anew"]);
-    repo.run(["show"]).ok().stderr_has(&["warning: the revision went backwards"]);
+    repo.run(["list"]).ok().stderr_has(&["warning: the revision has fallen", "--began-anew"]);
+    repo.run(["show"]).ok().stderr_has(&["warning: the revision has fallen"]);
 
     repo.run(["prune", "--keep-last", "1", "--min-backups", "1"]).ok();
     assert_eq!(repo.names(), [newer.clone(), older.clone()], "nobody knows which one is needed");

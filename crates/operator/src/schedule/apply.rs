@@ -86,7 +86,7 @@ impl ScheduleActions<'_> {
                     Err(failure) => tracing::warn!(
                         schedule = schedule.name_any(),
                         error = failure.message,
-                        "cannot check whether the revision has decreased"
+                        "cannot check whether the revision has fallen"
                     ),
                 }
             }
@@ -279,7 +279,7 @@ impl ScheduleActions<'_> {
         conditions::set(conditions, REVISION_FALLEN, true, REVISION_FALLEN, &text, generation, now);
         if !had_fallen {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
-            tracing::warn!(namespace, schedule = name, text, "the revision has decreased");
+            tracing::warn!(namespace, schedule = name, text, "the revision has fallen");
             context.publish_warning(schedule, REVISION_FALLEN, &text).await;
         }
     }

@@ -80,7 +80,7 @@ fn a_word_that_a_run_would_stumble_over_is_refused_with_its_line_and_field() {
     let refused = |yaml: &str| ClusterSpec::parse(yaml).unwrap_err().to_string();
     let member = "hosts:\n- {host: a, member: {name: m1, peer-urls: ['http://a:2380']}}\n";
     for (yaml, line, field, why) in [
-        ("cluster: pr od/../x\n", 1, "cluster", "\"pr od/../x\" is not a valid cluster name"),
+        ("cluster: pr od/../x\n", 1, "cluster", "invalid cluster name \"pr od/../x\""),
         (
             "cluster: c\netcd:\n  version: '2.3'\n",
             3,
@@ -92,7 +92,7 @@ fn a_word_that_a_run_would_stumble_over_is_refused_with_its_line_and_field() {
             "cluster: c\nbackup: {repo: r, cluster: a/b}\n",
             2,
             "cluster",
-            "\"a/b\" is not a valid cluster name",
+            "invalid cluster name \"a/b\"",
         ),
     ] {
         let error = refused(&format!("{yaml}{member}"));

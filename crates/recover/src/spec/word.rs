@@ -14,7 +14,7 @@ const MARKER: &str = "lifeboat.json";
 pub enum SpecWordError {
     /// The text cannot be a cluster's name.
     #[error(
-        "{0:?} is not a valid cluster name: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, \
+        "invalid cluster name {0:?}: use 1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, \
          '.', '_' or '-', starting with a letter or digit"
     )]
     Cluster(String),

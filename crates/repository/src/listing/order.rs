@@ -98,7 +98,7 @@ impl fmt::Display for FallenRevision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the revision went backwards: {} ({:.0}) has revision {}, but the earlier {} ({:.0}) has revision {}",
+            "the revision has fallen: {} ({:.0}) has revision {}, but the earlier {} ({:.0}) has revision {}",
             self.newest,
             self.newest_started,
             self.newest_revision,

@@ -59,7 +59,7 @@ fn every_decision_says_why() {
             "2026-11-22T08:00:00Z kept: within 1d",
             "2026-11-21T22:00:00Z kept: daily 2 of 2, within 1d",
             "2026-11-20T22:00:00Z removed: no rule keeps it",
-            "2026-11-19T22:00:00Z removed: damaged, and a newer one is intact",
+            "2026-11-19T22:00:00Z removed: damaged, and a newer one is not",
             "2026-10-01T00:00:00Z kept: pinned by before-upgrade",
         ]
     );

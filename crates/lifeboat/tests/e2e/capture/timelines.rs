@@ -87,7 +87,7 @@ fn check_rollback(keeps_id: bool) {
     let backup = format!("backup {}", cluster.connection_flags().join(" "));
     for line in [&backup, "prune --keep-last 1", "prune --keep-last 1", &backup, "verify --all"] {
         let said = run(&cluster, line).ok().stderr;
-        assert!(!said.contains("went backwards"), "{line}: {said}");
+        assert!(!said.contains("has fallen"), "{line}: {said}");
         assert_eq!(plan(&cluster, "latest").0, last, "after {line}");
     }
 }
