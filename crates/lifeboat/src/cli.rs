@@ -8,6 +8,7 @@ use crate::{
     context::{CommandContext, InvokedAs},
     etcd_version::{EtcdVersion, find_version_flag},
     exit_codes::{ExitCodes, etcd_code_of_usage},
+    help::{self, ETCD_COMMANDS},
     live, manuals, member_data,
     output::{self, Format, Style},
     quiet,
@@ -19,46 +20,54 @@ use crate::{
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use std::process::ExitCode;
 
-/// Back up etcd clusters and bring them back
+const HEADING: &str = "Output";
+
+/// Backup, point-in-time recovery and disaster recovery for etcd
 ///
-/// Called through a link named `etcdctl` or `etcdutl`, it takes that tool's command line for the
-/// commands below, and passes other commands on to the real tool. Settings come from flags, then
-/// LIFEBOAT_* variables, then ETCDCTL_* variables, then the config file.
+/// When run through a link named `etcdctl` or `etcdutl`, Lifeboat accepts that tool's command line for snapshot, member list,
+/// endpoint and cluster-health, and passes other commands to the real tool. Settings come from flags, then LIFEBOAT_* variables,
+/// then ETCDCTL_* variables, then the config file.
 ///
-/// Exit codes: 0 success; 1 failed; 2 wrong usage; 3 damage found, or members differ; 4 the cluster or the
-/// store cannot be reached; 5 refused, as it would overwrite or expose something; 130 interrupted.
+/// Exit codes: 0 success; 1 failure; 2 invalid usage; 3 damage found, or members differ; 4 cluster or store unreachable;
+/// 5 refused by a safety check; 130 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "lifeboat", version, max_term_width = 100)]
 pub(crate) struct Cli {
-    #[command(flatten)]
-    pub(crate) connection: ConnectionArgs,
+    /// Print results as JSON; same as `-w json`
+    #[arg(long, global = true, help_heading = HEADING, conflicts_with = "write_out")]
+    json: bool,
 
-    /// How results are printed [default: simple] [env: LIFEBOAT_WRITE_OUT, ETCDCTL_WRITE_OUT]
-    #[arg(short = 'w', long = "write-out", global = true, value_enum, value_name = "FORMAT")]
+    /// Output format: simple, table, json or fields [default: simple]
+    ///
+    /// [env: LIFEBOAT_WRITE_OUT, ETCDCTL_WRITE_OUT]
+    #[arg(short = 'w', long = "write-out", global = true, help_heading = HEADING, value_enum, value_name = "FORMAT")]
     pub(crate) write_out: Option<Format>,
 
-    /// Print what the tools of this etcd print [env: LIFEBOAT_ETCD_VERSION, ETCDCTL_ETCD_VERSION]
+    /// Match the output of this etcd release's tools: 3.4 to 3.7 [default: 3.5]
     ///
-    /// Releases differ in columns, fields and the lines of tables. Under the names etcdctl and etcdutl, exit
-    /// codes are those of etcd then, too. By default, output is that of etcdctl 3.5, and a snapshot that an
-    /// etcd 3.6 has marked with its storage version is described as 3.6 does.
-    #[arg(long, global = true, value_enum, value_name = "VERSION")]
+    /// Releases differ in columns, fields and table borders. When Lifeboat runs as etcdctl or etcdutl, this also selects etcd's
+    /// exit codes. By default, a snapshot that has a storage version (etcd 3.6 or later) is described in the 3.6 format. [env:
+    /// LIFEBOAT_ETCD_VERSION, ETCDCTL_ETCD_VERSION]
+    #[arg(long, global = true, help_heading = HEADING, value_enum, value_name = "VERSION")]
     etcd_version: Option<EtcdVersion>,
 
-    /// Print only warnings, errors and what is asked for; for cron
+    /// Print only warnings, errors and requested output
     ///
-    /// Progress and notes are left out. So is the report of a command that makes, checks or removes
-    /// backups, unless it fails, is a dry run, or --write-out is given.
-    #[arg(short, long, global = true)]
+    /// Suppresses progress and notes. Commands that create, verify or delete backups also omit their report, unless they fail
+    /// or --dry-run, --write-out or --json is set.
+    #[arg(short, long, global = true, help_heading = HEADING)]
     quiet: bool,
 
-    /// Accepted wherever etcdctl takes it; see `member list`
+    /// Accepted for etcdctl compatibility; see `member list`
     #[arg(long, global = true, hide = true)]
     hex: bool,
 
-    /// Accepted for scripts written for etcdctl; failures are told in full anyway
+    /// Accepted for etcdctl compatibility; errors are always reported in full
     #[arg(long, global = true, hide = true)]
     debug: bool,
+
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArgs,
 
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -102,9 +111,6 @@ pub(crate) enum Command {
 
 /// What `lifeboat version` prints, and `--version` too.
 const VERSION_LINE: &str = concat!("lifeboat ", env!("CARGO_PKG_VERSION"), "\n");
-
-/// The commands that etcd's tools have, too.
-const ETCD_COMMANDS: [&str; 4] = ["snapshot", "member", "endpoint", "cluster-health"];
 
 /// The commands that never connect to an etcd; where one has subcommands, none of these does.
 const OFFLINE_COMMANDS: &[&str] = &[
@@ -203,8 +209,8 @@ impl Cli {
     /// Parses the process's arguments. Ends the program if they are wrong or ask for help.
     pub(crate) fn parse_or_exit(invoked_as: InvokedAs) -> Self {
         // In etcd's tools a flag may be given twice, and the last one counts.
-        let mut commands =
-            Self::build_commands().args_override_self(invoked_as == InvokedAs::EtcdTool);
+        let mut commands = help::lay_out(Self::build_commands())
+            .args_override_self(invoked_as == InvokedAs::EtcdTool);
         let line = rewrite_arguments(&commands, std::env::args_os());
         let parsed = commands.try_get_matches_from_mut(line.arguments);
         let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
@@ -229,7 +235,10 @@ impl Cli {
     }
 
     /// Runs the command, and reports a failure.
-    pub(crate) fn run(self, invoked_as: InvokedAs) -> ExitCode {
+    pub(crate) fn run(mut self, invoked_as: InvokedAs) -> ExitCode {
+        if self.json {
+            self.write_out = Some(Format::Json);
+        }
         let style = choose_format(self.write_out).and_then(|format| {
             Ok(Style { format, release: choose_etcd_version(self.etcd_version)?, hex: self.hex })
         });
@@ -255,7 +264,8 @@ impl Cli {
 
     fn run_command(self, invoked_as: InvokedAs, style: Style) -> Result<(), Failure> {
         let (format, connection) = (style.format, self.connection);
-        let context = CommandContext { invoked_as, format, style, connection };
+        let has_format_flag = self.write_out.is_some();
+        let context = CommandContext { invoked_as, format, has_format_flag, style, connection };
         match self.command {
             Command::Snapshot(command) => command.run(&context),
             Command::Member(command) => command.run(&context),
@@ -388,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_of_every_flag_names_both_of_its_variables() {
+    fn the_man_page_of_every_flag_names_both_of_its_variables() {
         let command = Cli::command();
         let connection = ConnectionArgs::augment_args(clap::Command::new("connection"));
         let of_connection = connection.get_arguments().filter(|flag| !flag.is_hide_set());
@@ -398,7 +408,7 @@ mod tests {
         let mut flags = 0;
         for flag in of_connection.chain(of_results) {
             let name = flag.get_id().as_str().to_uppercase();
-            let help = flag.get_help().unwrap().to_string();
+            let help = flag.get_long_help().unwrap().to_string();
             assert!(help.contains(&format!("[env: LIFEBOAT_{name}, ETCDCTL_{name}]")), "{help}");
             flags += 1;
         }
@@ -432,18 +442,20 @@ mod tests {
     }
 
     #[test]
-    fn help_that_is_printed_as_it_stands_fits_a_terminal_of_eighty_columns() {
-        let mut with_examples = 0;
-        for (path, command) in runnable_commands().iter() {
-            let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
-            if !about.contains("\nExamples:") {
-                continue; // clap breaks its lines
-            }
-            with_examples += 1;
-            for line in about.lines() {
-                assert!(line.chars().count() <= 80, "{path}: {line}");
-            }
+    fn renamed_flags_are_accepted_under_both_names() {
+        for (command, released, alias) in [
+            ("prune", "--began-anew=newest", "--first-after-reset=newest"),
+            ("recover run c.yaml", "--patience=5s", "--retry-for=5s"),
+            ("recover run c.yaml", "--even-though-healthy", "--allow-healthy"),
+            ("recover replace c.yaml m3", "--even-though-healthy", "--allow-healthy"),
+            ("recover plan c.yaml", "--ask", "--query-etcd"),
+            ("recover plan c.yaml", "--no-visit", "--no-ssh"),
+        ] {
+            let parse = |flag| {
+                let line = format!("lifeboat {command} {flag}");
+                format!("{:?}", Cli::try_parse_from(line.split(' ')).unwrap().command)
+            };
+            assert_eq!(parse(released), parse(alias));
         }
-        assert_eq!(with_examples, 15);
     }
 }

@@ -59,6 +59,10 @@ pub(crate) fn rewrite_arguments(
             }
         }
     }
+    if has_operand && path[path.len() - 1].has_subcommands() {
+        // The operand is an unknown command. clap reports the first error, which must not be about one of its flags.
+        end_of_command = rewritten.iter().position(|word| word == "--").unwrap_or(rewritten.len());
+    }
     rewritten.splice(end_of_command..end_of_command, early_flags);
     let mut resolved = resolve_switches(&path, rewritten);
     resolved.extend(arguments);
@@ -183,6 +187,12 @@ mod tests {
             "etcdutl snapshot restore --name restore f",
         );
         check("etcdctl --cluster endpoint status", "etcdctl endpoint status --cluster");
+    }
+
+    #[test]
+    fn an_unknown_command_comes_before_its_flags() {
+        check("lifeboat nosuch --yes", "lifeboat nosuch --yes");
+        check("lifeboat --repo r recover nosuch -- x", "lifeboat recover nosuch --repo r -- x");
     }
 
     #[test]

@@ -16,8 +16,12 @@ pub(crate) use verify::SnapshotVerifyArgs;
 
 use crate::{context::CommandContext, report::Failure};
 
-/// Save, check and restore snapshot files
+/// Save, verify and restore snapshot files
+///
+/// Example:
+///   lifeboat snapshot save backup.db --endpoints https://10.0.0.1:2379
 #[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
 pub(crate) enum SnapshotCommand {
     Save(Box<SnapshotSaveArgs>),
     Status(SnapshotStatusArgs),

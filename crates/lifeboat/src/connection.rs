@@ -23,14 +23,10 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// How to reach the cluster and who we are
 #[derive(Clone, clap::Args)]
 pub(crate) struct ConnectionArgs {
-    /// Members to talk to, separated by commas [default: 127.0.0.1:2379] [env: LIFEBOAT_ENDPOINTS, ETCDCTL_ENDPOINTS]
+    /// Comma-separated etcd endpoints [default: 127.0.0.1:2379]
     ///
-    /// HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH. Without a scheme, TLS is
-    /// spoken if a certificate or an authority is given. Where several are given and one answer is
-    /// enough, the best member is taken.
-    ///
-    /// A flag comes before the variables that stand beside it, and of these the first that is there
-    /// and not empty counts.
+    /// HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH. Without a scheme, TLS is used if a certificate or CA is
+    /// set. If one response is enough, the best member is chosen. [env: LIFEBOAT_ENDPOINTS, ETCDCTL_ENDPOINTS]
     #[arg(
         long,
         help_heading = HEADING,
@@ -41,50 +37,63 @@ pub(crate) struct ConnectionArgs {
     )]
     endpoints: Vec<String>,
 
-    /// Trust servers whose certificate this authority signed (PEM) [env: LIFEBOAT_CACERT, ETCDCTL_CACERT]
+    /// CA bundle for server certificates (PEM) [default: system CAs]
     ///
-    /// Without it, the authorities that the system trusts.
+    /// [env: LIFEBOAT_CACERT, ETCDCTL_CACERT]
     #[arg(long, help_heading = HEADING, alias = "ca-file", global = true, value_name = "FILE")]
     cacert: Option<String>,
 
-    /// Client certificate (PEM), together with --key [env: LIFEBOAT_CERT, ETCDCTL_CERT]
+    /// Client certificate for mTLS (PEM)
+    ///
+    /// [env: LIFEBOAT_CERT, ETCDCTL_CERT]
     #[arg(long, help_heading = HEADING, alias = "cert-file", global = true, value_name = "FILE")]
     cert: Option<String>,
 
-    /// Private key of the client certificate (PEM) [env: LIFEBOAT_KEY, ETCDCTL_KEY]
+    /// Private key of the client certificate (PEM)
+    ///
+    /// [env: LIFEBOAT_KEY, ETCDCTL_KEY]
     #[arg(long, help_heading = HEADING, alias = "key-file", global = true, value_name = "FILE")]
     key: Option<String>,
 
-    /// User, as NAME or NAME:PASSWORD [env: LIFEBOAT_USER, ETCDCTL_USER]
+    /// etcd user, as NAME or NAME:PASSWORD; prompts if no password is set
     ///
-    /// A password is asked for on the terminal if there is none. Do not write it on a command line
-    /// that others can see: put it into the variable of --password.
+    /// [env: LIFEBOAT_USER, ETCDCTL_USER]
     #[arg(long, help_heading = HEADING, global = true, value_name = "NAME")]
     user: Option<String>,
 
-    /// Password of --user [env: LIFEBOAT_PASSWORD, ETCDCTL_PASSWORD]
+    /// Password of --user; prefer the variable, as other users can see command lines
+    ///
+    /// [env: LIFEBOAT_PASSWORD, ETCDCTL_PASSWORD]
     #[arg(long, help_heading = HEADING, global = true, value_name = "PASSWORD", allow_hyphen_values = true)]
     password: Option<String>,
 
-    /// Longest time to connect to a member, such as 5s or 500ms [default: 2s] [env: LIFEBOAT_DIAL_TIMEOUT, ETCDCTL_DIAL_TIMEOUT]
+    /// Connection timeout, such as 500ms [default: 2s]
+    ///
+    /// [env: LIFEBOAT_DIAL_TIMEOUT, ETCDCTL_DIAL_TIMEOUT]
     #[arg(long, help_heading = HEADING, global = true, value_name = "DURATION")]
     dial_timeout: Option<String>,
 
-    /// Longest time for a short request [default: 5s] [env: LIFEBOAT_COMMAND_TIMEOUT, ETCDCTL_COMMAND_TIMEOUT]
+    /// Timeout for short requests [default: 5s]
+    ///
+    /// [env: LIFEBOAT_COMMAND_TIMEOUT, ETCDCTL_COMMAND_TIMEOUT]
     #[arg(long, help_heading = HEADING, global = true, value_name = "DURATION")]
     command_timeout: Option<String>,
 
-    /// Silence after which a busy connection is tested [default: 10s, the least] [env: LIFEBOAT_KEEPALIVE_TIME, ETCDCTL_KEEPALIVE_TIME]
+    /// Idle time before sending a keepalive ping during a request [default and minimum: 10s]
+    ///
+    /// [env: LIFEBOAT_KEEPALIVE_TIME, ETCDCTL_KEEPALIVE_TIME]
     #[arg(long, help_heading = HEADING, global = true, value_name = "DURATION")]
     keepalive_time: Option<String>,
 
-    /// Longest time for the answer to that test [default: 6s] [env: LIFEBOAT_KEEPALIVE_TIMEOUT, ETCDCTL_KEEPALIVE_TIMEOUT]
+    /// Timeout for a keepalive ping [default: 6s]
+    ///
+    /// [env: LIFEBOAT_KEEPALIVE_TIMEOUT, ETCDCTL_KEEPALIVE_TIMEOUT]
     #[arg(long, help_heading = HEADING, global = true, value_name = "DURATION")]
     keepalive_timeout: Option<String>,
 
-    /// Speak without TLS to endpoints that name no scheme [default: true] [env: LIFEBOAT_INSECURE_TRANSPORT, ETCDCTL_INSECURE_TRANSPORT]
+    /// Use plain HTTP for endpoints without a scheme, unless a certificate or CA is set [default: true]
     ///
-    /// With a certificate or an authority given, TLS is spoken all the same.
+    /// [env: LIFEBOAT_INSECURE_TRANSPORT, ETCDCTL_INSECURE_TRANSPORT]
     #[arg(
         long,
         help_heading = HEADING,
@@ -96,7 +105,9 @@ pub(crate) struct ConnectionArgs {
     )]
     insecure_transport: Option<String>,
 
-    /// Accept any server certificate; for tests only [env: LIFEBOAT_INSECURE_SKIP_TLS_VERIFY, ETCDCTL_INSECURE_SKIP_TLS_VERIFY]
+    /// Skip server certificate verification; for testing only
+    ///
+    /// [env: LIFEBOAT_INSECURE_SKIP_TLS_VERIFY, ETCDCTL_INSECURE_SKIP_TLS_VERIFY]
     #[arg(
         long,
         help_heading = HEADING,
@@ -108,17 +119,22 @@ pub(crate) struct ConnectionArgs {
     )]
     insecure_skip_tls_verify: Option<String>,
 
-    /// Take the endpoints from the SRV records of this domain [env: LIFEBOAT_DISCOVERY_SRV, ETCDCTL_DISCOVERY_SRV]
+    /// Discover endpoints from this domain's SRV records
+    ///
+    /// [env: LIFEBOAT_DISCOVERY_SRV, ETCDCTL_DISCOVERY_SRV]
     #[arg(long, short = 'd', help_heading = HEADING, global = true, value_name = "DOMAIN")]
     discovery_srv: Option<String>,
 
-    /// Suffix of those records, where a domain has several clusters [env: LIFEBOAT_DISCOVERY_SRV_NAME, ETCDCTL_DISCOVERY_SRV_NAME]
+    /// SRV service name suffix, for a domain with several clusters
+    ///
+    /// [env: LIFEBOAT_DISCOVERY_SRV_NAME, ETCDCTL_DISCOVERY_SRV_NAME]
     #[arg(long, help_heading = HEADING, global = true, value_name = "NAME")]
     discovery_srv_name: Option<String>,
 
-    /// Accept SRV records of endpoints without TLS [default: true] [env: LIFEBOAT_INSECURE_DISCOVERY, ETCDCTL_INSECURE_DISCOVERY]
+    /// Accept SRV records of endpoints without TLS [default: true]
     ///
-    /// If it is false, the servers' certificates must have the domain itself among their names.
+    /// If false, server certificates must also be valid for the domain itself.
+    /// [env: LIFEBOAT_INSECURE_DISCOVERY, ETCDCTL_INSECURE_DISCOVERY]
     #[arg(
         long,
         help_heading = HEADING,
@@ -130,11 +146,11 @@ pub(crate) struct ConnectionArgs {
     )]
     insecure_discovery: Option<String>,
 
-    /// Accepted for scripts written for etcdctl; no request is large
+    /// Accepted for etcdctl compatibility, and ignored
     #[arg(long, global = true, value_name = "BYTES", hide = true)]
     max_request_bytes: Option<u64>,
 
-    /// Accepted for scripts written for etcdctl; no reply is large
+    /// Accepted for etcdctl compatibility, and ignored
     #[arg(long, global = true, value_name = "BYTES", hide = true)]
     max_recv_bytes: Option<u64>,
 }

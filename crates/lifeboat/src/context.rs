@@ -31,6 +31,8 @@ impl InvokedAs {
 pub(crate) struct CommandContext {
     pub(crate) invoked_as: InvokedAs,
     pub(crate) format: Format,
+    /// Whether the command line chose the format.
+    pub(crate) has_format_flag: bool,
     /// How results are printed by the commands that etcd's tools have, too.
     pub(crate) style: Style,
     pub(crate) connection: ConnectionArgs,

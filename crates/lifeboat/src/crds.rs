@@ -3,16 +3,20 @@
 use crate::{output, report::Failure};
 use operator::crds::{ValidationRules, coreos_yaml, crds_yaml};
 
-/// Print the definitions of the operator's kinds: lifeboat crds | kubectl apply --server-side -f -
+/// Print the operator's CustomResourceDefinitions
 ///
-/// They are valid from Kubernetes 1.20 on. Applied again from a newer version they are updated; objects stay.
+/// Requires Kubernetes 1.20 or later. Reapply them to upgrade; objects are kept.
+///
+/// Example:
+///   lifeboat crds | kubectl apply --server-side -f -
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct CrdsArgs {
-    /// Add the rule, in CEL, that a backup's spec and a restore's target stay as they were: for Kubernetes 1.25 or newer
+    /// Add CEL rules that make a backup's spec and a restore's target immutable (Kubernetes 1.25 or later)
     #[arg(long)]
     cel: bool,
 
-    /// Add EtcdBackup of etcd.database.coreos.com/v1beta2, for `lifeboat operator --coreos-compat`
+    /// Add the CoreOS EtcdBackup CRD, for `lifeboat operator --coreos-compat`
     #[arg(long)]
     coreos_compat: bool,
 }

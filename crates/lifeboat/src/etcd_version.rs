@@ -6,16 +6,16 @@ use clap::ValueEnum;
 /// A release of etcd, by its minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum EtcdVersion {
-    /// As etcd 3.4
+    /// Output of etcd 3.4
     #[value(name = "3.4")]
     V3_4,
-    /// As etcd 3.5
+    /// Output of etcd 3.5
     #[value(name = "3.5")]
     V3_5,
-    /// As etcd 3.6
+    /// Output of etcd 3.6
     #[value(name = "3.6")]
     V3_6,
-    /// As etcd 3.7
+    /// Output of etcd 3.7
     #[value(name = "3.7")]
     V3_7,
 }

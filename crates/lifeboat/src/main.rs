@@ -34,6 +34,7 @@ mod control_characters;
 mod crds;
 mod etcd_version;
 mod exit_codes;
+mod help;
 mod interrupt;
 #[cfg(feature = "operator")]
 mod kubernetes;

@@ -10,12 +10,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Print the script that completes commands and flags in a shell
+/// Print a shell completion script
 ///
-/// The packages install it. Without them, put `source <(lifeboat completions bash)` into ~/.bashrc.
+/// The deb and rpm packages already install it.
+///
+/// Example:
+///   lifeboat completions bash > /etc/bash_completion.d/lifeboat
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct CompletionsArgs {
-    /// The shell that will read the script
+    /// Target shell
     #[arg(value_enum)]
     shell: clap_complete::Shell,
 }
@@ -44,10 +48,14 @@ fn copy_visible(command: &Command) -> Command {
         .subcommands(below.map(copy_visible))
 }
 
-/// Write a manual page for each command
+/// Write a man page for each command
+///
+/// Example:
+///   lifeboat man-pages /usr/local/share/man/man1
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ManPagesArgs {
-    /// Folder for the pages, such as /usr/local/share/man/man1
+    /// Output directory
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
@@ -73,8 +81,7 @@ fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
     let mut roff = Vec::new();
     page.render(&mut roff)?;
     // Examples keep their lines, so that they can be copied.
-    let roff =
-        String::from_utf8_lossy(&roff).replace("\n.PP\nExamples:\n", "\n.SH EXAMPLES\n.nf\n");
+    let roff = String::from_utf8_lossy(&roff).replace("\n.PP\nExample:\n", "\n.SH EXAMPLE\n.nf\n");
     fs::write(folder.join(page.get_filename()), roff)?;
     let mut visible = command.get_subcommands().filter(|below| !below.is_hide_set());
     visible.try_for_each(|below| write_pages(below, folder))

@@ -12,13 +12,17 @@ use operator::{
 use settings::{LogFormat, LogSettings};
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-/// Run the operator: backups and restores as objects of Kubernetes
+/// Run the Kubernetes operator
 ///
-/// Follows BackupStore, EtcdBackup, EtcdBackupSchedule and EtcdRestore of the API group lifeboat.dev. In a pod it uses the
-/// pod's ServiceAccount, elsewhere KUBECONFIG. Several operators of one Lease wait for each other: one works.
+/// Reconciles BackupStore, EtcdBackup, EtcdBackupSchedule and EtcdRestore objects.
+/// Uses the pod's ServiceAccount, or KUBECONFIG outside a pod.
+///
+/// Example:
+///   lifeboat operator --namespace kube-system
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct OperatorArgs {
-    /// A namespace to watch; several with commas, or by giving it again [default: the operator's own]
+    /// Namespaces to watch; comma-separated or repeated [default: the operator's own]
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_kubernetes_name)]
     namespace: Vec<String>,
 
@@ -26,57 +30,57 @@ pub(crate) struct OperatorArgs {
     #[arg(long, conflicts_with = "namespace")]
     all_namespaces: bool,
 
-    /// Name of the Lease by which operators elect one of them
+    /// Name of the Lease for leader election
     #[arg(long, value_name = "NAME", default_value = "lifeboat-operator", value_parser = NonEmptyStringValueParser::new())]
     lease: String,
 
-    /// Namespace of that Lease [default: the operator's own]
+    /// Namespace of the Lease [default: the operator's own]
     #[arg(long, value_name = "NAME", value_parser = parse_kubernetes_name)]
     lease_namespace: Option<String>,
 
-    /// Take no Lease: only where it is sure that no other operator watches the same namespaces
+    /// Disable leader election; safe only if no other operator watches the same namespaces
     #[arg(long, conflicts_with_all = ["lease", "lease_namespace"])]
     no_leader_election: bool,
 
-    /// Follow EtcdBackups of etcd.database.coreos.com/v1beta2 too, as the CoreOS etcd-operator did: plain snapshot files
+    /// Also reconcile CoreOS etcd-operator EtcdBackups; stop that operator first
     ///
-    /// Needs their definition: lifeboat crds --coreos-compat. Stop the CoreOS operator first.
+    /// Requires the CRD from `lifeboat crds --coreos-compat`. These backups are plain snapshot files.
     #[arg(long)]
     coreos_compat: bool,
 
-    /// Refuse BackupStores without credentials, which would act with the operator's own identity in the cloud
+    /// Reject BackupStores without credentials, which would use the operator's cloud identity
     #[arg(long)]
     no_ambient_credentials: bool,
 
-    /// A folder below which BackupStores of file:// may be; without, there are none
+    /// Allow file:// BackupStores under this directory
     #[arg(long, value_name = "DIR")]
     file_stores: Vec<PathBuf>,
 
-    /// How many backups it makes at once
+    /// Maximum number of concurrent backups
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
     parallel_backups: u16,
 
-    /// Image of the pods that it starts [env: LIFEBOAT_IMAGE]
+    /// Image for the pods that the operator starts [env: LIFEBOAT_IMAGE]
     #[arg(long, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
     image: Option<String>,
 
-    /// Folder for temporary files [env: LIFEBOAT_SPOOL_DIR] [default: the system's]
-    #[arg(long, value_name = "DIR")]
+    /// Temporary directory [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
+    #[arg(long, visible_alias = "spool-dir", value_name = "DIR")]
     spool: Option<PathBuf>,
 
-    /// Where health and metrics are served; `none`: nowhere
+    /// Address for health checks and metrics, or `none`
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8080")]
     listen: String,
 
-    /// How many seconds what runs may go on when the operator is stopped
+    /// Time for running work to finish at shutdown
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     stop_grace: u64,
 
-    /// How logs are written: `text` or `json`
+    /// Log format
     #[arg(long, value_name = "FORMAT", default_value = "json", value_parser = ["text", "json"])]
     log_format: String,
 
-    /// What is logged: error, warn, info, debug, trace, or PART=LEVEL
+    /// error, warn, info, debug, trace, or COMPONENT=LEVEL
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = NonEmptyStringValueParser::new())]
     log_level: String,
 }
@@ -135,10 +139,10 @@ impl OperatorArgs {
     }
 }
 
-/// What the pod of a Job of an EtcdBackup does
+/// Run the backup of an EtcdBackup Job (internal)
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupJobArgs {
-    /// What the operator wants, JSON
+    /// The operator's request, as JSON
     order: String,
 }
 

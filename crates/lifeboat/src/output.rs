@@ -26,7 +26,7 @@ use crate::{
 
 pub(crate) use crate::control_characters::escape_to_one_line;
 pub(crate) use duration::{format_go_duration, parse_go_duration};
-pub(crate) use json::{is_default, to_json_line};
+pub(crate) use json::{is_default, to_compatible_json_line, to_json_line};
 pub(crate) use quote::quote;
 pub(crate) use table::{draw_table, draw_wide_table};
 pub(crate) use units::humanize_bytes;
@@ -34,14 +34,14 @@ pub(crate) use units::humanize_bytes;
 /// The shape of a result on stdout
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Comma-separated values, one line a record
+    /// Comma-separated values, one record per line
     #[default]
     Simple,
     /// A table with borders
     Table,
     /// One line of JSON
     Json,
-    /// One line a field, `"Name" : value`
+    /// One field per line, as `"Name" : value`
     Fields,
 }
 

@@ -21,11 +21,15 @@ mod status;
 
 use crate::{context::CommandContext, report::Failure};
 
-/// Bring a whole cluster back over SSH
+/// Recover a whole cluster over SSH (disaster recovery)
 ///
-/// What an administrator would do by hand, at night, as a plan that is printed before it is run, can be resumed after a stop, and taken back
-/// until it is committed. docs/recover/overview.md describes the file and the steps.
+/// A recovery can be previewed, resumed, and rolled back until it is committed.
+/// See docs/recover/overview.md for the cluster file and the steps.
+///
+/// Example:
+///   lifeboat recover run prod.yaml --backup s3://backups/etcd --dry-run
 #[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
 pub(crate) enum RecoverCommand {
     Plan(plan::PlanArgs),
     Run(run::RunArgs),

@@ -24,73 +24,68 @@ use source::PinnedPoint;
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 use units::Revision;
 
+const HEADING: &str = "New cluster";
+
 /// The new cluster that a snapshot is restored to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewClusterArgs {
-    /// Name of the member to restore
-    ///
-    /// [default: default; of `restore`: the member of the backup, if it has only one]
-    #[arg(long)]
+    /// Member to restore [default: `default`; for `lifeboat restore`, the backup's member if it has only one]
+    #[arg(long, help_heading = HEADING)]
     name: Option<String>,
 
-    /// All members of the new cluster, as name=peer-url[,…]
-    ///
-    /// [default: with --name or --all-members those of the backup, else default=http://localhost:2380]
-    #[arg(long, value_name = "MEMBERS")]
+    /// Members of the new cluster, as NAME=PEER_URL,… [default: the backup's with --name or --all-members, else
+    /// default=http://localhost:2380]
+    #[arg(long, value_name = "MEMBERS", help_heading = HEADING)]
     initial_cluster: Option<String>,
 
-    /// Token from which cluster and member ids are made
-    ///
-    /// [default: etcd-cluster; with --all-members a fresh one, which is printed]
-    #[arg(long, value_name = "TOKEN")]
+    /// Token for cluster and member IDs [default: etcd-cluster; with --all-members, a new one]
+    #[arg(long, value_name = "TOKEN", help_heading = HEADING)]
     initial_cluster_token: Option<String>,
 
     /// Peer URLs of the member [default: its URLs in --initial-cluster]
-    #[arg(long, value_name = "URLS")]
+    #[arg(long, value_name = "URLS", help_heading = HEADING)]
     initial_advertise_peer_urls: Option<String>,
 
-    /// Data directory to make: absent or empty [default: NAME.etcd]
+    /// New or empty data directory [default: NAME.etcd]
     #[arg(long, value_name = "DIR", conflicts_with = "all_members")]
     data_dir: Option<PathBuf>,
 
-    /// WAL directory to make: absent or empty [default: DIR/member/wal]
+    /// New or empty WAL directory [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", conflicts_with = "all_members")]
     wal_dir: Option<PathBuf>,
 
-    /// Raise the revision by so much, and mark what was before as compacted
-    ///
-    /// `auto` adds 1000000000, more than clients can have seen. [default: 0; of `restore`: auto]
-    #[arg(long, value_name = "N|auto")]
+    /// Bump the revision by N (auto: 1000000000) and mark earlier ones compacted [default: auto; for `snapshot restore`, 0]
+    #[arg(long, value_name = "N|auto", help_heading = HEADING)]
     bump_revision: Option<RevisionBump>,
 
-    /// Mark the revisions before the bump as compacted: what --bump-revision does anyway
-    #[arg(long, requires = "bump_revision")]
+    /// Accepted for etcdutl compatibility; implied by --bump-revision
+    #[arg(long, requires = "bump_revision", help_heading = HEADING)]
     mark_compacted: bool,
 
-    /// Make the directories of all members, DIR/NAME each
+    /// Restore every member, each to DIR/NAME
     #[arg(long, value_name = "DIR", conflicts_with_all = ["name", "initial_advertise_peer_urls"])]
     all_members: Option<PathBuf>,
 
-    /// Etcd version that will run on the directories [default: the backup's, else the snapshot's]
+    /// etcd version that will run the data: 3.4 to 3.7 [default: the backup's, else the snapshot's]
     ///
-    /// A release that is newer than all of them gets what the newest gets, with a note.
-    #[arg(long, value_name = "3.4|3.5|3.6|3.7", value_parser = parse_target_release)]
+    /// A later version is treated as the latest supported one, with a note.
+    #[arg(long, value_name = "VERSION", value_parser = parse_target_release, help_heading = HEADING)]
     target_version: Option<TargetRelease>,
 
-    /// Member that shall be a learner; may be given several times
+    /// Restore this member as a learner; repeatable
     ///
-    /// Where the members are those of the backup, its learners stay learners.
-    #[arg(long = "learner", value_name = "NAME")]
+    /// If the members come from the backup, its learners stay learners.
+    #[arg(long = "learner", value_name = "NAME", help_heading = HEADING)]
     learners: Vec<String>,
 
-    /// Accepted for scripts written for etcdutl; no memory map is needed
+    /// Accepted for etcdutl compatibility, and ignored
     #[arg(long, value_name = "BYTES", hide = true)]
     initial_memory_map_size: Option<u64>,
 
-    /// Say what would be done, and do nothing
+    /// Show the plan and any problems, without restoring
     ///
-    /// Which members are made and where, and what speaks against it; the exit code is that of the restore. A file is read and
-    /// proved for that. Of a backup in a repository nothing is fetched, and its age, what is lost and the room it takes are told.
+    /// The exit code is the one that the restore would have. A snapshot file is read and verified. For a repository, the plan
+    /// also shows the backup's age, the data that would be lost and the disk space required.
     #[arg(long, short = 'n', alias = "plan")]
     pub(crate) dry_run: bool,
 
@@ -129,9 +124,10 @@ fn parse_target_release(text: &str) -> Result<TargetRelease, &'static str> {
 
 /// What is printed about a finished restore. The order of the fields is that of the JSON.
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct RestoreSummary {
     revision: Revision,
+    /// The same as `revision`, under the name that it has in the plan of `restore --dry-run`.
+    restored_revision: Revision,
     target_version: String,
     cluster_id: String,
     token: String,
@@ -149,7 +145,6 @@ struct RestoreSummaryJson {
 }
 
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct RestoredMemberJson {
     name: String,
     id: String,
@@ -409,6 +404,7 @@ impl RestoreSummary {
     fn from_plan(plan: &RestorePlan<'_>, token: String, dry_run: bool) -> Self {
         Self {
             revision: plan.revision(),
+            restored_revision: plan.revision(),
             target_version: plan.target().to_string(),
             cluster_id: plan.cluster().id().to_string(),
             token,
@@ -439,7 +435,7 @@ impl RestoreSummary {
                 info_line!("{}", self.render(&members).trim_end());
             }
             (_, Format::Json) => {
-                output::print_result(&output::to_json_line(&RestoreSummaryJson {
+                output::print_result(&output::to_compatible_json_line(&RestoreSummaryJson {
                     restored: self,
                     members,
                 }))?;

@@ -11,41 +11,58 @@ use jiff::Timestamp;
 use settings::{Problem, Settings, SettingsError};
 use std::path::{Path, PathBuf};
 
-/// Run the daemon: backups by schedule, retention, checks, metrics, hooks
+/// Run the daemon: scheduled backups, retention and metrics
 ///
-/// All settings are in one YAML file; `lifeboat config example` prints it with every setting explained. SIGHUP reads it
-/// again, and keeps what was if it is wrong; SIGTERM finishes what runs, or gives it up cleanly.
+/// `lifeboat config example` prints an annotated config file. SIGHUP reloads the
+/// file, and keeps the current settings if it is invalid. SIGTERM finishes or
+/// cleanly aborts running work.
+///
+/// Example:
+///   lifeboat serve --config /etc/lifeboat/lifeboat.yaml
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ServeArgs {
-    /// The daemon's settings (YAML) [env: LIFEBOAT_CONFIG]
+    /// Config file (YAML) [env: LIFEBOAT_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
-/// Check the daemon's settings, or print an example of them
+/// Validate a config file, or print an example
+///
+/// Example:
+///   lifeboat config check /etc/lifeboat/lifeboat.yaml
 #[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
 pub(crate) enum ConfigCommand {
     Check(ConfigCheckArgs),
     Example(ConfigExampleArgs),
 }
 
-/// Check the daemon's settings; everything that is wrong is told at once
+/// Validate a config file
 ///
-/// Of settings that are right it says what they mean: when the next backups begin, where they go, which are kept, and who
-/// can read them. Reaches no store and no cluster.
+/// Reports all errors, or summarises the schedules, repositories, retention and
+/// encryption. Does not connect to any cluster or store.
+///
+/// Example:
+///   lifeboat config check /etc/lifeboat/lifeboat.yaml
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ConfigCheckArgs {
-    /// The settings
+    /// Config file (YAML)
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
 
-    /// The same as FILE [env: LIFEBOAT_CONFIG]
+    /// Same as FILE [env: LIFEBOAT_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
-/// Print an example of the daemon's settings, every one explained
+/// Print an annotated example config file
+///
+/// Example:
+///   lifeboat config example > lifeboat.yaml
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ConfigExampleArgs {}
 
 impl ServeArgs {

@@ -23,18 +23,18 @@ const HEADING: &str = "Data directory";
 /// The command itself declares the file, directory or URL of another tool, under the id `source`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
+    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, before:KEY@REVISION or a backup name
     ///
-    /// Where no history has that revision or time, the nearest backup before it is taken. A backup that is named is restored
-    /// without the history after it. Points that name a key need history, deltas of etcd-backup-restore, or --from-data-dir.
+    /// If history does not cover the revision or time, the nearest earlier backup is used. A backup selected by name is
+    /// restored without later history. Points that name a key require history, etcd-backup-restore deltas or --from-data-dir.
     #[arg(long, value_name = "POINT", default_value = "latest")]
     pub(crate) at: PointArg,
 
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
-    /// Accept a SOURCE without a digest, such as a copied `db`; pages and records are checked all the same
+    /// Accept a SOURCE without a checksum, such as a copied `db`
     #[arg(long, requires = "source")]
     skip_hash_check: bool,
 
@@ -44,7 +44,9 @@ pub(crate) struct SourceArgs {
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
 
-    /// Take the data directory of a stopped member, which is only read; a repository is then searched for a backup that its log continues
+    /// Read a stopped member's data directory and WAL
+    ///
+    /// The directory is not modified. If a base is needed, the repository is searched for a backup to replay the WAL on.
     #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR", conflicts_with = "source", help_heading = HEADING)]
     data_dir: Option<PathBuf>,
 
@@ -52,11 +54,11 @@ pub(crate) struct SourceArgs {
     #[arg(long, value_name = "DIR", requires = "member_dir", help_heading = HEADING)]
     from_wal_dir: Option<PathBuf>,
 
-    /// Take its database as it is, without the write-ahead log
+    /// Ignore the WAL; may lose acknowledged writes
     #[arg(long, requires = "member_dir", help_heading = HEADING)]
     db_only: bool,
 
-    /// Where nothing gives the data exactly, take what the damaged pages still hold, and list each key that is doubtful or lost
+    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or lost ones
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
     salvage: bool,
 

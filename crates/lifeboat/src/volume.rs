@@ -15,34 +15,34 @@ use operator::{
 use std::path::{Path, PathBuf};
 use stores::Store;
 
-/// Do one step of a restore on the volume that is mounted here
+/// Run one restore step on the mounted volume (internal)
 ///
-/// For the operator's Jobs. Each step may be repeated, and goes on where one that was killed has ended.
+/// Used by the operator's Jobs. Each step can be repeated, and resumes if it was interrupted.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VolumeArgs {
     /// What to do
     #[arg(value_enum)]
     step: VolumeStep,
 
-    /// The order, as JSON
+    /// The operator's request, as JSON
     order: String,
 
-    /// The file that gets the answer too, if it is there: where Kubernetes looks for a pod's last words
+    /// Also write the result to this file, if it exists
     #[arg(long, value_name = "FILE", default_value = "/dev/termination-log")]
     termination_log: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum VolumeStep {
-    /// Look whether all is there that building takes, but the volume, and read the source to its end
+    /// Check every requirement except the volume, and read the whole source
     Probe,
-    /// Build new data beside the old
+    /// Build the new data next to the old
     Build,
     /// Put the new data in place
     Swap,
     /// Put the old data back
     Undo,
-    /// Say how far the volume has come
+    /// Report the state of the volume
     Status,
 }
 

@@ -19,16 +19,15 @@ const HEADING: &str = "Repository";
 /// Where backups lie, and the keys to them
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RepositoryArgs {
-    /// Repository: a folder, a URL, or a name from the config file [env: LIFEBOAT_REPO]
+    /// Repository: a directory, a URL, or a name from the config file [env: LIFEBOAT_REPO]
     ///
-    /// file:///PATH, s3://BUCKET/PREFIX, gcs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or
-    /// oss://BUCKET/PREFIX. Options follow a question mark, as in
-    /// `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; docs/backup/storage-backends.md lists them.
-    /// Credentials come from each provider's usual places, never from the URL.
+    /// file:///PATH, s3://BUCKET/PREFIX, gcs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or oss://BUCKET/PREFIX. Options go in
+    /// the query string, as in `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; see
+    /// docs/backup/storage-backends.md. Credentials come from the provider's standard locations, never from the URL.
     #[arg(long, help_heading = HEADING, value_name = "URL")]
     pub(crate) repo: Option<String>,
 
-    /// Config file that names clusters and repositories [env: LIFEBOAT_CONFIG]
+    /// Config file that defines clusters and repositories [env: LIFEBOAT_CONFIG]
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -36,14 +35,13 @@ pub(crate) struct RepositoryArgs {
 /// The keys that read encrypted backups
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct IdentityArgs {
-    /// File with age identities, to read encrypted backups [env: LIFEBOAT_IDENTITY]
+    /// Private key file (age) for encrypted backups [env: LIFEBOAT_IDENTITY]
     ///
-    /// It may itself be encrypted by a passphrase, which comes from --passphrase-file, from
-    /// LIFEBOAT_PASSPHRASE, or is asked for on the terminal.
+    /// If the file has a passphrase, it is read from --passphrase-file, LIFEBOAT_PASSPHRASE or a terminal prompt.
     #[arg(long = "identity", help_heading = HEADING, value_name = "FILE")]
     pub(crate) identities: Vec<PathBuf>,
 
-    /// File whose first line is the passphrase of the identities [env: LIFEBOAT_PASSPHRASE_FILE]
+    /// File with the passphrase of --identity [env: LIFEBOAT_PASSPHRASE_FILE]
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(crate) passphrase_file: Option<PathBuf>,
 }
@@ -51,15 +49,15 @@ pub(crate) struct IdentityArgs {
 /// Which backups are meant
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BackupFilter {
-    /// Cluster; may be given several times [default: all in the repository] [env: LIFEBOAT_CLUSTER]
+    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]
     pub(crate) clusters: Vec<ClusterName>,
 
-    /// Only backups begun at that time or later: 2026-11-22T16:44:24Z, 2026-11-22, 'yesterday 14:00' or 7d (relative)
+    /// Only backups started at or after TIME, such as 2026-11-22, 'yesterday 14:00' or 7d
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<Moment>,
 
-    /// Only backups begun before that time
+    /// Only backups started before TIME
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<Moment>,
 }

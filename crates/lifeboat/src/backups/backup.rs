@@ -30,53 +30,44 @@ use std::{
 /// Enough of a file to see whether age has encrypted it.
 const AGE_HEAD_BYTES: u64 = 32;
 
-/// Make one verified backup of a cluster
+/// Create a verified backup of a cluster
 ///
-/// The snapshot is compressed, encrypted and sent to the repository while it
-/// arrives. It becomes a backup when its digest, every page and every record were
-/// proved, and the members were compared with it; until then the repository has
-/// none. A repository that is not there is made, and that is said.
+/// The backup is committed only after its SHA-256 checksum, pages and records
+/// are verified. The repository is created if it does not exist.
 ///
-/// With several --repo, each gets the backup, and one that fails does not keep
-/// the others from it; the exit code is then not 0.
-///
-/// Examples:
-///   lifeboat backup --repo /var/backups/etcd --cluster prod \
-///       --endpoints https://10.0.0.1:2379
+/// Example:
 ///   lifeboat backup --repo s3://backups/etcd --cluster prod --recipient age1… \
-///       --include /etc/kubernetes/pki
-///   lifeboat backup --repo /var/backups/etcd --cluster prod \
-///       --from-data-dir /var/lib/etcd
+///       --endpoints https://10.0.0.1:2379
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct BackupArgs {
-    /// Name of the cluster in the repository [env: LIFEBOAT_CLUSTER]
-    ///
-    /// With --config, the clusters of that file that are meant [default: all of them].
+    /// Cluster name in the repository [default with --config: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<ClusterName>,
 
-    /// Repository: a folder or a URL; may be given several times [env: LIFEBOAT_REPO]
+    /// Repository directory or URL; repeatable [env: LIFEBOAT_REPO]
+    ///
+    /// If one repository fails, the others still get the backup and the exit code is not 0.
     #[arg(long = "repo", value_name = "URL")]
     repos: Vec<String>,
 
-    /// The daemon's file: back up the clusters that it names, as it says [env: LIFEBOAT_CONFIG]
+    /// Back up the clusters in this config file [env: LIFEBOAT_CONFIG]
     ///
-    /// With --repo, only into that repository of the file.
+    /// With --repo, only to that repository of the file.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Take this snapshot file, also of another tool's making, instead of a live cluster's
+    /// Import a snapshot file instead of a live cluster
     #[arg(long, value_name = "FILE", conflicts_with = "member_dir")]
     from_file: Option<PathBuf>,
 
-    /// Accept a --from-file without a digest, such as a copied `db`; pages and records are checked all the same
+    /// Accept a --from-file without a checksum, such as a copied `db`
     #[arg(long, requires = "from_file")]
     skip_hash_check: bool,
 
-    /// Take the data directory of a stopped member, with the writes that are only in its log
+    /// Back up a stopped member's data directory and WAL
     ///
-    /// Where its database is damaged, the first repository is searched for a backup that its log continues.
+    /// If its database is corrupted, the first repository is searched for a backup to replay the WAL on.
     #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR")]
     from_data_dir: Option<PathBuf>,
 
@@ -84,35 +75,29 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_name = "DIR", requires = "member_dir")]
     wal_dir: Option<PathBuf>,
 
-    /// Keep these files or folders beside the snapshot; may be given several times
-    ///
-    /// What a restore will need: certificates, static pod manifests, the encryption config. They are encrypted with
-    /// the snapshot, and refused if it is not.
+    /// Also store this file or directory, such as certificates; repeatable; requires encryption
     #[arg(long = "include", value_name = "PATH")]
     include: Vec<PathBuf>,
 
-    /// Keep them even if the backup is not encrypted
+    /// Allow --include in an unencrypted backup
     #[arg(long, requires = "include")]
     include_unencrypted: bool,
 
-    /// Do not encrypt, even where the newest backup of the cluster is encrypted
+    /// Allow an unencrypted backup after an encrypted one
     #[arg(long, conflicts_with_all = ["recipients", "recipients_files"])]
     unencrypted: bool,
 
-    /// How to compare the members' data, and what to do if it differs
+    /// Compare the members' data: warn, full, fail or skip [default: warn]
     ///
     /// A full comparison blocks writes on each member in turn, for about a second per GB.
-    ///
-    /// [default: warn]
     #[arg(long, value_enum, value_name = "POLICY")]
     hash_kv: Option<HashKv>,
 
-    /// Where the snapshot is kept while it is proved; as much space as the database has is needed
-    /// [default: the system's folder for temporary files] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory; needs space for the database [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
-    /// How long to wait for another backup of the same cluster to end: 5m, 1d; 0s refuses at once
+    /// How long to wait for a running backup of this cluster
     #[arg(long, value_name = "SPAN", default_value = "0s")]
     wait: Span,
 
@@ -129,11 +114,11 @@ pub(crate) struct BackupArgs {
 /// `--hash-kv`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum HashKv {
-    /// Warn, and keep the backup; above 64 MiB, compare only cached compaction hashes
+    /// Warn on a mismatch; above 64 MiB, compare only cached compaction hashes
     Warn,
-    /// Compare in full at any size; warn, and keep the backup
+    /// Compare in full at any size; warn on a mismatch
     Full,
-    /// Compare in full at any size; create no backup
+    /// Compare in full at any size; create no backup on a mismatch
     Fail,
     /// Do not compare
     Skip,

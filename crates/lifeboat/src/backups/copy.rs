@@ -27,42 +27,38 @@ use std::{sync::Arc, time::Duration};
 /// How long a backup that runs into the repository is waited for.
 pub(super) const WRITER_PATIENCE: Duration = Duration::from_secs(300);
 
-/// Copy backups and history into another repository
+/// Copy backups and history to another repository
 ///
-/// Every byte is proved on the way. What is there already is skipped, so a copy
-/// that was cut goes on when it is run again. Stored bytes are copied as they
-/// are, unless --recipient asks for other keys.
+/// Data is verified as it is copied. Existing backups are skipped, so rerun the
+/// command to resume. Pass --recipient to encrypt the copies with other keys.
+/// History is included unless you name individual backups.
 ///
-/// History goes along, from the oldest backup that the destination has, unless
-/// backups are named.
-///
-/// Examples:
+/// Example:
 ///   lifeboat copy --repo /var/backups/etcd --to s3://archive/etcd --all
-///   lifeboat copy newest --to s3://archive/etcd --cluster prod
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CopyArgs {
-    /// Names of backups, or beginnings of them; `newest`; `revision:N`; `time:…`
+    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
     #[arg(value_name = "BACKUP", required_unless_present_any = ["all", "since", "until"])]
     targets: Vec<Target>,
 
-    /// Where to: a folder or a URL; a repository that is not there is made
+    /// Destination repository; created if it does not exist
     #[arg(long, value_name = "URL")]
     to: String,
 
-    /// All backups
+    /// Copy all backups
     #[arg(long, conflicts_with = "targets")]
     all: bool,
 
-    /// Read every copy back before it counts
+    /// Read each copy back before committing it
     #[arg(long)]
     read_back: bool,
 
-    /// Copy the backups alone
+    /// Do not copy history
     #[arg(long)]
     no_history: bool,
 
-    /// Copy pins too
+    /// Also copy pins
     #[arg(long)]
     pins: bool,
 

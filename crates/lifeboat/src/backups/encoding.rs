@@ -5,28 +5,28 @@ use crate::report::{Exit, Failure};
 use codec::{Bandwidth, Encoding, LEVEL_DEFAULT, Recipients};
 use std::path::PathBuf;
 
-const HEADING: &str = "Storing";
+const HEADING: &str = "Encryption and upload";
 
 /// How backups are stored
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct EncodingArgs {
-    /// Encrypt to this age recipient (age1…); may be given several times [env: LIFEBOAT_RECIPIENTS, by commas]
+    /// Encrypt to this age public key (age1…); repeatable [env: LIFEBOAT_RECIPIENTS, comma-separated]
     ///
-    /// Whoever has the identity of one of them can read the backup; this machine need not have any.
+    /// Any matching private key can decrypt the backup. This machine does not need one.
     #[arg(long = "recipient", help_heading = HEADING, value_name = "AGE")]
     recipients: Vec<String>,
 
-    /// File with recipients, one a line
+    /// File with one age public key per line
     #[arg(long = "recipients-file", help_heading = HEADING, value_name = "FILE")]
     recipients_files: Vec<PathBuf>,
 
-    /// Send no more than so many bytes a second: 10MiB, 800k
+    /// Upload limit in bytes per second, such as 10MiB
     #[arg(long, help_heading = HEADING, value_name = "RATE")]
     bandwidth_limit: Option<Bandwidth>,
 
-    /// Level of compression, 1 to 19 [default: 1]
+    /// zstd compression level, 1 to 19 [default: 1]
     ///
-    /// 3 takes half as long again, and is seldom smaller on what etcd holds.
+    /// Level 3 takes 50% longer and rarely compresses etcd data better.
     #[arg(long, help_heading = HEADING, value_name = "LEVEL", value_parser = clap::value_parser!(i32).range(1..=19))]
     level: Option<i32>,
 }

@@ -19,31 +19,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Write a backup or a point of history as a plain snapshot file
+/// Export a backup or a point in time as a snapshot file
 ///
-/// The backup is decrypted, decompressed and proved; only then the file gets its
-/// name. To stdout goes only what was proved, from a copy in the spool folder.
+/// The result is a plain snapshot that etcdutl can read. It is verified before
+/// it is renamed to FILE or written to stdout.
 ///
-/// Examples:
+/// Example:
 ///   lifeboat export snapshot.db --repo s3://backups/etcd --identity identity.txt
-///   lifeboat export - --at revision:1325029 | ssh m1 'cat > snapshot.db'
-///   lifeboat export snapshot.db --from s3://backups/etcdbr/v2
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct ExportArgs {
-    /// File to write, or `-` for stdout
+    /// Output file, or `-` for stdout
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// File, folder or URL that another tool has written, instead of a repository; deltas of etcd-backup-restore are applied
+    /// Read another tool's backup (file, directory or URL) instead of a repository
     #[arg(id = "source", long = "from", value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     from: Option<String>,
 
-    /// Replace FILE if it exists
+    /// Overwrite FILE if it exists
     #[arg(long)]
     force: bool,
 
-    /// Where history is replayed, and a snapshot for stdout is proved [default: the system's folder for temporary files] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

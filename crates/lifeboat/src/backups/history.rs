@@ -17,8 +17,12 @@ use history::HistoryAccess;
 use repository::{ClusterName, Repository};
 use std::path::PathBuf;
 
-/// Record every change of a cluster, so that any revision or second can be restored
+/// Continuous backup for point-in-time recovery (PITR)
+///
+/// Example:
+///   lifeboat history status --repo s3://backups/etcd
 #[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
 pub(crate) enum HistoryCommand {
     Capture(capture::CaptureArgs),
     Status(status::StatusArgs),
@@ -42,15 +46,15 @@ impl HistoryCommand {
 // The flags of the commands that add to a cluster's history.
 #[derive(Debug, clap::Args)]
 struct WriteArgs {
-    /// The cluster's name in the repository [env: LIFEBOAT_CLUSTER]
+    /// Cluster name in the repository [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
-    /// Where segments wait for the store, and temporary files go [env: LIFEBOAT_SPOOL_DIR] [default: TMPDIR]
+    /// Directory for pending uploads and temporary files [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
-    /// Store it unencrypted, although the newest backup is encrypted
+    /// Allow unencrypted data after an encrypted backup
     #[arg(long, conflicts_with_all = ["recipients", "recipients_files"])]
     unencrypted: bool,
 

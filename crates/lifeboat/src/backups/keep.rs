@@ -17,33 +17,32 @@ use repository::{
 };
 use serde::Serialize;
 
-/// Keep a backup for good, whatever the policy says
+/// Pin a backup so that it is never pruned
 ///
-/// Without arguments: lists what is kept.
+/// Without BACKUP or --remove, lists the pins.
 ///
-/// Examples:
-///   lifeboat keep newest --as before-upgrade --note "etcd 3.4 to 3.5"
-///   lifeboat keep --remove before-upgrade
+/// Example:
+///   lifeboat keep latest --repo s3://backups/etcd --as before-upgrade
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct KeepArgs {
-    /// The backup: its name or the beginning of it; `newest`; `revision:N`; `time:…`
+    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
     #[arg(value_name = "BACKUP", requires = "name")]
     target: Option<Target>,
 
-    /// What the pin is called: letters, digits, '.', '_' and '-'
+    /// Name of the pin: letters, digits, '.', '_' and '-'
     #[arg(long = "as", value_name = "PIN", requires = "target")]
     name: Option<PinName>,
 
-    /// Why
+    /// Reason for keeping the backup
     #[arg(long, value_name = "TEXT", requires = "target")]
     note: Option<String>,
 
-    /// Remove that pin; the backup stays until the policy lets it go
+    /// Remove this pin; the retention policy applies again
     #[arg(long, value_name = "PIN", conflicts_with = "target")]
     remove: Option<PinName>,
 
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
@@ -57,6 +56,9 @@ struct Done<'a> {
     cluster: &'a ClusterName,
     pin: String,
     /// What it holds; none if it was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<BackupId>,
+    /// The released name of `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<BackupId>,
 }
@@ -88,7 +90,8 @@ impl KeepArgs {
                 }
                 (_, _, Some(name)) => {
                     repository.remove_pin(&cluster, name).await?;
-                    let done = Done { cluster: &cluster, pin: name.to_string(), backup: None };
+                    let done =
+                        Done { cluster: &cluster, pin: name.to_string(), name: None, backup: None };
                     done.tell(context.format, &format!("removed pin {name} of {cluster}"))
                 }
                 _ => list(context.format, &repository, &cluster).await,
@@ -111,7 +114,8 @@ impl KeepArgs {
         let by = std::env::var("USER").ok();
         let pin = Pin::new(backup.id(), self.note.clone(), by, Timestamp::now());
         repository.pin(cluster, name, &pin).await?;
-        let done = Done { cluster, pin: name.to_string(), backup: Some(backup.id()) };
+        let id = Some(backup.id());
+        let done = Done { cluster, pin: name.to_string(), name: id, backup: id };
         done.tell(format, &format!("{} of {cluster} is pinned as {name}", backup.id()))
     }
 }

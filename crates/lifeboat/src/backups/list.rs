@@ -1,5 +1,7 @@
 //! `list`: what the repository has.
 
+mod terminal;
+
 use super::args::{BackupFilter, RepositoryArgs};
 use crate::{
     context::CommandContext,
@@ -15,17 +17,19 @@ use repository::{
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, UnfitReason},
 };
 use serde::Serialize;
+use std::io::{IsTerminal, stdout};
 use units::age;
 
-/// List the backups of a repository, newest first
+/// List the backups in a repository
 ///
-/// The newest is the one whose data are newest: of one cluster, the one with the highest revision, whenever it was made.
+/// Sorts each cluster's backups by revision, latest first. Prints a table on a
+/// terminal and comma-separated values in a pipe. Exits with 3 if a backup is
+/// damaged or incomplete, and with 1 if a manifest cannot be read.
 ///
-/// Only manifests are read. STATE is `verified`; `unverified`, if it was stored without proof; `damaged`, if a check
-/// has found damage; or what is missing. SAVED is the share of the size that compression saves.
-///
-/// Exit code 3 if any backup that is listed is damaged or incomplete, 1 if a manifest could not be read.
+/// Example:
+///   lifeboat list --repo s3://backups/etcd --since 7d
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     repository: RepositoryArgs,
@@ -33,11 +37,11 @@ pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: BackupFilter,
 
-    /// Show each backup as an EtcdBackup beside that BackupStore, once: for a Kubernetes that has lost them
+    /// Recreate the EtcdBackup objects of this BackupStore in Kubernetes
     ///
-    /// The BackupStore is of this same repository. KUBECONFIG says which Kubernetes, and its context the namespace if none is
-    /// given. Such an object makes no backup and, removed, deletes none. One whose backup is gone is removed. With `sync: true` in
-    /// the BackupStore the operator does the same, all the time.
+    /// The BackupStore must point to this repository. KUBECONFIG selects the Kubernetes cluster and the default namespace.
+    /// Creating or deleting these objects does not create or delete backups. Objects whose backup no longer exists are deleted.
+    /// With `sync: true` in the BackupStore, the operator does this continuously.
     #[cfg(feature = "operator")]
     #[arg(long, value_name = "[NAMESPACE/]STORE", conflicts_with_all = ["since", "until"])]
     sync: Option<String>,
@@ -49,6 +53,8 @@ const HEADERS: [&str; 9] =
 /// One backup in the JSON: its manifest, and what the repository knows besides.
 #[derive(Serialize)]
 pub(super) struct BackupJson<'a> {
+    cluster: &'a ClusterName,
+    name: BackupId,
     state: String,
     pins: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,6 +66,8 @@ pub(super) struct BackupJson<'a> {
 #[derive(Serialize)]
 struct OrphanJson<'a> {
     cluster: &'a str,
+    name: BackupId,
+    /// The released name of `name`.
     id: BackupId,
     stored_bytes: u64,
 }
@@ -67,6 +75,8 @@ struct OrphanJson<'a> {
 #[derive(Serialize)]
 struct UnreadableJson<'a> {
     cluster: &'a str,
+    name: BackupId,
+    /// The released name of `name`.
     id: BackupId,
     error: String,
 }
@@ -119,7 +129,11 @@ impl ListArgs {
         for (_, fallen) in &fallen {
             warn_fallen(Some(fallen));
         }
-        output::print_result(&render(context.format, &url, &listings, &fallen))?;
+        let is_default_format = context.format == Format::Simple && !context.has_format_flag;
+        output::print_result(&match is_default_format && stdout().is_terminal() {
+            true => terminal::render(&listings, Timestamp::now()),
+            false => render(context.format, &url, &listings, &fallen),
+        })?;
         let sound = |backup: &ListedBackup| {
             !matches!(
                 backup.unfit_reason(),
@@ -258,6 +272,7 @@ fn render(
 fn orphans(listing: &Listing) -> impl Iterator<Item = OrphanJson<'_>> {
     listing.orphans.iter().map(|orphan| OrphanJson {
         cluster: listing.cluster.as_str(),
+        name: orphan.id,
         id: orphan.id,
         stored_bytes: orphan.stored_bytes(),
     })
@@ -266,6 +281,7 @@ fn orphans(listing: &Listing) -> impl Iterator<Item = OrphanJson<'_>> {
 fn unreadable(listing: &Listing) -> impl Iterator<Item = UnreadableJson<'_>> {
     listing.unreadable.iter().map(|unreadable| UnreadableJson {
         cluster: listing.cluster.as_str(),
+        name: unreadable.id,
         id: unreadable.id,
         error: unreadable.error.to_string(),
     })
@@ -274,6 +290,8 @@ fn unreadable(listing: &Listing) -> impl Iterator<Item = UnreadableJson<'_>> {
 impl<'a> BackupJson<'a> {
     pub(super) fn of(backup: &'a ListedBackup) -> Self {
         Self {
+            cluster: &backup.manifest.cluster,
+            name: backup.manifest.id,
             state: state(backup),
             pins: &backup.pins,
             last_check: backup.last_check,

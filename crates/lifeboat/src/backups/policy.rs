@@ -4,52 +4,52 @@ use jiff::tz::TimeZone;
 use repository::retention::{Policy, Size, Within};
 
 /// What a policy's flags are listed under.
-const HEADING: &str = "Policy";
+const HEADING: &str = "Retention policy";
 
 /// How many backups of each cluster are kept, and for how long
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PolicyArgs {
-    /// Keep the newest N
+    /// Keep the latest N backups
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_last: Option<u32>,
 
-    /// Keep the newest of each of the newest N hours that have one
+    /// Keep N hourly backups
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_hourly: Option<u32>,
 
-    /// Keep the newest of each of the newest N days that have one
+    /// Keep N daily backups
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_daily: Option<u32>,
 
-    /// Keep the newest of each of the newest N weeks that have one; weeks begin on Monday
+    /// Keep N weekly backups (weeks start on Monday)
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_weekly: Option<u32>,
 
-    /// Keep the newest of each of the newest N months that have one
+    /// Keep N monthly backups
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_monthly: Option<u32>,
 
-    /// Keep the newest of each of the newest N years that have one
+    /// Keep N yearly backups
     #[arg(long, help_heading = HEADING, value_name = "N")]
     keep_yearly: Option<u32>,
 
-    /// Keep all that are no older than this, counted back from the newest: 15d, 36h, 6mo, 1y
+    /// Keep all backups within SPAN of the latest: 36h, 15d, 6mo, 1y
     #[arg(long, help_heading = HEADING, value_name = "SPAN")]
     keep_within: Option<Within>,
 
-    /// Keep every revision of this span, where history is captured [default: since the oldest backup that is kept]
+    /// Keep every revision of history for SPAN [default: back to the oldest kept backup]
     #[arg(long, help_heading = HEADING, value_name = "SPAN")]
     keep_history: Option<Within>,
 
-    /// Remove the oldest until the rest fits: 50GiB
+    /// Delete the oldest backups until the rest fit, such as 50GiB
     #[arg(long, help_heading = HEADING, value_name = "SIZE")]
     max_total_size: Option<Size>,
 
-    /// Never go below so many verified backups [default: 1]
+    /// Always keep at least N verified backups [default: 1]
     #[arg(long, help_heading = HEADING, value_name = "N")]
     min_backups: Option<u32>,
 
-    /// Time zone whose hours, days, weeks, months and years are meant, such as Europe/Berlin [default: UTC]
+    /// Time zone of the periods, such as Europe/Berlin [default: UTC]
     #[arg(long, help_heading = HEADING, value_name = "ZONE", value_parser = parse_zone)]
     time_zone: Option<TimeZone>,
 }

@@ -21,39 +21,40 @@ use repository::{
 use serde::Serialize;
 use settings::Span;
 
-/// Remove backups that the policy does not keep
+/// Delete backups according to a retention policy
 ///
-/// Says of every backup why it stays or goes. The newest that is verified always
-/// stays, and so do pinned ones. The newest is the one with the newest data: of
-/// one cluster, the one with the highest revision. Remains of backups that broke
-/// off go once they are older than --grace. Without any rule nothing but such
-/// remains goes. A backup that the store has locked is told and stays. With
-/// --config, the policies of that file hold unless flags give one.
+/// Hourly to yearly rules keep the latest backup of each period; periods without
+/// a backup do not count. The latest verified backup, pinned backups and backups
+/// locked by the storage backend are always kept. Without a policy (from flags or
+/// --config), only the leftovers of interrupted backups are deleted.
 ///
-/// Examples:
-///   lifeboat prune --keep-within 15d --dry-run
-///   lifeboat prune --keep-last 12 --keep-daily 7 --keep-weekly 5 \
-///       --keep-monthly 12
+/// Example:
+///   lifeboat prune --repo s3://backups/etcd --keep-daily 7 --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct PruneArgs {
-    /// Cluster; may be given several times [default: all in the repository] [env: LIFEBOAT_CLUSTER]
+    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<ClusterName>,
 
-    /// Say what would be done, and do nothing
+    /// Show what would be deleted, without deleting it
     #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
-    /// Say that this is the first backup since the cluster was set up anew, and remove nothing
+    /// Record BACKUP as the first after an intended cluster reset; deletes nothing
     ///
-    /// For an etcd that was meant to come back empty or from older data, as after `kubeadm reset`. Its revisions are lower than
-    /// those of the backups from before, which would stay the newest and be restored first. From now on these are old, and
-    /// the next run removes them as the policy says.
-    #[arg(long, value_name = "BACKUP", conflicts_with = "dry_run")]
+    /// Use this when etcd was deliberately restarted empty or from older data, as after `kubeadm reset`. Earlier backups have
+    /// higher revisions, so they would otherwise still count as the latest and be restored first. The next prune treats them as
+    /// older.
+    #[arg(
+        long,
+        visible_alias = "first-after-reset",
+        value_name = "BACKUP",
+        conflicts_with = "dry_run"
+    )]
     began_anew: Option<Target>,
 
-    /// How old the remains of a broken backup must be before they go
+    /// Minimum age of leftovers before they are deleted
     #[arg(long, value_name = "SPAN", default_value = "24h")]
     grace: Span,
 

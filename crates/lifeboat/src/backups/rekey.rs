@@ -19,21 +19,27 @@ use repository::{
 };
 use serde::Serialize;
 
-/// Encrypt backups and history to other recipients, and to nobody else
+/// Re-encrypt backups and history with new keys
 ///
-/// Each is decrypted and encrypted anew on the way; then what the old keys could read is deleted. A stop at any instant
-/// leaves every backup, with the history after it, readable by the old or by the new keys; run again to finish.
+/// The copies encrypted with the old keys are deleted. If the command is
+/// interrupted, each backup and its history stay readable with the old or the new
+/// keys; rerun it to finish.
+///
+/// Example:
+///   lifeboat rekey --repo s3://backups/etcd --all --identity old.txt \
+///       --recipient age1…
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct RekeyArgs {
-    /// Backups: names or beginnings of them; `newest`
+    /// Backup name or name prefix, or `latest`
     #[arg(value_name = "BACKUP", required_unless_present = "all")]
     targets: Vec<Target>,
 
-    /// All backups of the cluster, and its history
+    /// Re-encrypt all backups and the history of the cluster
     #[arg(long, conflicts_with = "targets")]
     all: bool,
 
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 

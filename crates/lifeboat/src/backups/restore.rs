@@ -27,42 +27,28 @@ use source::{LoadedPoint, RepositoryPoint, ResolvedPoint};
 use std::path::PathBuf;
 use units::is_relative_time;
 
-/// Make data directories for a new cluster from a backup
+/// Restore a backup or a point in time to data directories
 ///
-/// From a repository: the newest backup that is verified and all history after it,
-/// or the point that --at names.
-/// Or from a file, a folder or a URL that another tool has written:
-/// etcdctl, k3s and RKE2 (.zip), OpenShift, kOps (.gz), etcd-backup-restore
-/// (with its deltas, to their end or to the point that --at names).
-/// Or from the data directory of a stopped member, at any revision in its log.
+/// By default, restores the latest verified backup and all history after it.
+/// Existing data is never overwritten. The revision is bumped and earlier ones
+/// are marked compacted, so that clients reload their caches.
 ///
-/// It is decrypted, decompressed and proved on the way; nothing is put in place
-/// before, and nothing that exists is touched. What can be known before (a target
-/// that is in use, too little room, a missing identity) is told before anything
-/// is fetched. The revision is raised above what clients can have seen, and what
-/// was before is marked compacted, so that no client waits for a future that was
-/// undone: --bump-revision 0 leaves that out.
-///
-/// Examples:
-///   lifeboat restore --repo s3://backups/etcd --cluster prod --dry-run
-///   lifeboat restore --repo s3://backups/etcd --cluster prod \
-///       --identity identity.txt --all-members restored/ \
-///       --initial-cluster m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380
-///   lifeboat restore /backup/etcd-snapshot.zip --data-dir /var/lib/etcd
-///   lifeboat restore --from-data-dir /var/lib/etcd --all-members restored/ \
-///       --at before-delete:/registry/namespaces/shop
+/// Example:
+///   lifeboat restore --repo s3://backups/etcd --cluster prod --at latest \
+///       --identity identity.txt --all-members restored/ --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
-    /// File, folder or URL of a snapshot, instead of a repository
+    /// Another tool's backup (file, directory or URL) instead of a repository: etcdctl, k3s, RKE2, OpenShift, kOps or
+    /// etcd-backup-restore
     #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     source: Option<String>,
 
-    /// Put the files that were kept with the backup into this folder: absent or empty
+    /// Extract the files stored by `backup --include` to this new or empty directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["source", "member_dir"])]
     include_to: Option<PathBuf>,
 
-    /// Where the snapshot is unpacked [default: beside the data directories] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory [default: next to the data directories] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

@@ -17,14 +17,18 @@ use repository::{
 };
 use units::ago;
 
-/// Show all that is known of a backup
+/// Show the details of a backup
+///
+/// Example:
+///   lifeboat show latest --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ShowArgs {
-    /// Its name or the beginning of it; `newest`; `revision:N`; `time:2026-11-22T16:00Z`
+    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
     #[arg(value_name = "BACKUP", default_value = "newest")]
     target: Target,
 
-    /// Its cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 

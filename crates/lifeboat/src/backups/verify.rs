@@ -24,49 +24,39 @@ use repository::{
 use serde::Serialize;
 use std::{num::NonZeroU32, path::PathBuf, str::FromStr};
 
-/// Read backups back and prove them
+/// Check the integrity of stored backups and history
 ///
-/// Each is decrypted, decompressed, and proved as it was when it was made:
-/// digest, every page, every record, and all that its manifest says. Which ones:
-/// those that are named, --all, a --sample, or else the newest of each cluster.
-/// Damage is noted in the repository: a backup that was found damaged is not
-/// restored unless it is named, and counts for nothing in the policy.
+/// Downloads the latest backup of each cluster and verifies its checksum, pages
+/// and records. New history is replayed and compared with etcd's hashes. Damaged
+/// backups are marked, and restored only by name. Exits with 3 on damage, and
+/// with 1 or 4 if the check could not run or there was nothing to check.
 ///
-/// Exit code 3 if anything is damaged; 1 or 4 if it could not be found out, and 1
-/// if there was nothing to read.
-///
-/// Where history is captured, it is replayed and compared with the hashes that etcd
-/// had answered: what is new, or with --all everything.
-///
-/// Examples:
-///   lifeboat verify --cluster prod --identity identity.txt
-///   lifeboat verify --sample 1/7       each day another seventh
-///   lifeboat verify --quick --all      are all objects there, whole in size
+/// Example:
+///   lifeboat verify --repo s3://backups/etcd --all --identity identity.txt
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct VerifyArgs {
-    /// Names of backups, or beginnings of them; `newest`; `revision:N`; `time:…`
+    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
     #[arg(value_name = "BACKUP", conflicts_with_all = ["all", "sample"])]
     targets: Vec<Target>,
 
-    /// All backups
+    /// Verify all backups and all history
     #[arg(long, conflicts_with = "sample")]
     all: bool,
 
-    /// One of so many equal shares, each run the next: 1/7
+    /// Verify a different 1/N of the backups on each run, such as 1/7
     #[arg(long, value_name = "1/N")]
     sample: Option<Sample>,
 
-    /// Compare only the list of objects and their sizes with the manifests; nothing is read back
+    /// Only check that objects exist and have the expected size
     #[arg(long)]
     quick: bool,
 
-    /// Do not note in the repository what was found
+    /// Do not record the result in the repository
     #[arg(long)]
     no_record: bool,
 
-    /// Where backups are unpacked; as much space as the largest database has is needed
-    /// [default: the system's folder for temporary files] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory; needs space for the largest database [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

@@ -7,17 +7,21 @@ use crate::{
 use snapshot::DigestRule;
 use std::path::PathBuf;
 
-/// Print the HashKV of a snapshot file at a revision
+/// Print the HashKV of a snapshot file
 ///
-/// It equals what `etcdctl endpoint hashkv --rev` answers on a cluster with the same data and the
-/// same compact revision. The file is verified first; its digest is compared if it has one.
+/// Verifies the file first. The hash matches `etcdctl endpoint hashkv --rev` on a
+/// cluster with the same data and compact revision.
+///
+/// Example:
+///   lifeboat snapshot hashkv backup.db --rev 1325029
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct SnapshotHashKvArgs {
-    /// Snapshot file, or `db` of a stopped member
+    /// Snapshot file, or a stopped member's `db` file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Revision to hash up to [default: the newest]
+    /// Revision to hash up to [default: the latest]
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     rev: i64,
 

@@ -5,34 +5,23 @@ use crate::{
 use snapshot::DigestRule;
 use std::path::PathBuf;
 
-/// Make data directories for a new cluster from a snapshot file
+/// Restore a snapshot file to data directories
 ///
-/// The flags and their defaults are those of `etcdutl snapshot restore`; beyond
-/// them, --all-members makes the directory of every member in one run. Nothing is
-/// put in place before the snapshot is proved. Directories appear complete or not
-/// at all, and nothing that exists is touched.
+/// Accepts the flags and defaults of `etcdutl snapshot restore`. The snapshot is
+/// verified first, and existing data is never overwritten. Without a revision
+/// bump, restart all clients that have seen later revisions, such as Kubernetes.
 ///
-/// Members, alarms and raft state of the old cluster are replaced; keys, leases,
-/// users and roles stay. Revisions go back to those of the snapshot: clients that
-/// have seen later ones (Kubernetes has) must be restarted, unless the revision
-/// is bumped.
-///
-/// Examples:
+/// Example:
 ///   lifeboat snapshot restore backup.db --name m1 --data-dir /var/lib/etcd \
-///       --initial-cluster m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380
-///   lifeboat snapshot restore backup.db --all-members restored/ \
-///       --initial-cluster m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380 \
-///       --bump-revision auto
+///       --initial-cluster m1=https://10.0.0.1:2380 --bump-revision auto
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct SnapshotRestoreArgs {
-    /// Snapshot file; with --skip-hash-check also the `db` of a stopped member
+    /// Snapshot file, or with --skip-hash-check a stopped member's `db` file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Accept a file without a digest, or with a wrong one
-    ///
-    /// Pages and records are checked all the same.
+    /// Accept a missing or wrong checksum; pages and records are still verified
     #[arg(long)]
     skip_hash_check: bool,
 

@@ -19,41 +19,32 @@ use std::{
 };
 use units::Revision;
 
-/// Save a snapshot of a live cluster, or of a stopped member, and prove it
+/// Save a verified snapshot of a live cluster or a stopped member
 ///
-/// The snapshot is written to FILE.part, its digest compared, every page and
-/// record checked; only then it is renamed to FILE. With several --endpoints, the
-/// best member is chosen: reachable, not a learner, not behind, a follower before
-/// the leader; if it fails half way, or what it sends is not sound, the next one
-/// is asked. To stdout goes only what was proved, from a copy in $TMPDIR.
+/// Writes FILE.part, verifies its checksum, pages and records, and renames it to
+/// FILE. With several endpoints, picks the best member and falls back to the next
+/// on failure. With --data-dir, reads the member's database and replays its WAL.
 ///
-/// With --data-dir, nothing is asked: the database of a stopped member is read
-/// and checked, and all entries of its write-ahead log that are not in it yet are
-/// applied, also those that the log does not say are committed: a client may have
-/// been told that they are done. A damaged database is replaced by whatever the
-/// log continues: nothing at all if the log has the cluster's first entry, else a
-/// backup (--base, --repo) or another member's data. What was used is said, and
-/// what may be missing; if nothing fits, the exit code is 3. Of a lost cluster,
-/// name all directories that are left with --other-member: the most recent log is
-/// taken, and a majority has every acknowledged write.
-///
-/// Examples:
+/// Example:
 ///   lifeboat snapshot save backup.db --endpoints https://10.0.0.1:2379 \
-///       --cacert ca.pem …
-///   lifeboat snapshot save - | zstd > backup.db.zst
-///   lifeboat snapshot save backup.db --data-dir /var/lib/etcd
+///       --cacert ca.pem --cert client.pem --key client-key.pem
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, mut_arg("repo", |flag| flag.requires("member_dir")))]
 pub(crate) struct SnapshotSaveArgs {
-    /// File to write, or `-` for stdout
+    /// Output file, or `-` for stdout
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Replace FILE if it exists
+    /// Overwrite FILE if it exists
     #[arg(long)]
     force: bool,
 
-    /// Save from the data directory of a stopped member instead of a live cluster
+    /// Read a stopped member's data directory instead of a live cluster
+    ///
+    /// All WAL entries are applied, including those past the recorded commit index, because they may have been acknowledged. A
+    /// corrupted database is rebuilt from a complete WAL, a backup (--base, --repo) or another member's data; if none fits, the
+    /// exit code is 3. After losing a cluster, pass every surviving directory with --other-member: the most recent WAL is used,
+    /// and a majority has every acknowledged write.
     #[arg(id = "member_dir", long = "data-dir", value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -61,17 +52,13 @@ pub(crate) struct SnapshotSaveArgs {
     #[arg(long, value_name = "DIR", requires = "member_dir")]
     wal_dir: Option<PathBuf>,
 
-    /// Take the database as it is, without the entries of the write-ahead log
+    /// Ignore the WAL; may lose acknowledged writes
     ///
-    /// Writes that were acknowledged shortly before the member stopped may be missing, and it is not held
-    /// against the log: what a power cut took from it may be missing, too.
+    /// The database is not checked against the WAL either, so data lost in a power failure goes unnoticed.
     #[arg(long, requires = "member_dir")]
     db_only: bool,
 
-    /// Apply the write-ahead log only up to the commit that it tells
-    ///
-    /// etcd writes the commit down late: writes that were acknowledged shortly before the member
-    /// stopped may be missing.
+    /// Replay the WAL only up to its recorded commit index; may lose acknowledged writes
     #[arg(long, requires = "member_dir", conflicts_with = "db_only")]
     committed_only: bool,
 
@@ -83,7 +70,6 @@ pub(crate) struct SnapshotSaveArgs {
 }
 
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct SavedSnapshotJson {
     path: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -274,7 +260,7 @@ impl SavedSnapshotJson {
     fn render(&self, context: &CommandContext) -> String {
         let saved = format!("Snapshot saved at {}\n", self.path);
         match (context.format, context.invoked_as) {
-            (Format::Json, InvokedAs::Lifeboat) => output::to_json_line(self),
+            (Format::Json, InvokedAs::Lifeboat) => output::to_compatible_json_line(self),
             (_, InvokedAs::EtcdTool) => match &self.storage_version {
                 Some(version) if context.style.is_since(EtcdVersion::V3_6) => {
                     format!("{saved}Server version {version}\n")

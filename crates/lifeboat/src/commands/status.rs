@@ -7,18 +7,18 @@ use crate::{
 };
 use std::path::PathBuf;
 
-/// Print hash, revision, number of keys and size of a snapshot file
+/// Print the hash, revision, key count and size of a snapshot file
 ///
-/// The output is that of `etcdctl snapshot status` and `etcdutl snapshot status`. The whole tree is
-/// checked on the way; a damaged file ends with exit code 3 and every finding on stderr. The digest
-/// at the end of the file is not compared: `snapshot verify` does that.
+/// Checks every page and exits with 3 on damage, but only `snapshot verify` also
+/// checks the checksum. As in etcd's tools, TOTAL KEYS counts the records of all
+/// buckets up to 3.5, and live keys from 3.6 (see --etcd-version).
 ///
-/// Up to 3.5, TOTAL KEYS counts every pair of every bucket; since 3.6 it counts the keys that exist, and the
-/// storage version is printed too. --etcd-version chooses; by default, it is 3.6 for files that an etcd 3.6 has
-/// marked with its storage version, 3.5 for all others.
+/// Example:
+///   lifeboat snapshot status backup.db -w table
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct SnapshotStatusArgs {
-    /// Snapshot file, or `db` of a stopped member
+    /// Snapshot file, or a stopped member's `db` file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// What it takes to get a snapshot out of its wrapping.
 #[derive(Debug, clap::Args)]
 pub(super) struct UnpackArgs {
-    /// Where a compressed FILE is unpacked [default: the folder for temporary files; in a restore, beside the data directories]
+    /// Where to decompress FILE [default: $TMPDIR; for a restore, next to the data directories]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

@@ -8,19 +8,22 @@ use snapshot::DigestRule;
 use std::path::PathBuf;
 use units::Revision;
 
-/// Prove a snapshot file: digest, every page, every record
+/// Verify the checksum, pages and records of a snapshot file
 ///
-/// Exit code 0 only if all is well; 3 if anything is wrong, with every finding on stderr. What is
-/// checked: the SHA-256 digest at the end; both metas, every page, the order of keys within and
-/// across pages, the freelist; every record's form, and that no revision is missing above the
-/// compact revision.
+/// Checks the SHA-256 checksum, both meta pages, every page, key order, the
+/// freelist, every record, and that no revision is missing above the compact
+/// revision. Exits with 3 on damage, and prints each finding to stderr.
+///
+/// Example:
+///   lifeboat snapshot verify backup.db
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct SnapshotVerifyArgs {
-    /// Snapshot file, or `db` of a stopped member
+    /// Snapshot file, or a stopped member's `db` file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Accept a file without a digest, or with a wrong one
+    /// Accept a missing or wrong checksum
     #[arg(long)]
     skip_hash_check: bool,
 
@@ -29,7 +32,6 @@ pub(crate) struct SnapshotVerifyArgs {
 }
 
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct VerifiedSnapshotJson {
     verified: bool,
     sha256: String,
@@ -76,7 +78,7 @@ impl VerifiedSnapshotJson {
         match format {
             Format::Simple => format!("verified, {}\n", output::join_cells(&cells)),
             Format::Table => output::draw_table(&headers, &[cells]),
-            Format::Json => output::to_json_line(self),
+            Format::Json => output::to_compatible_json_line(self),
             Format::Fields => headers
                 .iter()
                 .zip(cells)

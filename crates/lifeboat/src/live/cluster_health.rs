@@ -15,11 +15,14 @@ use crate::context::{CommandContext, InvokedAs};
 use crate::output;
 use crate::report::{Exit, Failure};
 
-/// Check each member's health, as etcdctl of etcd's version 2 did
+/// Check the health of every member, like etcdctl v2
 ///
-/// The members are those that the cluster knows, wherever --endpoints points to. Fails unless all
-/// are healthy: with exit code 1, or with the old tool's 5 when called by the name etcdctl.
+/// Checks all members, not only --endpoints. Fails unless all are healthy.
+///
+/// Example:
+///   lifeboat cluster-health --endpoints https://10.0.0.1:2379
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct ClusterHealthArgs {}
 
 impl ClusterHealthArgs {

@@ -10,10 +10,14 @@ use crate::etcd_version::EtcdVersion;
 use crate::output::{Format, Style, join_cells, to_json_line};
 use crate::report::{Exit, Failure, help};
 
-/// Ask each member about itself
+/// Show the status, health or hash of etcd endpoints
+///
+/// Example:
+///   lifeboat endpoint status --cluster -w table
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct EndpointArgs {
-    /// Ask all members of the cluster, at the client URLs that they announce
+    /// Query all members, at their advertised client URLs
     #[arg(long, global = true)]
     cluster: bool,
 

@@ -21,15 +21,18 @@ use crate::report::{Exit, Failure};
 /// The last column exists since etcd 3.6.
 const HEADERS: [&str; 3] = ["endpoint", "hash", "hash revision"];
 
-/// Hash the history of each member, and compare
+/// Compare the HashKV of the endpoints at one revision
 ///
-/// Several endpoints are hashed at one common revision: --rev, or else the smallest of their current
-/// revisions. If members that were compacted to the same revision differ, that is said and the exit
-/// code is 3. With authentication on, this needs a user with the role root. --command-timeout bounds it if it
-/// is given; a large database takes longer than its default.
+/// Exits with 3 if members with the same compact revision differ. Requires the
+/// root role if authentication is enabled. --command-timeout applies only if you
+/// set it, because a large database takes longer than the default.
+///
+/// Example:
+///   lifeboat endpoint hashkv --cluster
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(super) struct EndpointHashKvArgs {
-    /// Hash up to this revision [default: the newest that all endpoints have]
+    /// Revision to hash up to [default: the latest that all endpoints have]
     #[arg(
         long,
         value_name = "REVISION",

@@ -12,11 +12,15 @@ use crate::report::{Exit, Failure, help};
 
 const HEADERS: [&str; 4] = ["endpoint", "health", "took", "error"];
 
-/// Check that the cluster works through each endpoint
+/// Check the health of each endpoint
 ///
-/// Each member is asked for a read that the cluster must agree on, and for alarms. A user without
-/// permission for that read still proves the agreement. Fails unless all are healthy.
+/// Performs a linearizable read and checks for alarms. A read that is denied
+/// still shows that the cluster has quorum. Fails unless all are healthy.
+///
+/// Example:
+///   lifeboat endpoint health --cluster
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(super) struct EndpointHealthArgs {}
 
 /// What the check of one endpoint found.

@@ -10,23 +10,31 @@ use crate::report::Failure;
 
 const HEADERS: [&str; 6] = ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"];
 
-/// Ask a cluster about its members
+/// Show cluster membership
+///
+/// Example:
+///   lifeboat member list -w table
 #[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
 pub(crate) enum MemberCommand {
     List(MemberListArgs),
 }
 
 /// List the members of the cluster
 ///
-/// The endpoint that answers first is believed; it need not have a quorum. In the simple format, the
-/// values are: ID, status, name, peer URLs, client URLs, is a learner.
+/// Uses the first endpoint that responds, even without quorum. The columns are
+/// ID, status, name, peer URLs, client URLs and is learner.
+///
+/// Example:
+///   lifeboat member list -w table
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct MemberListArgs {
-    /// Print ids in hex in the JSON format too
+    /// Print IDs in hexadecimal in JSON too
     #[arg(long)]
     hex: bool,
 
-    /// Accepted for scripts written for etcdctl; what the first member says is taken
+    /// Accepted for etcdctl compatibility; the first response is used
     #[arg(long, value_name = "l|s", hide = true)]
     consistency: Option<String>,
 }

@@ -33,11 +33,14 @@ const COLUMNS: [Column; 16] = [
 
 /// Print the status of each endpoint
 ///
-/// In the simple format, the values are: endpoint, ID, version, db size, is leader, is learner, raft
-/// term, raft index, raft applied index, errors. With --etcd-version 3.6 or 3.7 there are six more: storage
-/// version (after version); in use, percentage not in use and quota (after db size); downgrade target version and
-/// downgrade enabled (at the end).
+/// The columns are endpoint, ID, version, db size, is leader, is learner, raft
+/// term, raft index, raft applied index and errors. The 3.6 and 3.7 formats add
+/// storage version, space in use, quota and downgrade status.
+///
+/// Example:
+///   lifeboat endpoint status --cluster -w table
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(super) struct EndpointStatusArgs {}
 
 #[derive(Serialize)]

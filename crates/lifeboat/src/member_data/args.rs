@@ -26,11 +26,11 @@ const HEADING: &str = "Data directory";
 /// What a log is applied to where the member's own files are not enough
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct BaseArgs {
-    /// A snapshot of the same cluster that the write-ahead log may continue; may be given several times
+    /// Snapshot of the same cluster to replay the WAL on; repeatable
     #[arg(long = "base", value_name = "FILE", requires = "member_dir", help_heading = HEADING)]
     bases: Vec<PathBuf>,
 
-    /// The data directory of another stopped member, whose log may fill a hole or reach further back; may be given several times
+    /// Another stopped member's data directory, to fill WAL gaps; repeatable
     #[arg(long = "other-member", value_name = "DIR", requires = "member_dir", help_heading = HEADING)]
     other_members: Vec<PathBuf>,
 }
@@ -38,11 +38,11 @@ pub(crate) struct BaseArgs {
 /// Which state of a member is wanted
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct StateArgs {
-    /// An earlier state: revision:N, before-delete:KEY, before:KEY@REVISION, time:2026-11-22T16:44:24Z or time:90m (so long ago)
+    /// Earlier state: revision:N, time:TIME, before-delete:KEY or before:KEY@REVISION
     #[arg(long, value_name = "POINT", requires = "member_dir", help_heading = HEADING)]
     at: Option<MemberPoint>,
 
-    /// Where nothing gives the data exactly, take what the damaged pages still hold, and list each key that is doubtful or lost
+    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or lost ones
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
     salvage: bool,
 
@@ -71,7 +71,7 @@ pub(crate) struct BaseRepositoryArgs {
     #[command(flatten)]
     pub(super) repository: RepositoryArgs,
 
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME", help_heading = "Repository")]
     pub(super) cluster: Option<ClusterName>,
 

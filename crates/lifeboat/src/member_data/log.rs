@@ -36,50 +36,42 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LEASE", "VALUE"];
 
-/// Show what happened: puts and deletions, the newest first
+/// Show the log of puts and deletes, latest first
 ///
-/// Of a data directory, which is only read, also while etcd runs on it: all that
-/// its write-ahead log covers, whatever etcd has compacted. Where etcd has purged
-/// the beginning of the log, it needs a backup to go on from: --base or --repo.
-/// Of a snapshot file, or of a backup in a repository: the history that is in it.
-/// Of `history`: all that a capture has recorded in a repository, with its times.
+/// Reads a data directory (etcd may be running), a snapshot, a backup or history.
+/// If etcd has purged the start of its WAL, pass --base or --repo. WAL entries
+/// have no timestamps, so their times are estimated from leases and file times.
 ///
-/// A member's log has no clock. Times come from the leases of Kubernetes and from
-/// the files, and are never given more exactly than they are known.
-///
-/// Examples:
-///   lifeboat log /var/lib/etcd /registry/namespaces/
-///   lifeboat log /var/lib/etcd --follow --value
-///   lifeboat log history /registry/namespaces/ --repo s3://backups/etcd
-///   lifeboat log newest --repo s3://backups/etcd -w json
+/// Example:
+///   lifeboat log /var/lib/etcd /registry/namespaces/ --limit 20
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct LogArgs {
-    /// A data directory or a snapshot file; with --repo also `history`, `newest`, the name of a backup, or a point such as mark:NAME
+    /// Data directory or snapshot file; with --repo, `history`, `newest`, a backup name or a point such as mark:NAME
     #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
     source: PathBuf,
 
-    /// Only keys that begin so
+    /// Only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
 
-    /// How many changes make a page; a revision is never split
+    /// Changes per page; a revision is never split
     #[arg(long, short = 'n', value_name = "N", default_value = "50")]
     limit: NonZeroUsize,
 
-    /// Only revisions below this one: the next page
+    /// Only revisions below this one (the next page)
     #[arg(long, value_name = "REVISION", conflicts_with = "follow", value_parser = clap::value_parser!(i64).range(1..))]
     before: Option<i64>,
 
-    /// Which timeline of `history` [default: the newest]
+    /// Timeline of `history` [default: the latest]
     #[arg(long, value_name = "NUMBER")]
     timeline: Option<u32>,
 
-    /// Show the values too, which may be secrets
+    /// Also print values, which may contain secrets
     #[arg(long)]
     value: bool,
 
-    /// Show the page with the oldest change first, and then each new change of a running member
+    /// Print oldest first, then follow a running member's changes
     #[arg(long, short = 'f')]
     follow: bool,
 
@@ -96,7 +88,6 @@ pub(crate) struct LogArgs {
 
 /// One line of the JSON output.
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct ChangeJson<'a> {
     revision: Revision,
     #[serde(flatten)]
@@ -286,7 +277,9 @@ impl LogArgs {
         with_headers: bool,
     ) -> String {
         if format == Format::Json {
-            return changes.map(|change| output::to_json_line(&ChangeJson::from(change))).collect();
+            return changes
+                .map(|change| output::to_compatible_json_line(&ChangeJson::from(change)))
+                .collect();
         }
         let headers = &HEADERS[..HEADERS.len() - usize::from(!self.value)];
         let mut rows: Vec<_> =

@@ -12,26 +12,19 @@ use data_dir::repair::{
 use std::path::PathBuf;
 use units::Revision;
 
-/// Make an etcd that does not start run again, from what its own disk still knows
+/// Repair a corrupted etcd data directory using its WAL
 ///
-/// Stop etcd first. What is damaged is told, the damaged files are set aside in
-/// DIR/lifeboat-repair-N, and a database is built that fits the write-ahead log.
-/// The member stays what it was: name, ids, URLs, owner. A sound member is left
-/// alone.
+/// Stop etcd first. The member keeps its identity, and the replaced files are
+/// kept in DIR/lifeboat-repair-N. If etcd has purged the start of its WAL, pass
+/// --base or --repo. If the WAL is corrupted in a multi-member cluster, use
+/// `lifeboat recover replace` instead.
 ///
-/// Where etcd has purged the beginning of the log, a backup that the log continues
-/// is needed: --base or --repo. In a cluster of several, a member whose log is
-/// damaged is refused: `lifeboat recover replace` is for that.
-///
-/// Examples:
+/// Example:
 ///   lifeboat repair /var/lib/etcd --dry-run
-///   lifeboat repair /var/lib/etcd
-///   lifeboat repair /var/lib/etcd --base last-night.db --aside-dir /mnt/spare
-///   lifeboat repair /var/lib/etcd --undo
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RepairArgs {
-    /// The data directory, which has the folder `member`
+    /// Data directory (the parent of `member`)
     #[arg(id = "member_dir", value_name = "DIR")]
     data_dir: PathBuf,
 
@@ -39,19 +32,19 @@ pub(crate) struct RepairArgs {
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
 
-    /// Say what is damaged and what would be done, and change nothing
+    /// Show the damage and the planned repair, without changing anything
     #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
-    /// Build the new files and keep the old ones in this folder, on another disk if this one is full [default: DIR]
+    /// Where to build the new files and keep the old ones; use another disk if this one is full [default: DIR]
     #[arg(long, value_name = "DIR")]
     aside_dir: Option<PathBuf>,
 
-    /// If the database and the WAL disagree, use a replay of the WAL even though it drops writes that only the database has
+    /// If the database and the WAL disagree, use the WAL and drop the writes that only the database has
     #[arg(long, conflicts_with = "undo")]
     prefer_wal: bool,
 
-    /// Put back the files that the last repair has set aside; those in their place are kept in turn
+    /// Undo the last repair; the repaired files are kept
     #[arg(long, conflicts_with_all = ["at", "salvage", "bases", "other_members"])]
     undo: bool,
 
@@ -63,9 +56,10 @@ pub(crate) struct RepairArgs {
 }
 
 #[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
 struct RepairJson<'a> {
     /// `sound`, `planned` or `repaired`.
+    result: &'static str,
+    /// The released name of `result`.
     outcome: &'static str,
     member: &'a str,
     member_id: String,
@@ -145,12 +139,14 @@ impl RepairArgs {
     }
 
     fn render_json(&self, plan: &RepairPlan) -> String {
-        output::to_json_line(&RepairJson {
-            outcome: match (plan.database_bytes, self.dry_run) {
-                (None, _) => "sound",
-                (_, true) => "planned",
-                (_, false) => "repaired",
-            },
+        let result = match (plan.database_bytes, self.dry_run) {
+            (None, _) => "sound",
+            (_, true) => "planned",
+            (_, false) => "repaired",
+        };
+        output::to_compatible_json_line(&RepairJson {
+            result,
+            outcome: result,
             member: &plan.member.name,
             member_id: plan.member.id.to_string(),
             cluster_size: plan.cluster_size,
@@ -165,10 +161,11 @@ impl RepairArgs {
     fn render_undo(&self, context: &CommandContext, undone: &UndoReport) -> String {
         let (dir, kept_in) = (self.data_dir.display(), undone.kept_in.display().to_string());
         match (context.format, self.dry_run) {
-            (Format::Json, dry_run) => output::to_json_line(&serde_json::json!({
+            (Format::Json, dry_run) => output::to_compatible_json_line(&serde_json::json!({
+                "result": if dry_run { "planned" } else { "undone" },
                 "outcome": if dry_run { "planned" } else { "undone" },
-                "keptIn": kept_in,
-                "laterWrites": undone.later_writes.is_some(),
+                "kept_in": kept_in,
+                "later_writes": undone.later_writes.is_some(),
             })),
             (_, true) => format!(
                 "Would undo the last repair of {dir}, and keep its files in {kept_in}. Nothing was changed.\n"

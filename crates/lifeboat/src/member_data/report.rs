@@ -112,7 +112,6 @@ fn report_log(
 
 /// The fields that tell how a state was found.
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 pub(crate) struct StateJson {
     /// Whether nothing is known to be missing, or in doubt.
     exact: bool,
@@ -135,7 +134,6 @@ pub(crate) struct StateJson {
 
 /// What the write-ahead log has added to its base.
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct ReplayedLogJson {
     entries: usize,
     beyond_commit: usize,
@@ -154,7 +152,6 @@ struct ReplayedLogJson {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct PointJson {
     #[serde(flatten)]
     written: TimeBoundsJson,
@@ -163,7 +160,6 @@ struct PointJson {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct TimeBoundsJson {
     not_before: Option<Timestamp>,
     not_after: Option<Timestamp>,

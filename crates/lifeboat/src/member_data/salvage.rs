@@ -95,7 +95,6 @@ fn describe(verdict: KeyVerdict) -> (&'static str, Option<String>) {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct SalvageJson {
     keys: Vec<SalvagedKeyJson>,
     /// The keys with evidence against them, which are also in `keys`.

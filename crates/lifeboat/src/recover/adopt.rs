@@ -20,17 +20,14 @@ use recover::{
 };
 use std::collections::BTreeMap;
 
-/// Take over a run that was begun on a machine that is gone
+/// Take over a recovery that was started on another machine
 ///
-/// Without RUN, tells which runs hold the hosts or have their data in place: who
-/// began them, on which machine, and when. With RUN, that one goes on from here:
-/// `recover run` finishes it, `recover rollback` takes it back, and one that had
-/// finished is committed or taken back. A process of it that still works
-/// elsewhere does nothing further on the hosts. A host that does not answer is
-/// left out, and told of: what the others know is enough to go on with.
+/// Without RUN, lists the runs found on the hosts, and who started them. With RUN,
+/// takes that run over so that you can resume, roll back or commit it from here.
+/// The original process can no longer change the hosts. Unreachable hosts are
+/// reported and skipped.
 ///
-/// Examples:
-///   lifeboat recover adopt prod.yaml
+/// Example:
 ///   lifeboat recover adopt prod.yaml 20261122t160000-12ab
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -38,7 +35,7 @@ pub(crate) struct AdoptArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
 
-    /// The run, as `adopt` without it names it
+    /// ID of the run to take over
     #[arg(value_name = "RUN")]
     run: Option<String>,
 

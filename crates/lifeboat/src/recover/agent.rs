@@ -8,7 +8,7 @@ use crate::{
 use recover::AgentQuestion;
 use std::io::Read;
 
-/// Ask the member of this host what stands on standard input, as JSON
+/// Query the local member with a JSON request from stdin (internal)
 #[derive(Debug, clap::Args)]
 pub(crate) struct AgentArgs {}
 

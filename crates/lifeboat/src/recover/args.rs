@@ -15,7 +15,7 @@ use std::{
 /// The cluster and the runs.
 #[derive(Debug, clap::Args)]
 pub(super) struct ClusterArgs {
-    /// The cluster's file: hosts, members, how etcd runs (YAML; docs/recover/cluster-file.md)
+    /// Cluster file: hosts, members and how etcd runs (see docs/recover/cluster-file.md)
     #[arg(value_name = "CLUSTER.yaml")]
     pub(super) spec: PathBuf,
 
@@ -26,7 +26,8 @@ pub(super) struct ClusterArgs {
 /// The folder of runs.
 #[derive(Debug, clap::Args)]
 pub(super) struct RunsArgs {
-    /// Where plans and journals are kept [default: $XDG_STATE_HOME/lifeboat or ~/.local/state/lifeboat] [env: LIFEBOAT_STATE_DIR]
+    /// Directory for plans and journals [default: $XDG_STATE_HOME/lifeboat or ~/.local/state/lifeboat] [env:
+    /// LIFEBOAT_STATE_DIR]
     #[arg(long, value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,
 }
@@ -34,9 +35,10 @@ pub(super) struct RunsArgs {
 /// How long hosts are waited for.
 #[derive(Debug, clap::Args)]
 pub(super) struct PatienceArgs {
-    /// For how long a host that cannot be reached is tried again before the command ends: 90s, 10m while one is booting, 0 for
-    /// not at all [default: 60s; before a run begins, a host that is not known or refuses ends the command at once]
-    #[arg(long, value_name = "TIME", value_parser = parse_patience)]
+    /// How long to retry an unreachable host, such as 10m; 0 disables retries [default: 60s]
+    ///
+    /// Without this flag, an unknown host or a refused connection fails immediately if the run has not started yet.
+    #[arg(long, visible_alias = "retry-for", value_name = "TIME", value_parser = parse_patience)]
     patience: Option<Duration>,
 }
 
@@ -62,7 +64,7 @@ impl PatienceArgs {
 /// The program that is put on the hosts.
 #[derive(Debug, clap::Args)]
 pub(super) struct ProgramArgs {
-    /// The lifeboat that is put on the hosts to ask etcd there: a static binary for their kind of machine [default: this one]
+    /// Static lifeboat binary to copy to the hosts [default: this binary]
     #[arg(long, value_name = "FILE")]
     agent: Option<PathBuf>,
 }

@@ -63,45 +63,43 @@ const STORE_VARIABLES: [&str; 12] = [
 /// Which backup, and how it is read.
 #[derive(Debug, clap::Args)]
 pub(super) struct BackupArgs {
-    /// What to bring back: a snapshot file, or a repository (folder or URL) [default: what the cluster's file says]
+    /// Snapshot file or repository to restore [default: from the cluster file]
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
     backup: Option<String>,
 
-    /// Which point: latest, revision:N, time:2026-11-22T16:00Z, mark:NAME, before-delete:KEY, before:KEY@REVISION, or a backup's name
+    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, before:KEY@REVISION or a backup name
     ///
-    /// With --from-member, which state of its data: revision:N, time:T, before-delete:KEY or before:KEY@REVISION.
+    /// With --from-member: revision:N, time:TIME, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
     at: Option<PointArg>,
 
-    /// The cluster's name in the repository, if it is another than in the cluster's file
+    /// Cluster name in the repository [default: from the cluster file]
     #[arg(long, value_name = "NAME")]
     backup_cluster: Option<ClusterName>,
 
-    /// Accept a file without a digest, such as a copied `db`
+    /// Accept a file without a checksum, such as a copied `db`
     #[arg(long)]
     skip_hash_check: bool,
 
-    /// Where the snapshot is unpacked [default: the run's folder]
+    /// Temporary directory [default: the run's directory]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
-    /// Raise the revision by so much above the newest that is known, and mark what was before as compacted; 0 leaves it
-    /// [default: auto, 1000000000]
+    /// Bump the revision by N above the latest known one; 0 disables it [default: auto, 1000000000]
     #[arg(long, value_name = "N|auto")]
     bump_revision: Option<String>,
 
-    /// Let each host fetch the backup from the repository, and build its data itself; nothing is sent from here
+    /// Have each host download the backup and build its own data
     ///
-    /// The backup is fetched and built here all the same, to prove it before anything is stopped, and to compare with afterwards.
+    /// The backup is still downloaded and built here, to verify it before anything is stopped and to compare the result.
     #[arg(long)]
     pull: bool,
 
-    /// For --pull: a file on the hosts that sets variables with the store's credentials, as `AWS_ACCESS_KEY_ID=…`
-    /// [default: hosts are told those that are set here, and keep them nowhere]
+    /// File on the hosts with the store's credentials as variables [default: forward the local ones, without storing them]
     #[arg(long, value_name = "FILE", requires = "pull")]
     pull_env: Option<PathBuf>,
 
-    /// For --pull: a file on the hosts with an age identity
+    /// Private key file (age) on the hosts, for --pull
     #[arg(long, value_name = "FILE", requires = "pull")]
     pull_identity: Option<PathBuf>,
 

@@ -25,40 +25,40 @@ const HEADING: &str = "Discovery";
 /// Where the cluster's file is made from
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct DiscoverArgs {
-    /// Make CLUSTER.yaml first, from what these hosts tell over ssh: units, static pods, config files
+    /// Generate CLUSTER.yaml by inspecting these hosts over SSH
     ///
-    /// Only reads. What is not found, and what contradicts itself, stands as comments in the file; if there is any,
-    /// no plan is made of it.
+    /// Reads systemd units, static pods and config files, and changes nothing. Missing or conflicting settings are written as
+    /// comments, and no plan is created if there are any.
     #[arg(long, help_heading = HEADING, value_name = "HOST,…", value_delimiter = ',')]
     discover: Vec<String>,
 
-    /// Make CLUSTER.yaml first, from the member list of a live cluster; connection flags say how to reach it
+    /// Generate CLUSTER.yaml from a live cluster's member list
     ///
-    /// Its hosts are those of the members' peer URLs, unless --discover names them.
+    /// The hosts are taken from the peer URLs, unless --discover names them.
     #[arg(long, help_heading = HEADING, value_name = "ENDPOINT,…", value_delimiter = ',')]
     from_endpoint: Vec<Endpoint>,
 
-    /// Make CLUSTER.yaml first, from the member list that the backup holds
+    /// Generate CLUSTER.yaml from the backup's member list
     #[arg(long, help_heading = HEADING, conflicts_with = "from_endpoint")]
     from_backup: bool,
 
-    /// Name of the cluster in the file that is made
+    /// Cluster name for the generated file
     #[arg(long, help_heading = HEADING, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
-    /// Do not visit the hosts: only members and their URLs are found
-    #[arg(long, help_heading = HEADING, conflicts_with = "discover")]
+    /// Do not connect to the hosts; finds only members and URLs
+    #[arg(long, visible_alias = "no-ssh", help_heading = HEADING, conflicts_with = "discover")]
     no_visit: bool,
 
-    /// User that ssh logs in as [default: what ssh's config says]
+    /// SSH user [default: from the SSH config]
     #[arg(long, help_heading = HEADING, value_name = "USER")]
     ssh_user: Option<String>,
 
-    /// Config file for ssh [default: the user's own]
+    /// SSH config file [default: the user's]
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     ssh_config: Option<PathBuf>,
 
-    /// Option for ssh, as in its config: ProxyJump=bastion; may be given several times
+    /// SSH option, such as ProxyJump=bastion; repeatable
     #[arg(long = "ssh-option", help_heading = HEADING, value_name = "NAME=VALUE")]
     ssh_options: Vec<String>,
 }

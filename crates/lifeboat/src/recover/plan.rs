@@ -17,21 +17,25 @@ use recover::{
     ClusterSurvey, Fleet, RecoveryPlan, healthy_members, render_runbook, render_shell_script,
 };
 
-/// Print what would be done, as a numbered runbook with every command on every host
+/// Print the recovery plan, with every command for every host
 ///
-/// Reaches the hosts and the repository, and changes nothing on them. Without --ask, etcd is not asked: the newest revision
-/// that clients can have seen is not known then, and of data that members have left only the age.
+/// Connects to the hosts and the repository, but changes nothing. Without --ask,
+/// etcd is not queried, so the latest revision that clients saw is unknown.
+///
+/// Example:
+///   lifeboat recover plan prod.yaml --backup s3://backups/etcd
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
 
-    /// Print it as a script for sh that needs no lifeboat: ssh here, and etcd's own tool on the hosts
+    /// Print a shell script that needs only ssh and etcd's own tools
     #[arg(long)]
     as_shell: bool,
 
-    /// Ask etcd too, and read what data are left; this puts lifeboat's binary on the hosts
-    #[arg(long)]
+    /// Also query etcd and inspect the remaining data; copies lifeboat to the hosts
+    #[arg(long, visible_alias = "query-etcd")]
     ask: bool,
 
     #[command(flatten)]

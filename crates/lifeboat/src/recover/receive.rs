@@ -4,10 +4,10 @@
 use crate::{output, report::Failure};
 use std::path::PathBuf;
 
-/// Unpack what stands on standard input to a new file, and print the SHA-256 of what arrived
+/// Decompress stdin to a new file and print the SHA-256 of the received data (internal)
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReceiveArgs {
-    /// The file
+    /// Output file
     file: PathBuf,
 }
 
@@ -18,10 +18,10 @@ impl ReceiveArgs {
     }
 }
 
-/// Print the SHA-256 of a file
+/// Print the SHA-256 of a file (internal)
 #[derive(Debug, clap::Args)]
 pub(crate) struct DigestArgs {
-    /// The file
+    /// Input file
     file: PathBuf,
 }
 

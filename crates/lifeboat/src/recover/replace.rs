@@ -23,41 +23,35 @@ use recover::{
 };
 use std::time::Instant;
 
-/// Replace one lost member while the others live: no restore, and no write is lost
+/// Replace one failed member of a cluster that still has quorum
 ///
-/// The member is removed from the cluster, added again without a vote, started
-/// without its old data, waited for until it has caught up, and given its vote.
-/// The others serve meanwhile. The host may be the old one, or a new one that was
-/// written into the file: with etcd installed and set up as on the others, but
-/// not yet started. Old data are set aside and kept.
+/// Removes the member, adds it as a learner and promotes it once it has caught up.
+/// No writes are lost, and its old data is kept. A new host needs etcd installed
+/// and configured, but not started. Rerun the command to resume. A rollback cannot
+/// undo the removal of the member.
 ///
-/// After any stop (Ctrl-C, a lost connection, a reboot), the same command goes on
-/// where it was. `recover rollback` takes back what can be: a member that was
-/// removed from a cluster stays removed.
-///
-/// Examples:
+/// Example:
 ///   lifeboat recover replace prod.yaml m3 --dry-run
-///   lifeboat recover replace prod.yaml m3
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, mut_arg("from_backup", |arg| arg.hide(true)))]
 pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
 
-    /// The lost member, as it is called in the file
+    /// Name of the member in the cluster file
     #[arg(value_name = "MEMBER")]
     member: String,
 
-    /// Print what would be done, with every command on every host; the members are asked, and nothing is changed
+    /// Query the members and print the plan, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
 
-    /// Do not ask for the cluster's name
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 
-    /// Replace the member though it is healthy
-    #[arg(long)]
+    /// Replace the member even if it is healthy
+    #[arg(long, visible_alias = "allow-healthy")]
     even_though_healthy: bool,
 
     #[command(flatten)]

@@ -19,19 +19,18 @@ use std::{sync::Arc, time::Duration};
 /// Whether a member's data are taken, and how.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct RescueArgs {
-    /// Bring back what this member has left in its data directory, its write-ahead log included, instead of a backup;
-    /// `newest`: the member with the most recent data
+    /// Recover from this member's data and WAL after quorum loss; `newest` picks the most recent member
     ///
-    /// For a cluster that has lost its quorum. If that member's etcd still runs, it is stopped first. Its directory is only read.
-    /// A backup that is named as well is compared with, and continued by the log if the database is damaged.
+    /// The member is stopped first, and its directory is only read. If you also specify a backup, it is compared with the
+    /// member's data, and used as the base for the WAL if the database is corrupted.
     #[arg(long, value_name = "MEMBER", conflicts_with = "pull")]
     from_member: Option<WantedMember>,
 
-    /// For --from-member: leave out the write-ahead log; writes that were acknowledged shortly before the member stopped may be missing
+    /// With --from-member, ignore the WAL; may lose acknowledged writes
     #[arg(long, requires = "from_member")]
     db_only: bool,
 
-    /// For --from-member: where nothing gives the data exactly, take what the damaged pages still hold
+    /// With --from-member, salvage keys from corrupted pages if exact recovery is impossible
     #[arg(long, requires = "from_member", conflicts_with = "at")]
     salvage: bool,
 }

@@ -19,16 +19,21 @@ use recover::{
     RunStore, describe_rollback, list_old_data, warn_not_serving,
 };
 
-/// Bring the old data and the old cluster back
+/// Roll back a recovery and restart the old cluster
 ///
-/// At any time until `recover commit`: members are stopped, their data set aside, the old data put back, and the old cluster and its clients
-/// started. What the new cluster has written stays beside them. May be run again after a stop.
+/// Available until `recover commit`. Stops the members, moves the new data aside,
+/// puts the old data back, and starts the old cluster and its clients. The new
+/// data is kept. Rerun the command to resume.
+///
+/// Example:
+///   lifeboat recover rollback prod
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct RollbackArgs {
     #[command(flatten)]
     selector: RunSelector,
 
-    /// Do not ask for the cluster's name
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 
@@ -36,10 +41,14 @@ pub(crate) struct RollbackArgs {
     patience: PatienceArgs,
 }
 
-/// Make a recovery final: it can no longer be taken back by a command
+/// Finalise a recovery; it can no longer be rolled back
 ///
-/// Locks are removed from the hosts. Old data are not: that is yours to do.
+/// Removes the locks from the hosts. Delete the old data manually.
+///
+/// Example:
+///   lifeboat recover commit prod
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct CommitArgs {
     #[command(flatten)]
     selector: RunSelector,

@@ -28,32 +28,29 @@ use recover::{
 };
 use std::{ops::ControlFlow, time::Instant};
 
-/// Bring a cluster back
+/// Restore a cluster on its hosts, or resume an interrupted recovery
 ///
-/// Hosts and backup are checked, and the new data built, before anything is
-/// stopped; old data are kept. After any stop (Ctrl-C, a lost connection, a
-/// reboot), the same command goes on where it was. `recover rollback` takes it
-/// back.
+/// Checks the hosts and the backup, and builds the new data, before stopping
+/// anything. The old data is kept for `lifeboat recover rollback`.
 ///
-/// Examples:
-///   lifeboat recover run prod.yaml --backup s3://backups/etcd
-///   lifeboat recover run prod.yaml --backup /backup/etcd-snapshot.db --yes
+/// Example:
+///   lifeboat recover run prod.yaml --backup s3://backups/etcd --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
 
-    /// Print what would be done, as `recover plan` does, and change nothing
+    /// Print the plan, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
 
-    /// Do not ask for the cluster's name
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 
-    /// Go on though the old cluster is healthy; what was written since the backup is then given up
-    #[arg(long, conflicts_with = "from_member")]
+    /// Proceed even if the cluster is healthy; discards all writes since the backup
+    #[arg(long, visible_alias = "allow-healthy", conflicts_with = "from_member")]
     even_though_healthy: bool,
 
     #[command(flatten)]

@@ -7,7 +7,7 @@ use recover::{Journal, RecoveryPlan, RunStore};
 /// Which run is meant.
 #[derive(Debug, clap::Args)]
 pub(super) struct RunSelector {
-    /// The run, or the cluster's name for its newest run [default: the newest run of the only cluster]
+    /// Run ID, or a cluster name for its latest run [default: the latest run of the only cluster]
     #[arg(value_name = "RUN|CLUSTER")]
     run: Option<String>,
 

@@ -12,15 +12,18 @@ use recover::{
 use serde::Serialize;
 use std::{io::IsTerminal, time::Duration};
 
-/// Show how far a recovery is, on each host
+/// Show the progress of a recovery on each host
+///
+/// Example:
+///   lifeboat recover status prod
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     selector: RunSelector,
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct StatusJson {
     run: String,
     cluster: String,
@@ -30,7 +33,6 @@ struct StatusJson {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct HostJson {
     host: String,
     data: String,

@@ -96,3 +96,75 @@ fn bash_completes_the_commands_and_flags_that_help_shows() {
     assert_eq!(complete("snapshot restore --dr"), "--dry-run\n");
     assert_eq!(complete("cluster-health --cac"), "--cacert\n");
 }
+
+#[test]
+fn an_unknown_command_is_reported_rather_than_its_flags() {
+    let dir = Workdir::new();
+    for line in ["nosuch --yes", "--yes nosuch", "recover nosuch --repo r"] {
+        dir.lifeboat(line).code_is(2).stderr_has(&["unrecognized subcommand 'nosuch'"]);
+    }
+}
+
+#[test]
+fn man_pages_have_the_example_and_the_details_that_help_omits() {
+    let dir = Workdir::new();
+    dir.lifeboat("man-pages man").ok();
+    let page = std::fs::read_to_string(dir.path("man/lifeboat-backup.1")).unwrap();
+    for text in [".SH EXAMPLE\n.nf\n", "ETCDCTL_KEEPALIVE_TIMEOUT"] {
+        assert!(page.contains(text), "{text}: {page}");
+    }
+}
+
+#[test]
+fn list_prints_a_table_on_a_terminal_and_plain_values_in_a_pipe() {
+    let dir = Workdir::new();
+    dir.lifeboat(BACKUP).ok();
+    dir.lifeboat("keep latest --repo repo --as before-upgrade").ok();
+    let on_terminal = |flags: &str| {
+        let script = format!(r#"script -qec "'$0' list --repo repo {flags}" /dev/null </dev/null"#);
+        dir.shell(&script).ok().stdout
+    };
+    let table = on_terminal("");
+    let lines: Vec<_> = table.lines().collect();
+    let ["Cluster prod", header, row, "  pinned as before-upgrade"] = lines[..] else {
+        panic!("{table}");
+    };
+    assert!(
+        header.starts_with("NAME ") && row.ends_with(" verified") && row.len() <= 80,
+        "{table}"
+    );
+    for plain in [dir.lifeboat("list --repo repo").ok().stdout, on_terminal("-w simple")] {
+        assert!(plain.starts_with("prod, 00000000000000000600-"), "{plain}");
+        assert!(plain.trim_end().ends_with("%, verified, kept as before-upgrade"), "{plain}");
+    }
+}
+
+#[test]
+fn json_has_snake_case_fields_next_to_the_released_ones() {
+    let dir = Workdir::new();
+    let json = |line: &str| dir.lifeboat(&format!("{line} --json")).ok().json();
+    let name = json(BACKUP)["results"][0]["name"].as_str().unwrap().to_owned();
+    assert_eq!(json("list --repo repo")["backups"][0]["name"], name);
+    assert_eq!(json("keep latest --repo repo --as my_pin")["name"], name);
+    assert_eq!(json("keep --repo repo").as_object().unwrap().len(), 1);
+    assert_eq!(json("show --repo repo"), dir.lifeboat("-w json show --repo repo").ok().json());
+
+    let plan = json("restore --repo repo --data-dir data --dry-run");
+    let restored = json("restore --repo repo --data-dir data");
+    for field in ["/restored_revision", "/target_version", "/members/0/name", "/members/0/data_dir"]
+    {
+        assert_eq!(plan.pointer(field).expect(field), restored.pointer(field).expect(field));
+    }
+    for (output, field, released) in [
+        (&restored, "target_version", "targetVersion"),
+        (&restored["members"][0], "data_dir", "dataDir"),
+        (&json("snapshot verify s.db"), "total_key", "totalKey"),
+        (&json("snapshot save copy.db --data-dir data"), "total_size", "totalSize"),
+        (&json("repair data --dry-run"), "member_id", "memberId"),
+        (&json("repair data --dry-run"), "result", "outcome"),
+    ] {
+        assert!(!output[field].is_null() && output[field] == output[released], "{field}: {output}");
+    }
+    // This output imitates etcdutl.
+    assert!(json("snapshot status s.db").get("total_key").is_none());
+}

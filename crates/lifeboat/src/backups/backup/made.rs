@@ -24,6 +24,8 @@ struct ReportJson<'a> {
 struct ResultJson<'a> {
     repository: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     manifest: Option<&'a Manifest>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
@@ -105,6 +107,7 @@ fn tell(
     if context.format == Format::Json {
         let results = results.map(|target| ResultJson {
             repository: &target.url,
+            name: target.result.as_ref().ok().map(|manifest| manifest.id.to_string()),
             manifest: target.result.as_ref().ok(),
             error: target.result.as_ref().err().map(|error| etcd_live::one_line(error)),
         });

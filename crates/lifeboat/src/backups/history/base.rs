@@ -7,10 +7,15 @@ use crate::{
 };
 use serde_json::json;
 
-/// Make a new backup of the last one and the history since, without asking etcd
+/// Build a new backup from history, without contacting etcd
 ///
-/// The history is verified first, and the backup is of its last revision that is proved.
+/// Verifies the history since the last backup, then creates a backup at the last
+/// verified revision.
+///
+/// Example:
+///   lifeboat history base --repo s3://backups/etcd --cluster prod
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct BaseArgs {
     #[command(flatten)]
     write: WriteArgs,

@@ -19,48 +19,43 @@ use serde_json::json;
 use settings::Span;
 use std::path::PathBuf;
 
-/// Record every change in a repository, until Ctrl-C
+/// Record every change to a repository until stopped
 ///
-/// Two of the endpoints are watched. A backup is made whenever history needs one to
-/// go on from: at first, after a hole, when users or roles change. Once it runs, it
-/// waits for members and stores that fail. Started again, it goes on where it was.
-/// With -w json, a line is printed for each segment that is stored. With --config,
-/// the cluster's section `history` gives the repository and the defaults.
+/// Watches two of the endpoints, and creates a base backup at the start, after a
+/// gap, and when users or roles change. Once running, it retries failed members
+/// and stores. After a restart, it resumes where it stopped.
 ///
 /// Example:
 ///   lifeboat history capture --repo s3://backups/etcd --cluster prod \
-///       --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379 \
-///       --cacert ca.pem --cert client.pem --key client-key.pem --recipient age1…
+///       --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CaptureArgs {
-    /// How long changes wait for the store at most, from 1s to 5m [default: 10s]
+    /// Maximum delay before uploading changes, 1s to 5m [default: 10s]
     #[arg(long, value_name = "SPAN")]
     segment_age: Option<Span>,
 
-    /// How often members are asked for the HashKV that proves history [default: 4m]
+    /// Interval between HashKV requests, which verify history [default: 4m]
     #[arg(long, value_name = "SPAN")]
     hash_every: Option<Span>,
 
-    /// Have members compute that hash above 64 MiB too, instead of using cached compaction hashes
-    ///
-    /// This blocks writes on each watched member in turn, for about a second per GB.
+    /// Request a full HashKV above 64 MiB too; blocks writes on each watched member for about a second per GB
     #[arg(long)]
     full_hash_kv: bool,
 
-    /// How old the newest backup may get before one is made [default: 24h]
+    /// Interval between base backups [default: 24h]
     #[arg(long, value_name = "SPAN")]
     base_every: Option<Span>,
 
-    /// How much may wait on the disk while the store is away [default: 1GiB]
+    /// Disk space for changes while the store is unreachable [default: 1GiB]
     #[arg(long, value_name = "SIZE")]
     max_spool_size: Option<Size>,
 
-    /// The data directory of a member on this machine, whose log fills holes
+    /// Fill gaps from the WAL in this local data directory
     #[arg(long, value_name = "DIR")]
     fill_from: Option<PathBuf>,
 
-    /// Where that member's log is, if not in its data directory
+    /// WAL directory of that member [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", requires = "fill_from")]
     wal_dir: Option<PathBuf>,
 

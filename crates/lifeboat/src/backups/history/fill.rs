@@ -8,16 +8,21 @@ use data_dir::StoppedMember;
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Fill the holes of history, and add its last seconds, from the log of a member
+/// Fill gaps in history from a member's WAL
 ///
-/// The member may be running, stopped or unable to start. Its files are only read.
+/// Also adds the last changes that were not uploaded. The member may be running,
+/// stopped or unable to start; its files are not modified.
+///
+/// Example:
+///   lifeboat history fill /var/lib/etcd --repo s3://backups/etcd --cluster prod
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct FillArgs {
-    /// The member's data directory
+    /// Data directory of the member
     #[arg(value_name = "DIR")]
     data_dir: PathBuf,
 
-    /// Where its log is, if not in the data directory
+    /// WAL directory of that member [default: DIR/member/wal]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
 

@@ -9,23 +9,21 @@ use repository::{ClusterName, Repository, keep::PinName};
 use serde_json::json;
 use settings::Span;
 
-/// Give a name to this moment, for `restore --at mark:NAME`
+/// Create a named restore point, for `restore --at mark:NAME`
 ///
-/// The mark has every change of keys from before this command, and none from after
-/// it has returned, so a script can go on with what is risky. Users and roles are
-/// those of the backup before it. `prune` keeps what a mark needs until the mark
-/// is removed.
+/// The mark includes every key change made before the command starts and none
+/// made after it returns. Users and roles come from the preceding backup. `prune`
+/// keeps the data that a mark needs until the mark is removed.
 ///
-/// Examples:
+/// Example:
 ///   lifeboat history mark before-upgrade --repo s3://backups/etcd
-///   lifeboat history mark before-upgrade --repo s3://backups/etcd --remove
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct MarkArgs {
-    /// The name of the mark
+    /// Name of the mark
     name: PinName,
 
-    /// Mark a point of the past instead, written as for `restore --at`
+    /// Mark an earlier point (same syntax as `restore --at`)
     #[arg(long, value_name = "POINT")]
     at: Option<RestorePoint>,
 
@@ -33,11 +31,11 @@ pub(crate) struct MarkArgs {
     #[arg(long, conflicts_with = "at")]
     remove: bool,
 
-    /// How long to wait for the capture
+    /// How long to wait for the capture to store this point
     #[arg(long, value_name = "SPAN", default_value = "30s")]
     wait: Span,
 
-    /// The cluster, if the repository has several [env: LIFEBOAT_CLUSTER]
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 

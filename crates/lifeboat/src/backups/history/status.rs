@@ -12,12 +12,16 @@ use repository::{
 use serde::Serialize;
 use units::ago;
 
-/// Show from when to when history can be restored, its holes, its marks, and what is proved
+/// Show the recovery window, gaps, marks and verification status
 ///
-/// It needs no key and asks no member. With -w json there is a line for each cluster.
+/// Needs no private key and does not contact etcd.
+///
+/// Example:
+///   lifeboat history status --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct StatusArgs {
-    /// Only this cluster; may be given several times [env: LIFEBOAT_CLUSTER]
+    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<ClusterName>,
 

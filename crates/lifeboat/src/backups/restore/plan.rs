@@ -55,6 +55,10 @@ struct PlanJson<'a> {
     initial_cluster: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     target_version: Option<String>,
+    dry_run: bool,
+    /// As in the result of a restore.
+    members: Vec<MemberJson>,
+    /// The released form of `members`.
     data_dirs: Vec<DataDirJson>,
     rooms: Vec<RoomJson>,
     /// What a person should know of the new cluster.
@@ -62,6 +66,12 @@ struct PlanJson<'a> {
     /// Why it would be refused; empty if it can begin.
     problems: Vec<String>,
     manifest: &'a Manifest,
+}
+
+#[derive(Serialize)]
+struct MemberJson {
+    name: String,
+    data_dir: PathBuf,
 }
 
 #[derive(Serialize)]
@@ -112,6 +122,7 @@ impl Plan<'_> {
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {
         let Self { args, url, manifest, planned, .. } = self;
         let data_dirs = args.new_cluster.data_dirs(planned).into_iter();
+        let members = data_dirs.clone().map(|(name, data_dir)| MemberJson { name, data_dir });
         let rooms = self.rooms.iter().cloned();
         PlanJson {
             repository: url,
@@ -137,6 +148,8 @@ impl Plan<'_> {
                 .new_cluster
                 .target_version(planned)
                 .map(|target| target.to_string()),
+            dry_run: true,
+            members: members.collect(),
             data_dirs: data_dirs
                 .map(|(member, data_dir)| DataDirJson { member, data_dir })
                 .collect(),

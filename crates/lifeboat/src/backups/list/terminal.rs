@@ -1,0 +1,93 @@
+//! `list` on a terminal: a table per cluster, 80 columns wide.
+
+use super::state;
+use crate::output::humanize_bytes;
+use jiff::Timestamp;
+use repository::listing::{ListedBackup, Listing, UnfitReason};
+
+const WIDTH: usize = 80;
+const HEADERS: [&str; 6] = ["NAME", "AGE", "REVISION", "KEYS", "STORED", "STATE"];
+
+/// The columns that are omitted, in this order, if the table is too wide: STORED, then KEYS.
+const OPTIONAL_COLUMNS: [usize; 2] = [4, 3];
+
+struct Row {
+    cells: [String; 6],
+    /// Printed below the row, one per line.
+    notes: Vec<String>,
+}
+
+pub(super) fn render(listings: &[Listing], now: Timestamp) -> String {
+    let tables = listings.iter().filter(|listing| !listing.backups.is_empty()).map(|listing| {
+        let rows: Vec<_> = listing.backups.iter().map(|backup| describe(backup, now)).collect();
+        format!("Cluster {}\n{}", listing.cluster, draw(rows))
+    });
+    let tables: Vec<_> = tables.collect();
+    if tables.is_empty() { "No backups found.\n".to_owned() } else { tables.join("\n") }
+}
+
+fn describe(backup: &ListedBackup, now: Timestamp) -> Row {
+    let manifest = &backup.manifest;
+    let (state, mut notes) = match backup.unfit_reason() {
+        Some(UnfitReason::Incomplete(_)) => ("incomplete".to_owned(), vec![state(backup)]),
+        _ => (state(backup), Vec::new()),
+    };
+    if manifest.etcd.doubt.is_some() {
+        notes.push("may not have the latest data; see `lifeboat show`".to_owned());
+    }
+    notes.extend(backup.pins.iter().map(|pin| format!("pinned as {pin}")));
+    let is_ahead = manifest.started.as_second() > now.as_second();
+    let cells = [
+        manifest.id.to_string(),
+        if is_ahead { "future".to_owned() } else { units::age(manifest.started, now) },
+        manifest.etcd.revision.to_string(),
+        manifest.etcd.live_keys.to_string(),
+        humanize_bytes(backup.stored_bytes()),
+        state,
+    ];
+    Row { cells, notes }
+}
+
+fn draw(mut rows: Vec<Row>) -> String {
+    rows.insert(0, Row { cells: HEADERS.map(str::to_owned), notes: Vec::new() });
+    let width_of =
+        |column: usize| rows.iter().map(|row| row.cells[column].len()).max().unwrap_or(0);
+    let mut columns: Vec<_> = (0..HEADERS.len()).map(|column| (column, width_of(column))).collect();
+    for optional in OPTIONAL_COLUMNS {
+        if columns.iter().map(|(_, width)| width + 2).sum::<usize>() > WIDTH + 2 {
+            columns.retain(|(column, _)| *column != optional);
+        }
+    }
+    let mut text = String::new();
+    for row in &rows {
+        let cells = columns.iter().map(|&(column, width)| match HEADERS[column] {
+            "NAME" | "STATE" => format!("{:<width$}", row.cells[column]),
+            _ => format!("{:>width$}", row.cells[column]),
+        });
+        text += cells.collect::<Vec<_>>().join("  ").trim_end();
+        text.push('\n');
+        text.extend(row.notes.iter().map(|note| format!("  {note}\n")));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_omitted_until_the_table_fits() {
+        for (revision, keys, state, headers) in [
+            ("1000000600", "123456", "verified", "NAME AGE REVISION KEYS STORED STATE"),
+            ("1000000600", "1234567", "incomplete", "NAME AGE REVISION KEYS STATE"),
+            ("9223372036854775807", "1234567", "incomplete", "NAME AGE REVISION STATE"),
+        ] {
+            let name = "00000000001000000600-20261226T000247Z";
+            let cells = [name, "47h", revision, keys, "156 MB", state].map(str::to_owned);
+            let table = draw(vec![Row { cells, notes: Vec::new() }]);
+            assert!(table.lines().all(|line| line.len() <= WIDTH), "{table}");
+            let first: Vec<_> = table.lines().next().unwrap().split_whitespace().collect();
+            assert_eq!(first.join(" "), headers);
+        }
+    }
+}
