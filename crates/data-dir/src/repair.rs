@@ -26,7 +26,7 @@ use crate::{
     search::{FoundState, Search, Sources},
     v2_keys::list_v2_keys,
 };
-use etcd_apply::{Applied, apply, consistent_index, forced_removal};
+use etcd_apply::{Applied, apply, consistent_index};
 use etcd_schema::{Member, MemberId};
 use exchange::{Exchange, Folders, MemberFile};
 use raft_files::{NewLog, find_starting_point};
@@ -112,7 +112,11 @@ pub fn repair(
     let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
     let mut search = Search::new(member, &sources)?;
     search.log.iter_mut().for_each(MemberLog::end_with_own_entries);
-    let log = search.log.as_ref().ok_or_else(|| OfflineError::NoLog { path: member.log_dir() })?;
+    let Some(log) = &search.log else {
+        // A salvage skips a WAL that cannot be read, but a repair needs the member's identity.
+        let unreadable = MemberLog::read(&sources.files, &[]).err();
+        return Err(unreadable.unwrap_or(OfflineError::NoLog { path: member.log_dir() }).into());
+    };
     let found = search.find_state(on_finding)?;
     let (mut plan, new_files) = decide(member, log, found, search.newest_index())?;
     plan.kept_in = folders.next_old_folder()?;
@@ -193,13 +197,7 @@ fn decide<'a>(
 ) -> Result<(RepairPlan, Option<NewFiles<'a>>), RepairError> {
     let unreadable = |error| OfflineError::of_apply(member, error);
     let FoundState { mut applied, report: mut state, stretch, .. } = found;
-    let mut members = applied.members().map_err(|error| unreadable(error.into()))?;
-    if members.len() > 1 {
-        // etcd does not store a removal that `--force-new-cluster` wrote in place of an applied entry.
-        for removed in log.stretches[0].entries.iter().filter_map(|entry| forced_removal(&entry)) {
-            members.retain(|listed| listed.id != removed);
-        }
-    }
+    let members = applied.members().map_err(|error| unreadable(error.into()))?;
     let id = MemberId(log.metadata().node_id);
     let own = members
         .iter()

@@ -79,7 +79,7 @@ pub enum Disagreement {
     SuspectDatabaseKept,
     /// A replay is used on request, although the database contradicts it.
     WalPreferred,
-    /// A replay crosses `--force-new-cluster`, and no record of the database confirms the result.
+    /// A replay crosses `--force-new-cluster`, and no intact database confirms the result.
     UnconfirmedReplay { index: u64 },
 }
 

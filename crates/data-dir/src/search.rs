@@ -83,9 +83,12 @@ impl Sources {
 }
 
 impl FoundState<'_> {
-    /// A state that leads further is better, and then one that knows more of the past.
-    fn rank(&self) -> (u64, bool, i64) {
-        (self.reach, !self.is_unconfirmed(), -self.applied.oldest_revision().unwrap_or(i64::MAX))
+    /// A state that leads further is better, and then one that knows more of the past. Of two
+    /// unconfirmed replays, the one with more writes has missed fewer.
+    fn rank(&self) -> (u64, bool, i64, i64) {
+        let is_unconfirmed = self.is_unconfirmed();
+        let writes = if is_unconfirmed { self.applied.revision } else { 0 };
+        (self.reach, !is_unconfirmed, writes, -self.applied.oldest_revision().unwrap_or(i64::MAX))
     }
 
     fn is_unconfirmed(&self) -> bool {
@@ -167,6 +170,9 @@ impl<'a> Search<'a> {
             _ if self.member.salvage => self.salvage_pages()?,
             _ => return Err(self.explain_failure(unfit, passed_over)),
         };
+        if let Some(log) = &self.log {
+            state.applied.drop_forced_members(&log.stretches[0].entries);
+        }
         state.report.passed_over = passed_over;
         state.report.log_damage = self.log.as_ref().and_then(MemberLog::describe_damage);
         Ok(state)

@@ -14,8 +14,9 @@
 use bolt::Db;
 use etcd_raftfiles::raftpb::{ConfChangeType, EntryType};
 use etcd_raftfiles::wal::{Entries, EntryRef};
-use etcd_schema::{MemberId, Meta, ReadError};
+use etcd_schema::{MemberId, Meta, ReadError, bucket};
 
+use crate::applied::Applied;
 use crate::request::Request;
 
 /// Returns the member that this entry removes, if `--force-new-cluster` wrote the entry. A removal
@@ -27,6 +28,16 @@ pub fn forced_removal(entry: &EntryRef<'_>) -> Option<MemberId> {
     let Ok(Request::ConfChange(change)) = Request::of(entry) else { return None };
     let is_removal = change.change_type == i32::from(ConfChangeType::RemoveNode);
     (is_removal && change.id == 0).then_some(MemberId(change.node_id))
+}
+
+impl Applied<'_> {
+    /// Removes the members that `--force-new-cluster` removed in `log`. etcd does not store a
+    /// removal that it wrote in place of an applied entry.
+    pub fn drop_forced_members(&mut self, log: &Entries<'_>) {
+        for removed in log.iter().filter_map(|entry| forced_removal(&entry)) {
+            self.set_row(bucket::MEMBERS, removed.to_string().as_bytes(), None);
+        }
+    }
 }
 
 /// Returns the index of the last entry that `--force-new-cluster` wrote.

@@ -54,11 +54,20 @@ impl Workload {
 
     /// Puts as Kubernetes does: only if the key still has the revision that was read.
     pub fn update(&mut self, key: &str, value: &[u8]) {
+        let put = json!({"request_put": {"key": encode(key), "value": encode(value)}});
+        self.send_if_unchanged(key, &put);
+    }
+
+    /// Deletes as Kubernetes does: only if the key still has the revision that was read.
+    pub fn delete_if_unchanged(&mut self, key: &str) {
+        self.send_if_unchanged(key, &json!({"request_delete_range": {"key": encode(key)}}));
+    }
+
+    fn send_if_unchanged(&mut self, key: &str, operation: &Value) {
         let key = encode(key);
         let read = number(&self.ask("kv/range", &json!({"key": key}))["kvs"][0]["mod_revision"]);
         let compare = json!({"key": key, "target": "MOD", "mod_revision": read});
-        let put = json!({"request_put": {"key": key, "value": encode(value)}});
-        self.send("kv/txn", &json!({"compare": [compare], "success": [put]}));
+        self.send("kv/txn", &json!({"compare": [compare], "success": [operation]}));
     }
 
     /// Deletes the keys from `key` up to `end`; just the one if that is empty.

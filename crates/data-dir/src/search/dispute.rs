@@ -173,11 +173,12 @@ impl<'a> Search<'a> {
             && replay.consistent_index >= self.newest_index();
         if is_behind || witnesses.contradict() {
             Err(Unfit::Forced { index: *index })
-        } else if witnesses.confirm() || compared_up_to >= *index {
+        } else if compared_up_to >= *index {
             Ok(None)
         } else if self.sources.files.is_running {
-            Err(Unfit::Forced { index: *index })
+            witnesses.confirm().then_some(None).ok_or(Unfit::Forced { index: *index })
         } else {
+            // Records confirm only keys. A dropped entry may have changed users, roles or leases.
             Ok(Some(Disagreement::UnconfirmedReplay { index: *index }))
         }
     }

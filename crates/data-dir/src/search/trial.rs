@@ -124,10 +124,21 @@ impl<'a> Search<'a> {
         let rewound = self.member.at.as_ref().map(|point| self.rewind(&mut state, point));
         match (&mut state.report.point, verdict) {
             // Up to `--force-new-cluster`, the WAL has what etcd applied.
-            (Some(point), _) if evidence.precedes_force(state.applied.revision) => {
+            (Some(point), verdict) if evidence.precedes_force(state.applied.revision) => {
                 let in_pages = self.witnesses.newest_revision().unwrap_or(0);
                 point.newest = point.newest.max(Revision(in_pages));
-                state.report.disagreement = None;
+                let searched_to = self.member.at.as_ref().and_then(HistoryPoint::search_key);
+                if searched_to.is_none_or(|search| evidence.precedes_force(search.up_to().0)) {
+                    state.report.disagreement = None;
+                } else if verdict.is_err() {
+                    // The search may have missed a later change, so any other base is better.
+                    state.reach = 0;
+                    state.report.point_warnings.push(
+                        "the WAL cannot be replayed reliably after etcd --force-new-cluster, so \
+                         the key may have changed again after this point"
+                            .to_owned(),
+                    );
+                }
             }
             (_, verdict) => verdict.and(rewound.transpose()).map(drop)?,
         }

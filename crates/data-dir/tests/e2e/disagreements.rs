@@ -1,12 +1,14 @@
 //! Intact databases that disagree with their WAL.
 
-use crate::{assert_true_state, back_up, lay_out, repairs::run_repair, save};
+use crate::{assert_true_state, back_up, lay_out, repairs::run_repair, salvage::zero_pages, save};
 use data_dir::{BaseOrigin, Disagreement, OfflineError, StoppedMember, glance, visit_revisions};
+use etcd_apply::Change;
 use etcd_raftfiles::{
     raftpb::{Entry, HardState},
     wal::{Encoder, Segment, SegmentName, Wal},
 };
 use etcd_schema::MemberId;
+use std::collections::BTreeMap;
 use testbed::{Cluster, DiskImage, Etcd, Security, Workload};
 use units::Revision;
 
@@ -48,12 +50,61 @@ fn assert_left_alone(member: &StoppedMember, workload: &Workload, revision: i64,
     let saved = save(member).unwrap_or_else(|error| panic!("{case}: {error}"));
     assert_eq!(assert_true_state(&saved, workload, case), revision, "{case}");
     let report = saved.report;
+    assert_eq!(saved.snapshot.survey().members.len(), 1, "{case}");
     assert!(report.passed_over.is_empty() && report.is_exact(), "{case}: {report:?}");
     assert_eq!(glance(member, u64::MAX).unwrap().revision, Some(Revision(revision)), "{case}");
     let plan = run_repair(member).unwrap_or_else(|error| panic!("{case}: {error}"));
     assert_eq!((plan.state.base, plan.cluster_size), (BaseOrigin::Database, 1), "{case}");
     // A WAL that the test has purged lacks the raft snapshot that etcd would have taken.
     assert_eq!(plan.database_bytes.is_some(), case.contains("purged"), "{case}");
+}
+
+/// Forces a new cluster after a power loss, so that etcd drops the applied entries from the first
+/// one with that text. Returns the member's files before that, and the commit index that it keeps.
+fn force_dropping(cluster: &mut Cluster, text: &str) -> (DiskImage, u64) {
+    cluster.stop(0);
+    cluster.kill_all();
+    let stopped = DiskImage::take(&cluster.members()[0]);
+    let commit = index_of(&stopped, text) - 1;
+    edit_wal(&stopped, commit, |_| {}).write(cluster.members()[0].data_dir());
+    cluster.force_new_cluster(0);
+    (stopped, commit)
+}
+
+#[test]
+fn points_and_salvage_respect_the_entries_that_force_new_cluster_dropped() {
+    let (mut cluster, mut workload) = start(Etcd::V3_5, 3);
+    let fill = |workload: &mut Workload, prefix: &str| {
+        (0..30).for_each(|n| workload.update(&format!("{prefix}/{n}"), &[b'v'; 400]));
+    };
+    workload.put("twice", b"first");
+    workload.delete("twice", "");
+    workload.put("changed", b"old");
+    workload.put("deleted", b"old");
+    fill(&mut workload, "before");
+    workload.put("changed", b"first dropped");
+    workload.delete("deleted", "");
+    force_dropping(&mut cluster, "first dropped");
+    fill(&mut workload, "after");
+    // A replay has other revisions here, so the conditional deletion fails in it.
+    workload.put("twice", b"second");
+    let before_delete = workload.revision;
+    workload.delete_if_unchanged("twice");
+    cluster.stop(0);
+    let image = DiskImage::take(&cluster.members()[0]);
+
+    let at = "before-delete:twice".parse().ok();
+    let saved = save(&StoppedMember { at, ..lay_out(&cluster, "point", &image) }).unwrap();
+    assert_eq!(assert_true_state(&saved, &workload, "point"), before_delete);
+
+    let damaged = lay_out(&cluster, "salvage", &zero_pages(image, "after/20"));
+    let saved = save(&StoppedMember { salvage: true, ..damaged }).unwrap();
+    assert_eq!(saved.report.base, BaseOrigin::Salvage);
+    let db = saved.snapshot.db();
+    let records = Change::all_after(&db, 0).unwrap().map(Result::unwrap);
+    let values: BTreeMap<_, _> = records.map(|it| (it.kv.key, it.kv.value)).collect();
+    assert_eq!(values[&b"changed"[..]], b"first dropped");
+    assert!(!values.contains_key(&b"deleted"[..]));
 }
 
 #[test]
@@ -67,13 +118,7 @@ fn a_member_keeps_its_data_after_force_new_cluster() {
             workload.put(key, key.as_bytes());
         }
         let at_force = workload.revision;
-        cluster.stop(0);
-        cluster.kill_all();
-        // As after a power loss: the last commit index has not reached the disk.
-        let stopped = DiskImage::take(&cluster.members()[0]);
-        let commit = index_of(&stopped, "dropped-1") - 1;
-        edit_wal(&stopped, commit, |_| {}).write(cluster.members()[0].data_dir());
-        cluster.force_new_cluster(0);
+        let (stopped, commit) = force_dropping(&mut cluster, "dropped-1");
         let idle = DiskImage::take(&cluster.members()[0]);
         workload.run(40);
         let (newer_backup, compacted) = (back_up(&cluster), workload.revision);

@@ -35,7 +35,7 @@ fn write_keys(workload: &mut Workload, prefix: &str, count: usize) {
 }
 
 /// Zeroes each page of the database that has this text.
-fn zero_pages(mut image: DiskImage, text: &str) -> DiskImage {
+pub(crate) fn zero_pages(mut image: DiskImage, text: &str) -> DiskImage {
     for page in image.0.get_mut(DiskImage::DATABASE).unwrap().chunks_mut(4096) {
         if page.windows(text.len()).any(|window| window == text.as_bytes()) {
             page.fill(0);

@@ -16,6 +16,7 @@ use super::{Doubt, KeyVerdict};
 use crate::alarms::{Alarms, Gate};
 use crate::auth::AuthStore;
 use crate::change::Change;
+use crate::forced::forced_removal;
 use crate::range::KeyRange;
 use crate::request::{Compare, Op, Request, Target};
 use crate::txn::holds_for;
@@ -41,6 +42,8 @@ pub(super) struct KeyTrace<'a> {
     undamaged: Option<KeyValue<'a>>,
     /// How many operations of the log can have made that record.
     makers: usize,
+    /// Whether the reading has passed the only operation that can have made it.
+    is_made: bool,
     state: KeyState<'a>,
     doubt: Option<Doubt>,
     /// The greatest revision that a transaction has expected the key to have.
@@ -170,7 +173,7 @@ impl<'a> KeyTrace<'a> {
             return;
         }
         if let Some(found) = self.found.filter(|found| self.makers == 1 && is_maker(op, found)) {
-            (self.state, self.doubt) = (KeyState::of(found.change()), None);
+            (self.state, self.doubt, self.is_made) = (KeyState::of(found.change()), None, true);
             return;
         }
         let (after, is_known) = match (op, self.state.key_value()) {
@@ -228,16 +231,14 @@ impl<'a> LogReading<'a> {
             attached: HashMap::new(),
         };
         let is_unrestricted = reading.find_makers(entries) && is_unrestricted(pages);
-        reading.begin_with_records(
-            pages,
-            entries,
-            logged.as_ref().map_or(i64::MAX, |logged| *logged.start()),
-        );
+        let first_logged = logged.as_ref().map_or(i64::MAX, |logged| *logged.start());
+        reading.begin_with_records(pages, entries, first_logged);
         for entry in entries.iter() {
             match Request::of(&entry) {
                 Ok(Request::Write(op)) => reading.take_request(&op, is_unrestricted),
                 Ok(Request::LeaseGrant(grant)) => _ = reading.leases.insert(grant.id, true),
                 Ok(Request::LeaseRevoke(revoke)) => reading.revoke_lease(revoke.id),
+                _ if forced_removal(&entry).is_some() => reading.take_dropped_writes(first_logged),
                 _ => {}
             }
         }
@@ -306,6 +307,27 @@ impl<'a> LogReading<'a> {
                 Compacted::No => (stored, outdated),
             };
             self.attached.entry(change.kv.lease).or_default().push(change.kv.key);
+        }
+    }
+
+    /// `--force-new-cluster` may have dropped applied entries at this point. Their records are
+    /// between those that the log has made so far and those that it makes later.
+    fn take_dropped_writes(&mut self, first_logged: i64) {
+        let revisions = |is_made: bool| {
+            let traces =
+                self.keys.values().filter(move |it| it.makers == 1 && it.is_made == is_made);
+            traces.filter_map(|trace| Some(trace.found?.change().revision()))
+        };
+        let first = revisions(true).map(|made| made + 1).fold(first_logged, Ord::max);
+        let end = revisions(false).filter(|later| *later >= first).min().unwrap_or(i64::MAX);
+        for trace in self.keys.values_mut().filter(|trace| trace.makers == 0) {
+            if let Some(found) = trace.found
+                && found.copy.integrity >= Integrity::Intact
+                && (first..end).contains(&found.change().revision())
+            {
+                trace.state = KeyState::of(found.change());
+                trace.doubt = Some(Doubt::UnknownOutcome);
+            }
         }
     }
 
