@@ -121,12 +121,14 @@ impl Explain for OfflineError {
                     "move the WAL back to its original location",
                     "specify the WAL directory" => WalDir,
                     "use only the database, without the latest writes" => DatabaseOnly,
+                    "if the database is damaged too, recover what is readable" => Salvage,
                 )
             }
             Self::Wal { .. } => {
                 advise!(
                     "use another member's data",
                     "use only the database, without the WAL" => DatabaseOnly,
+                    "if the database is damaged too, recover what is readable" => Salvage,
                 )
             }
             Self::Apply { source, .. } => source.advice(),

@@ -8,7 +8,7 @@
 
 use advice::{Advice, Explain, FailureKind, Means};
 use repository::lease::LeaseError;
-use std::error::Error;
+use std::{error::Error, sync::OnceLock};
 
 /// Exit codes. They are documented in `docs/reference/commands.md` and never change meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,6 +142,24 @@ pub(crate) fn help(error: &impl Explain) -> String {
     in_flags(&error.advice())
 }
 
+/// The long flags of the command that is running.
+static COMMAND_FLAGS: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Records which flags the chosen command has, so that hints do not suggest others.
+pub(crate) fn record_flags(command: &clap::Command, matches: &clap::ArgMatches) {
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(below) = command.find_subcommand(name)
+    {
+        return record_flags(below, matches);
+    }
+    let flags = command.get_arguments().filter_map(clap::Arg::get_long);
+    COMMAND_FLAGS.get_or_init(|| flags.map(|flag| format!("--{flag}")).collect());
+}
+
+fn if_accepted(flag: &str) -> Option<&str> {
+    COMMAND_FLAGS.get().is_none_or(|flags| flags.iter().any(|own| own == flag)).then_some(flag)
+}
+
 /// An advice in the words of the command line.
 pub(crate) fn in_flags(advice: &Advice) -> String {
     advice.text(|means| {
@@ -154,10 +172,10 @@ pub(crate) fn in_flags(advice: &Advice) -> String {
             Means::CommandTimeout => "--command-timeout",
             Means::FromDataDir => "--from-data-dir",
             Means::WalDir => "--wal-dir",
-            Means::DatabaseOnly => "--db-only",
+            Means::DatabaseOnly => if_accepted("--db-only")?,
             Means::BaseBackup => "--base FILE, or --repo URL",
             Means::OtherMember => "--other-member DIR",
-            Means::Salvage => "--salvage",
+            Means::Salvage => if_accepted("--salvage")?,
             Means::AsideDir => "--aside-dir DIR",
             Means::Force => "--force",
             Means::SkipHashCheck => "--skip-hash-check",

@@ -65,10 +65,10 @@ impl Explain for RepairError {
             }
             Self::State(OfflineError::NoLog { .. }) => advise!(
                 "specify the WAL directory" => WalDir,
-                "create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`",
+                "create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)",
             ),
             Self::State(error) if error.advice().offers(advice::Means::DatabaseOnly) => {
-                advise!("create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW`")
+                advise!("create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)")
             }
             Self::State(error) => error.advice(),
             Self::Room(error) => error.advice(),

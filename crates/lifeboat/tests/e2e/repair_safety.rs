@@ -131,6 +131,17 @@ fn undo_warns_of_later_writes_and_prints_a_command_that_saves_them() {
     }
 }
 
+#[test]
+fn a_hint_names_only_flags_that_the_command_has() {
+    let dir = testbed::fixtures::killed("3.5.30");
+    fs::remove_dir_all(dir.path().join("member/wal")).unwrap();
+    let (data_dir, new) = (text(dir.path()), dir.path().join("new"));
+    let restore = ["restore", "--from-data-dir", data_dir, "--data-dir", text(&new)];
+    lifeboat().run(restore).code_is(1).stderr_has(&["--db-only", "--salvage"]);
+    let log = lifeboat().run(["log", data_dir]).code_is(1).stderr_has(&["--wal-dir"]);
+    assert!(!log.stderr.contains("--db-only") && !log.stderr.contains("--salvage"), "{log}");
+}
+
 fn send_v2(cluster: &Cluster, method: &str, path: &str) {
     let address = cluster.client_url(0).replace("http://", "");
     let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
