@@ -132,12 +132,15 @@ impl<'r> Recorder<'r> {
                             "the cluster's revision {revision} differs from the recorded one"
                         )));
                     }
+                    self.recording.is_joined.send_replace(true);
                     self.add_revision(revision, changes, received).await?;
                 }
             }
             Observation::Newest(_, asked) if self.clock.is_before_step(asked) => {}
             Observation::Newest(revision, asked) if revision <= self.last_revision() => {
-                self.note_caught_up(self.clock.date(asked)).await?;
+                if *self.recording.is_joined.borrow() {
+                    self.note_caught_up(self.clock.date(asked)).await?;
+                }
             }
             // The oldest is kept: a capture of a busy cluster might never reach the newest.
             Observation::Newest(revision, asked) => {
@@ -145,6 +148,7 @@ impl<'r> Recorder<'r> {
             }
             Observation::Lost(revision) if revision > self.last_revision() => {
                 self.skip_hole(revision).await?;
+                self.recording.is_joined.send_replace(true);
             }
             Observation::Cluster(mut state) => {
                 // No sample may appear later for a point that is already stored.

@@ -47,6 +47,9 @@ pub(super) struct Recording<'c> {
     pub(super) began: Timestamp,
     /// The last revision that the recorder has.
     pub(super) last: watch::Sender<Revision>,
+    /// Whether the watch has shown that the cluster has the recorded past, or cannot show it. Until
+    /// then nothing is recorded about the cluster: it may be another one with the same id.
+    pub(super) is_joined: watch::Sender<bool>,
     /// The members that are being watched.
     pub(super) watched: RefCell<BTreeMap<MemberId, Connection>>,
     /// A base is needed at this revision or later, because of a hole.
@@ -74,6 +77,7 @@ impl<'c> Recording<'c> {
             cluster_id: start.cluster_id,
             began: Timestamp::now(),
             last: watch::Sender::new(start.index.revisions().last),
+            is_joined: watch::Sender::new(start.index.fingerprint == 0),
             watched: RefCell::default(),
             hole_end: Cell::default(),
             auth_changed: Cell::new(start.index.auth.changed),
@@ -126,8 +130,16 @@ impl<'c> Recording<'c> {
 
     /// Waits while the recorder is behind, or its spool is full. Then etcd holds the changes back.
     pub(super) async fn observe(&self, observation: Observation) {
+        use Observation::{AuthFingerprint, Cluster, Hash};
+        if matches!(observation, Hash(_) | Cluster(_) | AuthFingerprint(_)) {
+            self.wait_until_joined().await;
+        }
         // The recorder goes only when the recording ends.
         let _ = self.observations.send(observation).await;
+    }
+
+    pub(super) async fn wait_until_joined(&self) {
+        let _ = self.is_joined.subscribe().wait_for(|is_joined| *is_joined).await;
     }
 
     /// Ends the recording. The first reason counts.

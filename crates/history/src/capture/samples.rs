@@ -85,6 +85,7 @@ impl Recording<'_> {
         for connection in self.list_watched() {
             let asked = Instant::now().into_std();
             let Ok(newest) = self.ask_newest(&connection).await else { continue };
+            self.wait_until_joined().await;
             let _ = self.last.subscribe().wait_for(|last| *last >= newest.revision).await;
             self.observe(Observation::Newest(newest.revision, asked)).await;
             return true;

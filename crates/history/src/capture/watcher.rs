@@ -147,6 +147,7 @@ impl MemberWatcher<'_> {
                     if from < compacted && compacted <= self.delivered.get() =>
                 {
                     from = self.delivered.get();
+                    self.recording.is_joined.send_replace(true);
                     stream = self.connection().watch_all(from).await?;
                     continue;
                 }

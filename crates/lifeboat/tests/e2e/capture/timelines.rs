@@ -103,6 +103,26 @@ fn every_point_follows_a_rollback_under_one_cluster_id() {
 }
 
 #[test]
+fn another_past_with_the_same_id_and_revision_does_not_prolong_the_timeline() {
+    let mut cluster = start_cluster();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    let revision = write_on(&cluster, &capture, 1, "key");
+    capture.stop();
+    let first_timeline = |cluster: &Cluster| read_status(cluster)["timelines"][0].clone();
+    let before = first_timeline(&cluster);
+
+    cluster.kill_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    (2..=revision).for_each(|number| cluster.put(&format!("other/{number}"), "value"));
+    // The capture can no longer compare the hash of the base, only the last revision.
+    cluster.etcdctl(["compact", "3"]);
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    write_on(&cluster, &capture, 2, "key");
+    assert_eq!(first_timeline(&cluster)["stretches"], before["stretches"]);
+}
+
+#[test]
 fn a_cluster_that_comes_up_empty_with_the_id_of_a_pruned_timeline_is_warned_of() {
     let mut cluster = start_cluster();
     let capture = RunningCapture::start(&cluster, "--segment-age 1s");
