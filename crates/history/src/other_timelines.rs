@@ -330,7 +330,13 @@ fn describe_unsearched(
     }
     let reached = match point {
         HistoryPoint::BeforeChange { revision, .. } => *revision,
-        _ => own.bases(from.listing).last()?.manifest.etcd.revision,
+        // A backup with a wrong clock is no base, but its revision still counts.
+        _ => {
+            let backups = from.listing.backups.iter();
+            let same_cluster = backups.filter(|other| other.timeline == last.last_base().timeline);
+            let highest = same_cluster.map(|backup| backup.manifest.etcd.revision).max();
+            highest.max(own.bases(from.listing).last().map(|base| base.manifest.etcd.revision))?
+        }
     };
     (reached > end).then(|| {
         format!(
