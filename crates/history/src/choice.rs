@@ -331,9 +331,14 @@ impl HistoryAccess {
     ) -> Result<Revision, HistoryError> {
         // A snapshot may have writes from after its start.
         let backed_up = stretch.bases.iter().filter(|base| base.manifest.finished <= time);
-        let mut known = backed_up
-            .map(|base| base.manifest.etcd.revision)
-            .fold(stretch.revisions.after, Ord::max);
+        let mut known = stretch.revisions.after;
+        for base in backed_up.rev() {
+            // A backup of a copy does not show where the captured cluster was.
+            if !self.is_ahead(stretch.timeline, &base.manifest).await {
+                known = known.max(base.manifest.etcd.revision);
+                break;
+            }
+        }
         let mut possible = known;
         for segment in stretch
             .timeline

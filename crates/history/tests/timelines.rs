@@ -359,4 +359,5 @@ async fn a_backup_of_a_copy_that_is_ahead_of_the_captured_cluster_is_not_taken_s
 
     scene.record(timeline, 50..100, 105).await;
     assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);
+    scene.expect(&time(47), (1, 105), "").await;
 }

@@ -302,7 +302,7 @@ fn describe_chosen_member(
             log.beyond_commit
         )),
         Some(_) => {
-            lines.push(format!("{label}'s WAL has no entries past the recorded commit index."))
+            lines.push(format!("{label}'s WAL has no entries past the recorded commit index."));
         }
         None => {}
     }
