@@ -45,20 +45,19 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          One backup of a cluster, or one in every interval, stored as a plain snapshot
-          file in a bucket. For users of the CoreOS etcd-operator; needs `lifeboat operator
-          --coreos-compat`.
+          A single or periodic backup, stored as a plain snapshot file in a bucket.
+          Compatible with the CoreOS etcd-operator; requires `lifeboat operator --coreos-compat`.
         properties:
           spec:
-            description: What is wanted.
+            description: The desired state.
             properties:
               abs:
-                description: A container of Azure Blob Storage.
+                description: Azure Blob Storage.
                 properties:
                   absSecret:
                     description: >-
-                      Name of a Secret with `storage-account` and `storage-key`, and `cloud` unless
-                      it is the public cloud.
+                      Secret with `storage-account`, `storage-key` and, outside the public cloud,
+                      `cloud`.
                     type: string
                   path:
                     description: "`CONTAINER/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name."
@@ -67,41 +66,37 @@ spec:
                 - path
                 type: object
               backupPolicy:
-                description: The interval, the number of backups to keep, and the timeout.
+                description: Interval, retention and timeout.
                 properties:
                   backupIntervalInSecond:
                     default: 0
-                    description: "Seconds between two backups. 0: make one backup only."
+                    description: "Seconds between backups. 0: a single backup."
                     format: int64
                     type: integer
                   maxBackups:
                     default: 0
-                    description: "How many backups of an interval are kept, including those made by the CoreOS operator. 0: all."
+                    description: "Number of periodic backups to keep, including the CoreOS operator's. 0: all."
                     format: int64
                     type: integer
                   timeoutInSecond:
                     default: 0
-                    description: "The longest time that a backup may take, in seconds. 0: no limit."
+                    description: "Backup timeout in seconds. 0: no limit."
                     format: int64
                     type: integer
                 type: object
               clientTLSSecret:
-                description: >-
-                  Name of a Secret with `etcd-client-ca.crt`, `etcd-client.crt` and
-                  `etcd-client.key`.
+                description: Secret with `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`.
                 type: string
               etcdEndpoints:
-                description: >-
-                  URLs of the cluster's members. The backup is taken from the best of them; if
-                  that fails, from the next.
+                description: Member URLs. The backup uses the best member and fails over to the next.
                 items:
                   type: string
                 type: array
               gcs:
-                description: A bucket of Google Cloud Storage.
+                description: Google Cloud Storage.
                 properties:
                   gcpSecret:
-                    description: "Name of a Secret with `credentials.json`. Default: the pod's own cloud identity."
+                    description: "Secret with `credentials.json`. Default: the pod's cloud identity."
                     type: string
                   path:
                     description: "`BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name."
@@ -110,13 +105,13 @@ spec:
                 - path
                 type: object
               oss:
-                description: A bucket of Alibaba Cloud OSS.
+                description: Alibaba Cloud OSS.
                 properties:
                   endpoint:
-                    description: "The URL of the store's API. Default: `https://oss-cn-hangzhou.aliyuncs.com`."
+                    description: "API endpoint URL. Default: `https://oss-cn-hangzhou.aliyuncs.com`."
                     type: string
                   ossSecret:
-                    description: Name of a Secret with `accessKeyID` and `accessKeySecret`.
+                    description: Secret with `accessKeyID` and `accessKeySecret`.
                     type: string
                   path:
                     description: "`BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name."
@@ -125,17 +120,17 @@ spec:
                 - path
                 type: object
               s3:
-                description: A bucket of Amazon S3, or of a store with the same API.
+                description: Amazon S3 or S3-compatible object storage.
                 properties:
                   awsSecret:
-                    description: "Name of a Secret with the files `credentials` and `config` as in `~/.aws`; their profile `default` is used. Default: the pod's own cloud identity."
+                    description: "Secret with `credentials` and `config` as in `~/.aws`; the `default` profile is used. Default: the pod's cloud identity."
                     type: string
                   endpoint:
-                    description: "The URL of the store's API. Default: the one of AWS."
+                    description: "API endpoint URL. Default: AWS."
                     type: string
                   forcePathStyle:
                     default: false
-                    description: Whether requests have the bucket in the URL's path instead of its host name.
+                    description: Use path-style instead of virtual-hosted-style URLs.
                     type: boolean
                   path:
                     description: "`BUCKET/PATH/FILE`. With an interval, `_vREVISION_DATE` is appended to the file name."
@@ -144,7 +139,7 @@ spec:
                 - path
                 type: object
               storageType:
-                description: "The kind of store: `S3`, `ABS`, `GCS` or `OSS`. The field `s3`, `abs`, `gcs` or `oss` then says where in it."
+                description: "Storage backend: `S3`, `ABS`, `GCS` or `OSS`. Also set the matching field: `s3`, `abs`, `gcs` or `oss`."
                 type: string
             required:
             - storageType
@@ -155,40 +150,38 @@ spec:
               CoreOS operator.
             properties:
               Reason:
-                description: >-
-                  Why the last backup failed, and what to do about it. Empty while another
-                  attempt follows.
+                description: Why the last backup failed, and how to fix it. Empty while a retry is pending.
                 nullable: true
                 type: string
               attempts:
-                description: How many attempts were made since the last successful backup.
+                description: Number of attempts since the last success.
                 format: int64
                 minimum: 0
                 type: integer
               conditions:
-                description: "`Succeeded`: whether the last backup succeeded. `Pruned`: whether the files beyond `maxBackups` were deleted."
+                description: "`Succeeded`: the last backup succeeded. `Pruned`: files beyond `maxBackups` were deleted."
                 items:
-                  description: One aspect of the object's state.
+                  description: A condition of the object.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The details, for people. It may be empty.
+                      description: Human-readable details. May be empty.
                       type: string
                     observedGeneration:
-                      description: The generation of the object that this condition describes.
+                      description: The object generation that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: The cause of the status, as one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
                       description: "`True`, `False` or `Unknown`."
                       type: string
                     type:
-                      description: The name of the condition.
+                      description: Condition type.
                       type: string
                   required:
                   - lastTransitionTime
@@ -202,11 +195,11 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               etcdRevision:
-                description: The newest revision in the last snapshot.
+                description: Latest revision in the last snapshot.
                 format: int64
                 type: integer
               etcdVersion:
-                description: The version of etcd that the last snapshot is from.
+                description: etcd version of the last snapshot.
                 type: string
               lastExecutionDate:
                 description: When the last backup started, successful or not.
@@ -219,21 +212,21 @@ spec:
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the object that this status describes.
+                description: Object generation that this status describes.
                 format: int64
                 type: integer
               path:
-                description: The path of the last snapshot, in the form of the spec.
+                description: Path of the last snapshot, formatted as in the spec.
                 type: string
               retryAt:
-                description: When the next attempt is made.
+                description: Time of the next attempt.
                 format: date-time
                 type: string
               sha256:
-                description: The SHA-256 digest of the last snapshot, in hexadecimal.
+                description: SHA-256 checksum of the last snapshot, in hexadecimal.
                 type: string
               sizeBytes:
-                description: The size of the last snapshot in bytes.
+                description: Size of the last snapshot in bytes.
                 format: int64
                 minimum: 0
                 type: integer
@@ -242,7 +235,7 @@ spec:
                 description: Whether the last backup succeeded.
                 type: boolean
               writing:
-                description: The path that a snapshot is being written to now.
+                description: Path currently being written.
                 type: string
             type: object
         required:
