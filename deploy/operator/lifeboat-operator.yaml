@@ -53,25 +53,26 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A place for backups: a bucket with its credentials and encryption.'
+        description: A storage location for backups, with its credentials and encryption
+          keys.
         properties:
           spec:
-            description: What is wanted.
+            description: The desired state.
             properties:
               bandwidthLimit:
-                description: 'The most bytes per second to upload: `20MiB/s`.'
+                description: 'Upload rate limit: `20MiB/s`.'
                 pattern: ^[0-9]+ ?([kKMG]i?)?B?(/s)?$
                 type: string
               ca:
-                description: 'Certificate authorities for the store, as PEM. Default:
-                  those of the system.'
+                description: 'CA certificates for the store, as PEM. Default: the
+                  system CAs.'
                 properties:
                   key:
-                    description: The key in that Secret.
+                    description: Key in the Secret.
                     minLength: 1
                     type: string
                   secretName:
-                    description: Name of a Secret in the object's namespace.
+                    description: Secret name, in the same namespace.
                     minLength: 1
                     type: string
                 required:
@@ -80,41 +81,39 @@ spec:
                 type: object
               compressionLevel:
                 default: 1
-                description: The zstd compression level.
+                description: zstd compression level.
                 format: int32
                 maximum: 19
                 minimum: 1
                 type: integer
               credentials:
-                description: 'Credentials for the store. Default: the operator''s
-                  own cloud identity (IRSA, workload identity), unless it runs with
-                  `--no-ambient-credentials`. A Job uses the identity of its pod.'
+                description: 'Store credentials. Default: the operator''s cloud identity
+                  (IRSA, workload identity), unless it runs with `--no-ambient-credentials`.
+                  A Job uses its pod''s identity.'
                 properties:
                   secretName:
-                    description: Name of a Secret in the object's namespace with `access-key-id`
-                      and `secret-access-key`, and `session-token` if there is one.
-                      Names such as `AWS_ACCESS_KEY_ID` work too, and so does a file
-                      `credentials` as in `~/.aws`.
+                    description: Secret in the same namespace with `access-key-id`,
+                      `secret-access-key` and optionally `session-token`. Names such
+                      as `AWS_ACCESS_KEY_ID`, or a `credentials` file as in `~/.aws`,
+                      also work.
                     minLength: 1
                     type: string
                 required:
                 - secretName
                 type: object
               encryption:
-                description: 'Who can decrypt the backups. Default: backups are not
-                  encrypted.'
+                description: 'Encryption keys. Default: no encryption.'
                 properties:
                   identities:
-                    description: 'The private keys, which are needed for restores
-                      only. One must belong to one of `recipients`: the condition
-                      `Decryptable` tells whether it does.'
+                    description: Private keys, required only for restores. The `Decryptable`
+                      condition reports whether one matches `recipients`.
                     properties:
                       key:
-                        description: The key in that Secret.
+                        description: Key in the Secret.
                         minLength: 1
                         type: string
                       secretName:
-                        description: Name of a Secret in the object's namespace.
+                        description: Secret name, in the same namespace.
                         minLength: 1
                         type: string
                     required:
@@ -122,9 +121,9 @@ spec:
                     - secretName
                     type: object
                   recipients:
-                    description: 'Public keys (`age1…`) that backups are encrypted
-                      to. Never write a private key here: everybody who can read the
-                      object can read it.'
+                    description: 'Public keys (`age1…`) to encrypt backups to. Never
+                      put a private key here: anyone who can read the object can see
+                      it.'
                     items:
                       pattern: ^age1[a-z0-9]{20,}$
                       type: string
@@ -136,25 +135,25 @@ spec:
               options:
                 additionalProperties:
                   type: string
-                description: Options of the store, such as `endpoint`, `region`, `path-style`
-                  and `sse`. Options that name a file are not allowed.
+                description: Store options, such as `endpoint`, `region`, `path-style`
+                  and `sse`. Options that refer to files are not allowed.
                 type: object
               sync:
                 default: false
-                description: Create an EtcdBackup object for every backup in the store,
-                  whoever made it, so that the backups of a lost cluster show up again.
-                  Deleting such an object deletes no backup.
+                description: Create an EtcdBackup for every backup in the store, for
+                  example after losing a cluster. Deleting these objects does not
+                  delete backups.
                 type: boolean
               unencrypted:
                 default: false
-                description: Allow unencrypted backups although the newest backup
-                  in the store is encrypted. Without this, a lost list of recipients
-                  cannot lead to an unencrypted backup.
+                description: Allow unencrypted backups when the latest backup in the
+                  store is encrypted. Otherwise they fail, which guards against accidentally
+                  removed recipients.
                 type: boolean
               url:
                 description: '`s3://bucket/prefix`, `gcs://…`, `azblob://…` or `oss://…`,
-                  without credentials. `file:///…` is allowed only below a folder
-                  that the operator was given with `--file-stores`.'
+                  without credentials. `file:///…` must be under a directory passed
+                  to the operator with `--file-stores`.'
                 pattern: ^(s3|gcs|azblob|oss|file)://[^@?#]+$
                 type: string
             required:
@@ -164,45 +163,41 @@ spec:
             description: The state of the store when it was last checked.
             properties:
               backups:
-                description: How many backups the store had when it was last checked.
-                  It is checked every ten minutes.
+                description: Number of backups at the last check (every ten minutes).
                 format: int64
                 minimum: 0
                 type: integer
               checkedAt:
-                description: When the store was last checked.
+                description: Time of the last check.
                 format: date-time
                 type: string
               conditions:
-                description: '`Ready`: whether the store is reachable and writable.
-                  `CreateOnly`: whether the store refuses to create an object twice,
-                  which keeps two writers from harming each other. `ObjectLock`: whether
-                  new objects are locked against deletion for some time, which delays
-                  pruning. `Decryptable`: whether the private key here can decrypt
-                  new backups.'
+                description: '`Ready`: the store is reachable and writable. `CreateOnly`:
+                  it supports conditional writes, which protect concurrent writers.
+                  `ObjectLock`: new objects are temporarily immutable, which delays
+                  pruning. `Decryptable`: the private key can decrypt new backups.'
                 items:
-                  description: One aspect of the object's state.
+                  description: A condition of the object.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The details, for people. It may be empty.
+                      description: Human-readable details. May be empty.
                       type: string
                     observedGeneration:
-                      description: The generation of the object that this condition
-                        describes.
+                      description: The object generation that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: The cause of the status, as one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
                       description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: The name of the condition.
+                      description: Condition type.
                       type: string
                   required:
                   - lastTransitionTime
@@ -216,15 +211,14 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the object that this status describes.
+                description: Object generation that this status describes.
                 format: int64
                 type: integer
               repositoryId:
-                description: The id of the repository in the store. Backups are written
-                  only to this repository. If it is gone, for example because a disk
-                  is not mounted, no new one is created in its place. To accept another
-                  repository, set the annotation `lifeboat.dev/forget-repository`
-                  to this id.
+                description: ID of the only repository that backups are written to.
+                  If it disappears (an unmounted disk, for example), it is not recreated.
+                  To accept a different repository, set the `lifeboat.dev/forget-repository`
+                  annotation to this ID.
                 type: string
             type: object
         required:
@@ -288,16 +282,15 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One verified backup of one cluster. Once the backup has started,
-          changes to the spec are ignored, and the condition `SpecChanged` says so.
+        description: A single verified backup of an etcd cluster. Spec changes after
+          the backup starts are ignored and reported in the `SpecChanged` condition.
         properties:
           spec:
-            description: What is wanted.
+            description: The desired state.
             properties:
               attempts:
                 default: 3
-                description: How many attempts are made before the backup counts as
-                  failed.
+                description: Maximum number of attempts.
                 format: int64
                 maximum: 20
                 minimum: 1
@@ -313,43 +306,42 @@ spec:
                   - statefulSet
                 properties:
                   authSecretName:
-                    description: Name of a Secret with `username` and `password`,
-                      if etcd's authentication is on.
+                    description: Secret with `username` and `password`, if etcd authentication
+                      is enabled.
                     minLength: 1
                     type: string
                   endpoints:
-                    description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
-                      without user and path. The backup is taken from a healthy one;
-                      if that fails, from the next.
+                    description: Member URLs without credentials or path, such as
+                      `https://etcd-0.etcd.prod.svc:2379`. The backup uses a healthy
+                      member and fails over to the next.
                     items:
                       pattern: ^https?://[^/@?#]+/?$
                       type: string
                     minItems: 1
                     type: array
                   name:
-                    description: The name of the cluster in the store. Its backups
-                      are stored under this name, so no two clusters may share one.
+                    description: Name that the cluster's backups are stored under.
+                      Must be unique in the store.
                     pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                     type: string
                   service:
-                    description: A Service in the object's namespace whose endpoints
-                      are the members.
+                    description: A Service in the same namespace whose endpoints are
+                      the members.
                     properties:
                       name:
-                        description: The name of the Service or StatefulSet.
+                        description: Service or StatefulSet name.
                         minLength: 1
                         type: string
                       port:
                         default: 2379
-                        description: The port that etcd serves clients on.
+                        description: etcd client port.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       scheme:
                         default: http
-                        description: Whether the members are reached by `http` or
-                          `https`.
+                        description: URL scheme of the members.
                         enum:
                         - http
                         - https
@@ -358,25 +350,23 @@ spec:
                     - name
                     type: object
                   statefulSet:
-                    description: A StatefulSet in the object's namespace whose pods
-                      are the members. They are reached by their names in its headless
-                      Service.
+                    description: A StatefulSet in the same namespace whose pods are
+                      the members, reached through its headless Service.
                     properties:
                       name:
-                        description: The name of the Service or StatefulSet.
+                        description: Service or StatefulSet name.
                         minLength: 1
                         type: string
                       port:
                         default: 2379
-                        description: The port that etcd serves clients on.
+                        description: etcd client port.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       scheme:
                         default: http
-                        description: Whether the members are reached by `http` or
-                          `https`.
+                        description: URL scheme of the members.
                         enum:
                         - http
                         - https
@@ -385,24 +375,23 @@ spec:
                     - name
                     type: object
                   tls:
-                    description: 'Certificates for the connection. Default: the system''s
-                      certificate authorities, and no client certificate.'
+                    description: 'TLS and mTLS certificates. Default: the system CAs
+                      and no client certificate.'
                     properties:
                       insecureSkipVerify:
                         default: false
-                        description: Accept any server certificate. Anybody on the
-                          network path can then read all data.
+                        description: Skip server certificate verification. Anyone
+                          on the network path can then read all data.
                         type: boolean
                       secretName:
-                        description: Name of a Secret in the object's namespace with
-                          `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
-                          `etcd-client.crt` and `etcd-client.key`. `ca.crt` alone
-                          is enough if etcd asks for no client certificate.
+                        description: Secret in the same namespace with `ca.crt`, `tls.crt`
+                          and `tls.key`, or `etcd-client-ca.crt`, `etcd-client.crt`
+                          and `etcd-client.key`. Without mTLS, `ca.crt` is enough.
                         minLength: 1
                         type: string
                       serverName:
-                        description: The host name to expect in the members' certificates,
-                          if it is not the one in their URLs.
+                        description: 'Host name expected in the members'' certificates.
+                          Default: the host in their URLs.'
                         type: string
                     required:
                     - secretName
@@ -412,91 +401,90 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: Whether the backup in the store is kept or deleted when
-                  this object is deleted.
+                description: Whether deleting this object also deletes the stored
+                  backup.
                 enum:
                 - Retain
                 - Delete
                 type: string
               hashMismatch:
                 default: Warn
-                description: What to do when the members' HashKV values differ. `Fail`
-                  compares in full at any size, which blocks writes on each member
-                  in turn.
+                description: Action when the members' HashKV values differ. `Fail`
+                  runs a full comparison at any database size, which blocks writes
+                  on each member in turn.
                 enum:
                 - Warn
                 - Fail
                 type: string
               job:
-                description: Options for that pod, if `runAs` is `Job`.
+                description: 'Pod options for `runAs: Job`.'
                 properties:
                   image:
-                    description: 'The image of the pods. Default: the operator''s
-                      own image.'
+                    description: 'Container image. Default: the operator''s image.'
                     type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to run the pods.
+                    description: Node labels required to schedule the pods.
                     type: object
                   resources:
-                    description: Resource requests and limits of the pods.
+                    description: Resource requests and limits.
                     properties:
                       limits:
                         additionalProperties:
-                          description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                          description: 'A quantity, as a string: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: The most that a pod may use of each resource.
+                        description: Resource limits for each pod.
                         type: object
                       requests:
                         additionalProperties:
-                          description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                          description: 'A quantity, as a string: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'What is reserved for a pod of each resource.
-                          Default: its limit.'
+                        description: 'Resource requests for each pod. Default: the
+                          limits.'
                         type: object
                     type: object
                   securityContext:
-                    description: 'The user that the pods run as. Default for backups:
-                      the image''s user. Default for restores: the user of etcd''s
-                      container if the target is a StatefulSet, otherwise root, which
-                      can write any volume.'
+                    description: 'Pod security context. Default user for backups:
+                      the image''s. For restores: the etcd container''s if the target
+                      is a StatefulSet, otherwise root, which can write to any volume.'
                     properties:
                       fsGroup:
-                        description: The group that gets access to the volume, if
-                          the volume's type supports that.
+                        description: Group that is granted access to the volume, if
+                          the volume type supports it.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsGroup:
-                        description: The group id.
+                        description: Group ID.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsUser:
-                        description: The user id. In a restore it owns the new data.
+                        description: User ID. In a restore, this user owns the new
+                          data.
                         format: int64
                         minimum: 0
                         type: integer
                     type: object
                   serviceAccountName:
-                    description: The pods' ServiceAccount. It needs no rights in Kubernetes;
-                      its cloud identity is used for a store without credentials.
+                    description: ServiceAccount of the pods. It needs no RBAC permissions;
+                      stores without credentials use its cloud identity.
                     type: string
                   tolerations:
-                    description: Taints of nodes that the pods tolerate.
+                    description: Pod tolerations.
                     items:
-                      description: A toleration, as in the spec of a pod.
+                      description: A pod toleration.
                       properties:
                         effect:
                           description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
-                            Default: all of them.'
+                            Default: all effects.'
                           type: string
                         key:
-                          description: 'The key of the taint. Default: all keys, which
-                            needs the operator `Exists`.'
+                          description: 'Taint key. Default: all keys, which requires
+                            operator `Exists`.'
                           type: string
                         operator:
                           description: '`Equal` for one value, `Exists` for any. Default:
@@ -504,31 +492,29 @@ spec:
                           type: string
                         tolerationSeconds:
                           description: 'How long a `NoExecute` taint is tolerated.
-                            Default: for ever.'
+                            Default: forever.'
                           format: int64
                           type: integer
                         value:
-                          description: The value of the taint, for the operator `Equal`.
+                          description: Taint value, for operator `Equal`.
                           type: string
                       type: object
                     type: array
                 type: object
               runAs:
                 default: Operator
-                description: 'Where the backup is made: in the operator, or in a Job''s
-                  pod near the cluster.'
+                description: Run the backup in the operator or in a Job's pod.
                 enum:
                 - Operator
                 - Job
                 type: string
               storeName:
-                description: Name of a BackupStore in the object's namespace.
+                description: BackupStore name, in the same namespace.
                 minLength: 1
                 type: string
               ttlSecondsAfterFinished:
-                description: Delete this object so many seconds after the backup has
-                  succeeded or failed. Whether the backup in the store goes too is
-                  up to `deletionPolicy`.
+                description: Delete this object N seconds after the backup finishes.
+                  `deletionPolicy` applies to the stored backup.
                 format: int64
                 minimum: 0
                 type: integer
@@ -537,25 +523,23 @@ spec:
             - storeName
             type: object
           status:
-            description: The state of the backup, and what was stored.
+            description: The observed state of the backup.
             properties:
               attempts:
-                description: How many attempts were made.
+                description: Number of attempts so far.
                 format: int64
                 minimum: 0
                 type: integer
               backup:
-                description: The name of the backup in the store.
+                description: Backup name in the store.
                 type: string
               begunWith:
-                description: The spec at the time of the first attempt. It applies
-                  until the object is gone, also to the deletion; later changes are
-                  ignored.
+                description: The spec in effect, recorded at the first attempt. It
+                  also applies to deletion.
                 properties:
                   attempts:
                     default: 3
-                    description: How many attempts are made before the backup counts
-                      as failed.
+                    description: Maximum number of attempts.
                     format: int64
                     maximum: 20
                     minimum: 1
@@ -571,44 +555,42 @@ spec:
                       - statefulSet
                     properties:
                       authSecretName:
-                        description: Name of a Secret with `username` and `password`,
-                          if etcd's authentication is on.
+                        description: Secret with `username` and `password`, if etcd
+                          authentication is enabled.
                         minLength: 1
                         type: string
                       endpoints:
-                        description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
-                          without user and path. The backup is taken from a healthy
-                          one; if that fails, from the next.
+                        description: Member URLs without credentials or path, such
+                          as `https://etcd-0.etcd.prod.svc:2379`. The backup uses
+                          a healthy member and fails over to the next.
                         items:
                           pattern: ^https?://[^/@?#]+/?$
                           type: string
                         minItems: 1
                         type: array
                       name:
-                        description: The name of the cluster in the store. Its backups
-                          are stored under this name, so no two clusters may share
-                          one.
+                        description: Name that the cluster's backups are stored under.
+                          Must be unique in the store.
                         pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                         type: string
                       service:
-                        description: A Service in the object's namespace whose endpoints
+                        description: A Service in the same namespace whose endpoints
                           are the members.
                         properties:
                           name:
-                            description: The name of the Service or StatefulSet.
+                            description: Service or StatefulSet name.
                             minLength: 1
                             type: string
                           port:
                             default: 2379
-                            description: The port that etcd serves clients on.
+                            description: etcd client port.
                             format: int32
                             maximum: 65535
                             minimum: 1
                             type: integer
                           scheme:
                             default: http
-                            description: Whether the members are reached by `http`
-                              or `https`.
+                            description: URL scheme of the members.
                             enum:
                             - http
                             - https
@@ -617,25 +599,23 @@ spec:
                         - name
                         type: object
                       statefulSet:
-                        description: A StatefulSet in the object's namespace whose
-                          pods are the members. They are reached by their names in
-                          its headless Service.
+                        description: A StatefulSet in the same namespace whose pods
+                          are the members, reached through its headless Service.
                         properties:
                           name:
-                            description: The name of the Service or StatefulSet.
+                            description: Service or StatefulSet name.
                             minLength: 1
                             type: string
                           port:
                             default: 2379
-                            description: The port that etcd serves clients on.
+                            description: etcd client port.
                             format: int32
                             maximum: 65535
                             minimum: 1
                             type: integer
                           scheme:
                             default: http
-                            description: Whether the members are reached by `http`
-                              or `https`.
+                            description: URL scheme of the members.
                             enum:
                             - http
                             - https
@@ -644,24 +624,23 @@ spec:
                         - name
                         type: object
                       tls:
-                        description: 'Certificates for the connection. Default: the
-                          system''s certificate authorities, and no client certificate.'
+                        description: 'TLS and mTLS certificates. Default: the system
+                          CAs and no client certificate.'
                         properties:
                           insecureSkipVerify:
                             default: false
-                            description: Accept any server certificate. Anybody on
-                              the network path can then read all data.
+                            description: Skip server certificate verification. Anyone
+                              on the network path can then read all data.
                             type: boolean
                           secretName:
-                            description: Name of a Secret in the object's namespace
-                              with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
-                              `etcd-client.crt` and `etcd-client.key`. `ca.crt` alone
-                              is enough if etcd asks for no client certificate.
+                            description: Secret in the same namespace with `ca.crt`,
+                              `tls.crt` and `tls.key`, or `etcd-client-ca.crt`, `etcd-client.crt`
+                              and `etcd-client.key`. Without mTLS, `ca.crt` is enough.
                             minLength: 1
                             type: string
                           serverName:
-                            description: The host name to expect in the members' certificates,
-                              if it is not the one in their URLs.
+                            description: 'Host name expected in the members'' certificates.
+                              Default: the host in their URLs.'
                             type: string
                         required:
                         - secretName
@@ -671,93 +650,93 @@ spec:
                     type: object
                   deletionPolicy:
                     default: Retain
-                    description: Whether the backup in the store is kept or deleted
-                      when this object is deleted.
+                    description: Whether deleting this object also deletes the stored
+                      backup.
                     enum:
                     - Retain
                     - Delete
                     type: string
                   hashMismatch:
                     default: Warn
-                    description: What to do when the members' HashKV values differ.
-                      `Fail` compares in full at any size, which blocks writes on
-                      each member in turn.
+                    description: Action when the members' HashKV values differ. `Fail`
+                      runs a full comparison at any database size, which blocks writes
+                      on each member in turn.
                     enum:
                     - Warn
                     - Fail
                     type: string
                   job:
-                    description: Options for that pod, if `runAs` is `Job`.
+                    description: 'Pod options for `runAs: Job`.'
                     properties:
                       image:
-                        description: 'The image of the pods. Default: the operator''s
-                          own image.'
+                        description: 'Container image. Default: the operator''s image.'
                         type: string
                       nodeSelector:
                         additionalProperties:
                           type: string
-                        description: Labels that a node must have to run the pods.
+                        description: Node labels required to schedule the pods.
                         type: object
                       resources:
-                        description: Resource requests and limits of the pods.
+                        description: Resource requests and limits.
                         properties:
                           limits:
                             additionalProperties:
-                              description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: The most that a pod may use of each resource.
+                            description: Resource limits for each pod.
                             type: object
                           requests:
                             additionalProperties:
-                              description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
                               pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                               type: string
-                            description: 'What is reserved for a pod of each resource.
-                              Default: its limit.'
+                            description: 'Resource requests for each pod. Default:
+                              the limits.'
                             type: object
                         type: object
                       securityContext:
-                        description: 'The user that the pods run as. Default for backups:
-                          the image''s user. Default for restores: the user of etcd''s
-                          container if the target is a StatefulSet, otherwise root,
-                          which can write any volume.'
+                        description: 'Pod security context. Default user for backups:
+                          the image''s. For restores: the etcd container''s if the
+                          target is a StatefulSet, otherwise root, which can write
+                          to any volume.'
                         properties:
                           fsGroup:
-                            description: The group that gets access to the volume,
-                              if the volume's type supports that.
+                            description: Group that is granted access to the volume,
+                              if the volume type supports it.
                             format: int64
                             minimum: 0
                             type: integer
                           runAsGroup:
-                            description: The group id.
+                            description: Group ID.
                             format: int64
                             minimum: 0
                             type: integer
                           runAsUser:
-                            description: The user id. In a restore it owns the new
-                              data.
+                            description: User ID. In a restore, this user owns the
+                              new data.
                             format: int64
                             minimum: 0
                             type: integer
                         type: object
                       serviceAccountName:
-                        description: The pods' ServiceAccount. It needs no rights
-                          in Kubernetes; its cloud identity is used for a store without
-                          credentials.
+                        description: ServiceAccount of the pods. It needs no RBAC
+                          permissions; stores without credentials use its cloud identity.
                         type: string
                       tolerations:
-                        description: Taints of nodes that the pods tolerate.
+                        description: Pod tolerations.
                         items:
-                          description: A toleration, as in the spec of a pod.
+                          description: A pod toleration.
                           properties:
                             effect:
                               description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
-                                Default: all of them.'
+                                Default: all effects.'
                               type: string
                             key:
-                              description: 'The key of the taint. Default: all keys,
-                                which needs the operator `Exists`.'
+                              description: 'Taint key. Default: all keys, which requires
+                                operator `Exists`.'
                               type: string
                             operator:
                               description: '`Equal` for one value, `Exists` for any.
@@ -765,32 +744,29 @@ spec:
                               type: string
                             tolerationSeconds:
                               description: 'How long a `NoExecute` taint is tolerated.
-                                Default: for ever.'
+                                Default: forever.'
                               format: int64
                               type: integer
                             value:
-                              description: The value of the taint, for the operator
-                                `Equal`.
+                              description: Taint value, for operator `Equal`.
                               type: string
                           type: object
                         type: array
                     type: object
                   runAs:
                     default: Operator
-                    description: 'Where the backup is made: in the operator, or in
-                      a Job''s pod near the cluster.'
+                    description: Run the backup in the operator or in a Job's pod.
                     enum:
                     - Operator
                     - Job
                     type: string
                   storeName:
-                    description: Name of a BackupStore in the object's namespace.
+                    description: BackupStore name, in the same namespace.
                     minLength: 1
                     type: string
                   ttlSecondsAfterFinished:
-                    description: Delete this object so many seconds after the backup
-                      has succeeded or failed. Whether the backup in the store goes
-                      too is up to `deletionPolicy`.
+                    description: Delete this object N seconds after the backup finishes.
+                      `deletionPolicy` applies to the stored backup.
                     format: int64
                     minimum: 0
                     type: integer
@@ -799,39 +775,36 @@ spec:
                 - storeName
                 type: object
               cluster:
-                description: The cluster's name in the store. The backup is there,
-                  whatever the spec says now.
+                description: Cluster name that the backup is stored under, regardless
+                  of later spec changes.
                 type: string
               conditions:
-                description: '`Succeeded`: whether the backup was stored, with the
-                  reason if not. `Ended`: true once the backup has succeeded or failed.
-                  `Stored`: whether the backup is still in the store. `ClusterChanged`:
-                  earlier backups under this name are of another cluster. `SpecChanged`:
-                  a change of the spec is ignored. `Deleted`: why an object that is
-                  being deleted is still there.'
+                description: '`Succeeded`: the backup was stored. `Ended`: it succeeded
+                  or failed. `Stored`: it is still in the store. `ClusterChanged`:
+                  earlier backups under this name came from a different cluster. `SpecChanged`:
+                  a spec change is ignored. `Deleted`: why deletion is blocked.'
                 items:
-                  description: One aspect of the object's state.
+                  description: A condition of the object.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The details, for people. It may be empty.
+                      description: Human-readable details. May be empty.
                       type: string
                     observedGeneration:
-                      description: The generation of the object that this condition
-                        describes.
+                      description: The object generation that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: The cause of the status, as one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
                       description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: The name of the condition.
+                      description: Condition type.
                       type: string
                   required:
                   - lastTransitionTime
@@ -845,20 +818,19 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               etcdVersion:
-                description: The version of etcd that the snapshot is from.
+                description: etcd version of the snapshot.
                 type: string
               finishedAt:
-                description: When the backup succeeded or failed.
+                description: Time of success or failure.
                 format: date-time
                 type: string
               leftNothing:
-                description: How many of these attempts certainly left nothing in
-                  the store.
+                description: Number of attempts known to have stored nothing.
                 format: int64
                 minimum: 0
                 type: integer
               observedGeneration:
-                description: The generation of the object that this status describes.
+                description: Object generation that this status describes.
                 format: int64
                 type: integer
               phase:
@@ -870,42 +842,42 @@ spec:
                 - Failed
                 type: string
               retryAt:
-                description: When the next attempt is made.
+                description: Time of the next attempt.
                 format: date-time
                 type: string
               revision:
-                description: The newest revision in the snapshot.
+                description: Latest revision in the snapshot.
                 format: int64
                 type: integer
               sha256:
-                description: The SHA-256 digest of the snapshot, in hexadecimal.
+                description: SHA-256 checksum of the snapshot, in hexadecimal.
                 type: string
               size:
-                description: The size of the snapshot in readable units.
+                description: Human-readable snapshot size.
                 type: string
               sizeBytes:
-                description: The size of the snapshot in bytes.
+                description: Snapshot size in bytes.
                 format: int64
                 minimum: 0
                 type: integer
               startedAt:
-                description: When the backup started.
+                description: Start time.
                 format: date-time
                 type: string
               storeName:
-                description: The BackupStore that holds the backup, whatever the spec
-                  says now.
+                description: BackupStore that holds the backup, regardless of later
+                  spec changes.
                 type: string
               storedBytes:
-                description: How many bytes the backup takes in the store.
+                description: Stored size in bytes.
                 format: int64
                 minimum: 0
                 type: integer
               uri:
-                description: The URL of the snapshot.
+                description: Snapshot URL.
                 type: string
               verification:
-                description: How the snapshot compares with the members.
+                description: Result of the HashKV comparison.
                 properties:
                   agreed:
                     description: Members with the same HashKV.
@@ -913,23 +885,22 @@ spec:
                       type: string
                     type: array
                   check:
-                    description: 'How the members were compared: `full` (with the
-                      snapshot), `compaction` (with each other, by cached hashes)
+                    description: 'Comparison method: `full` (members against the snapshot),
+                      `compaction` (members against each other, using cached hashes)
                       or `skipped`.'
                     type: string
                   differed:
-                    description: 'Members with another HashKV: their data differ from
-                      the snapshot.'
+                    description: Members whose data differs from the snapshot.
                     items:
                       type: string
                     type: array
                   hashKv:
-                    description: The HashKV of the snapshot at its revision.
+                    description: The snapshot's HashKV at its revision.
                     format: int64
                     minimum: 0
                     type: integer
                   unasked:
-                    description: Members that did not answer.
+                    description: Members that did not respond.
                     items:
                       type: string
                     type: array
@@ -997,158 +968,152 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Makes backups on a schedule, and deletes those that retention
-          does not keep. Backups of one schedule never overlap: one that is due while
-          the last still runs is skipped. Changing the value of the annotation `lifeboat.dev/run-now`
-          starts a backup at once.'
+        description: Creates backups on a schedule and applies a retention policy.
+          A backup that is due while the previous one is running is skipped. To start
+          a backup immediately, change the `lifeboat.dev/run-now` annotation.
         properties:
           spec:
-            description: What is wanted.
+            description: The desired state.
             properties:
               failedHistoryLimit:
                 default: 10
-                description: How many failed EtcdBackup objects are kept.
+                description: Number of failed EtcdBackup objects to keep.
                 format: int64
                 maximum: 1000
                 minimum: 0
                 type: integer
               history:
-                description: 'Record every change of the template''s cluster in its
-                  store, so that any revision or second can be restored. `{}` takes
-                  the defaults. The operator itself does that, whatever `runAs` says.
-                  Default: no history.'
+                description: 'Continuous backup for point-in-time recovery (PITR)
+                  to any revision or second, for the template''s cluster and store.
+                  `{}` enables the defaults. Runs in the operator, regardless of `runAs`.
+                  Default: disabled.'
                 properties:
                   baseEvery:
-                    description: 'How old the newest backup may get before the capture
-                      makes one. Default: `24h`.'
+                    description: 'Take a new base backup when the latest backup reaches
+                      this age. Default: `24h`.'
                     pattern: ^([0-9]+[smhd])+$
                     type: string
                   fullHashKv:
-                    description: 'Whether members compute that hash above 64 MiB too,
-                      which blocks their writes. Default: `false`.'
+                    description: 'Compute HashKV even above 64 MiB, which blocks writes
+                      on the member. Default: `false`.'
                     type: boolean
                   hashEvery:
-                    description: 'How often members are asked for the HashKV that
-                      proves history. Default: `4m`.'
+                    description: 'Interval between the HashKV queries used to verify
+                      history. Default: `4m`.'
                     pattern: ^([0-9]+[smhd])+$
                     type: string
                   maxSpoolSize:
-                    description: 'How much may wait in the operator''s spool while
-                      the store is away. Default: `1GiB`.'
+                    description: 'Disk space for buffering changes in the operator
+                      while the store is unavailable. Default: `1GiB`.'
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   segmentAge:
-                    description: 'How long changes wait for the store at most, from
+                    description: 'Maximum delay before changes are uploaded, from
                       `1s` to `5m`. Default: `10s`.'
                     pattern: ^([0-9]+[smhd])+$
                     type: string
                 type: object
               jitterSeconds:
                 default: 0
-                description: Delay each start by up to this many seconds. Every schedule
-                  has its own fixed delay, so that hundreds of them do not start at
-                  once.
+                description: Maximum start delay in seconds. Each schedule has its
+                  own fixed delay, which spreads the load.
                 format: int64
                 maximum: 86400
                 minimum: 0
                 type: integer
               retention:
-                description: 'Which backups of the cluster are kept in the store.
-                  Default: all. This applies to all backups of the cluster in that
-                  store, also to manual ones and those of other schedules: if policies
-                  differ, the stricter one wins.'
+                description: 'Retention policy. Applies to all of the cluster''s backups
+                  in the store, including manual ones and those of other schedules;
+                  the stricter policy wins. Default: keep all.'
                 properties:
                   keepDaily:
                     default: 0
-                    description: Keep the newest backup of each of the last N days
-                      that have one.
+                    description: Keep N daily backups (the latest of each day that
+                      has one).
                     format: int64
                     minimum: 0
                     type: integer
                   keepHistory:
-                    description: 'How far back any revision can be restored, where
-                      history is recorded: `7d`. Default: back to the oldest backup
-                      that is kept.'
+                    description: 'Point-in-time recovery window, if history is recorded:
+                      `7d`. Default: back to the oldest retained backup.'
                     pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?)
                       ?)+$
                     type: string
                   keepHourly:
                     default: 0
-                    description: Keep the newest backup of each of the last N hours
-                      that have one.
+                    description: Keep N hourly backups (the latest of each hour that
+                      has one).
                     format: int64
                     minimum: 0
                     type: integer
                   keepLast:
                     default: 0
-                    description: Keep the newest N backups.
+                    description: Keep the latest N backups.
                     format: int64
                     minimum: 0
                     type: integer
                   keepMonthly:
                     default: 0
-                    description: Keep the newest backup of each of the last N months
-                      that have one.
+                    description: Keep N monthly backups (the latest of each month
+                      that has one).
                     format: int64
                     minimum: 0
                     type: integer
                   keepWeekly:
                     default: 0
-                    description: Keep the newest backup of each of the last N ISO
-                      weeks that have one.
+                    description: Keep N weekly backups (the latest of each ISO week
+                      that has one).
                     format: int64
                     minimum: 0
                     type: integer
                   keepWithin:
-                    description: 'Keep all backups that are at most this much older
-                      than the newest one: `36h`, `15d`, `4w`, `6mo`, `1y`.'
+                    description: 'Keep all backups within this duration of the latest:
+                      `36h`, `15d`, `4w`, `6mo`, `1y`.'
                     pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?)
                       ?)+$
                     type: string
                   keepYearly:
                     default: 0
-                    description: Keep the newest backup of each of the last N years
-                      that have one.
+                    description: Keep N yearly backups (the latest of each year that
+                      has one).
                     format: int64
                     minimum: 0
                     type: integer
                   maxTotalSize:
-                    description: 'The most space that all backups of the cluster may
-                      take in the store together: `50GiB`.'
+                    description: 'Maximum total stored size of the cluster''s backups:
+                      `50GiB`.'
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   minBackups:
                     default: 1
-                    description: Always keep at least this many verified backups.
+                    description: Minimum number of verified backups to keep.
                     format: int64
                     minimum: 1
                     type: integer
                 type: object
               schedule:
-                description: When to make backups, as a cron expression with minute,
-                  hour, day, month and weekday, or `@hourly`, `@daily`, `@weekly`,
-                  `@monthly`, `@yearly`.
+                description: Cron expression (minute, hour, day, month, weekday),
+                  or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`.
                 pattern: ^(@(hourly|daily|weekly|monthly|yearly|annually)|[^ @][^
                   ]*( +[^ ]+){4})$
                 type: string
               startingDeadlineSeconds:
-                description: 'How many seconds late a backup may start; one that is
-                  later is skipped. Default: no limit, so the newest missed backup
-                  is always made up for.'
+                description: 'Skip a backup that is more than N seconds late. Default:
+                  no deadline, so the latest missed backup always runs.'
                 format: int64
                 minimum: 0
                 type: integer
               successfulHistoryLimit:
                 default: 10
-                description: How many successful EtcdBackup objects are kept. Backups
-                  in the store are kept as `retention` says.
+                description: Number of successful EtcdBackup objects to keep. `retention`
+                  controls the stored backups.
                 format: int64
                 maximum: 1000
                 minimum: 0
                 type: integer
               suspend:
                 default: false
-                description: Make no new backups and record no history for now.
+                description: Pause backups and history capture.
                 type: boolean
               template:
                 description: The EtcdBackups to create.
@@ -1168,8 +1133,7 @@ spec:
                     properties:
                       attempts:
                         default: 3
-                        description: How many attempts are made before the backup
-                          counts as failed.
+                        description: Maximum number of attempts.
                         format: int64
                         maximum: 20
                         minimum: 1
@@ -1185,44 +1149,42 @@ spec:
                           - statefulSet
                         properties:
                           authSecretName:
-                            description: Name of a Secret with `username` and `password`,
-                              if etcd's authentication is on.
+                            description: Secret with `username` and `password`, if
+                              etcd authentication is enabled.
                             minLength: 1
                             type: string
                           endpoints:
-                            description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
-                              without user and path. The backup is taken from a healthy
-                              one; if that fails, from the next.
+                            description: Member URLs without credentials or path,
+                              such as `https://etcd-0.etcd.prod.svc:2379`. The backup
+                              uses a healthy member and fails over to the next.
                             items:
                               pattern: ^https?://[^/@?#]+/?$
                               type: string
                             minItems: 1
                             type: array
                           name:
-                            description: The name of the cluster in the store. Its
-                              backups are stored under this name, so no two clusters
-                              may share one.
+                            description: Name that the cluster's backups are stored
+                              under. Must be unique in the store.
                             pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                             type: string
                           service:
-                            description: A Service in the object's namespace whose
-                              endpoints are the members.
+                            description: A Service in the same namespace whose endpoints
+                              are the members.
                             properties:
                               name:
-                                description: The name of the Service or StatefulSet.
+                                description: Service or StatefulSet name.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port that etcd serves clients on.
+                                description: etcd client port.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: Whether the members are reached by `http`
-                                  or `https`.
+                                description: URL scheme of the members.
                                 enum:
                                 - http
                                 - https
@@ -1231,25 +1193,23 @@ spec:
                             - name
                             type: object
                           statefulSet:
-                            description: A StatefulSet in the object's namespace whose
-                              pods are the members. They are reached by their names
-                              in its headless Service.
+                            description: A StatefulSet in the same namespace whose
+                              pods are the members, reached through its headless Service.
                             properties:
                               name:
-                                description: The name of the Service or StatefulSet.
+                                description: Service or StatefulSet name.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port that etcd serves clients on.
+                                description: etcd client port.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: Whether the members are reached by `http`
-                                  or `https`.
+                                description: URL scheme of the members.
                                 enum:
                                 - http
                                 - https
@@ -1258,25 +1218,24 @@ spec:
                             - name
                             type: object
                           tls:
-                            description: 'Certificates for the connection. Default:
-                              the system''s certificate authorities, and no client
-                              certificate.'
+                            description: 'TLS and mTLS certificates. Default: the
+                              system CAs and no client certificate.'
                             properties:
                               insecureSkipVerify:
                                 default: false
-                                description: Accept any server certificate. Anybody
-                                  on the network path can then read all data.
+                                description: Skip server certificate verification.
+                                  Anyone on the network path can then read all data.
                                 type: boolean
                               secretName:
-                                description: Name of a Secret in the object's namespace
-                                  with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
-                                  `etcd-client.crt` and `etcd-client.key`. `ca.crt`
-                                  alone is enough if etcd asks for no client certificate.
+                                description: Secret in the same namespace with `ca.crt`,
+                                  `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                                  `etcd-client.crt` and `etcd-client.key`. Without
+                                  mTLS, `ca.crt` is enough.
                                 minLength: 1
                                 type: string
                               serverName:
-                                description: The host name to expect in the members'
-                                  certificates, if it is not the one in their URLs.
+                                description: 'Host name expected in the members''
+                                  certificates. Default: the host in their URLs.'
                                 type: string
                             required:
                             - secretName
@@ -1286,95 +1245,95 @@ spec:
                         type: object
                       deletionPolicy:
                         default: Retain
-                        description: Whether the backup in the store is kept or deleted
-                          when this object is deleted.
+                        description: Whether deleting this object also deletes the
+                          stored backup.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       hashMismatch:
                         default: Warn
-                        description: What to do when the members' HashKV values differ.
-                          `Fail` compares in full at any size, which blocks writes
-                          on each member in turn.
+                        description: Action when the members' HashKV values differ.
+                          `Fail` runs a full comparison at any database size, which
+                          blocks writes on each member in turn.
                         enum:
                         - Warn
                         - Fail
                         type: string
                       job:
-                        description: Options for that pod, if `runAs` is `Job`.
+                        description: 'Pod options for `runAs: Job`.'
                         properties:
                           image:
-                            description: 'The image of the pods. Default: the operator''s
-                              own image.'
+                            description: 'Container image. Default: the operator''s
+                              image.'
                             type: string
                           nodeSelector:
                             additionalProperties:
                               type: string
-                            description: Labels that a node must have to run the pods.
+                            description: Node labels required to schedule the pods.
                             type: object
                           resources:
-                            description: Resource requests and limits of the pods.
+                            description: Resource requests and limits.
                             properties:
                               limits:
                                 additionalProperties:
-                                  description: 'An amount, in quotes: `"1"`, `250m`,
+                                  description: 'A quantity, as a string: `"1"`, `250m`,
                                     `512Mi`.'
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: The most that a pod may use of each resource.
+                                description: Resource limits for each pod.
                                 type: object
                               requests:
                                 additionalProperties:
-                                  description: 'An amount, in quotes: `"1"`, `250m`,
+                                  description: 'A quantity, as a string: `"1"`, `250m`,
                                     `512Mi`.'
                                   pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                                   type: string
-                                description: 'What is reserved for a pod of each resource.
-                                  Default: its limit.'
+                                description: 'Resource requests for each pod. Default:
+                                  the limits.'
                                 type: object
                             type: object
                           securityContext:
-                            description: 'The user that the pods run as. Default for
-                              backups: the image''s user. Default for restores: the
-                              user of etcd''s container if the target is a StatefulSet,
-                              otherwise root, which can write any volume.'
+                            description: 'Pod security context. Default user for backups:
+                              the image''s. For restores: the etcd container''s if
+                              the target is a StatefulSet, otherwise root, which can
+                              write to any volume.'
                             properties:
                               fsGroup:
-                                description: The group that gets access to the volume,
-                                  if the volume's type supports that.
+                                description: Group that is granted access to the volume,
+                                  if the volume type supports it.
                                 format: int64
                                 minimum: 0
                                 type: integer
                               runAsGroup:
-                                description: The group id.
+                                description: Group ID.
                                 format: int64
                                 minimum: 0
                                 type: integer
                               runAsUser:
-                                description: The user id. In a restore it owns the
-                                  new data.
+                                description: User ID. In a restore, this user owns
+                                  the new data.
                                 format: int64
                                 minimum: 0
                                 type: integer
                             type: object
                           serviceAccountName:
-                            description: The pods' ServiceAccount. It needs no rights
-                              in Kubernetes; its cloud identity is used for a store
-                              without credentials.
+                            description: ServiceAccount of the pods. It needs no RBAC
+                              permissions; stores without credentials use its cloud
+                              identity.
                             type: string
                           tolerations:
-                            description: Taints of nodes that the pods tolerate.
+                            description: Pod tolerations.
                             items:
-                              description: A toleration, as in the spec of a pod.
+                              description: A pod toleration.
                               properties:
                                 effect:
                                   description: '`NoSchedule`, `PreferNoSchedule` or
-                                    `NoExecute`. Default: all of them.'
+                                    `NoExecute`. Default: all effects.'
                                   type: string
                                 key:
-                                  description: 'The key of the taint. Default: all
-                                    keys, which needs the operator `Exists`.'
+                                  description: 'Taint key. Default: all keys, which
+                                    requires operator `Exists`.'
                                   type: string
                                 operator:
                                   description: '`Equal` for one value, `Exists` for
@@ -1382,32 +1341,30 @@ spec:
                                   type: string
                                 tolerationSeconds:
                                   description: 'How long a `NoExecute` taint is tolerated.
-                                    Default: for ever.'
+                                    Default: forever.'
                                   format: int64
                                   type: integer
                                 value:
-                                  description: The value of the taint, for the operator
-                                    `Equal`.
+                                  description: Taint value, for operator `Equal`.
                                   type: string
                               type: object
                             type: array
                         type: object
                       runAs:
                         default: Operator
-                        description: 'Where the backup is made: in the operator, or
-                          in a Job''s pod near the cluster.'
+                        description: Run the backup in the operator or in a Job's
+                          pod.
                         enum:
                         - Operator
                         - Job
                         type: string
                       storeName:
-                        description: Name of a BackupStore in the object's namespace.
+                        description: BackupStore name, in the same namespace.
                         minLength: 1
                         type: string
                       ttlSecondsAfterFinished:
-                        description: Delete this object so many seconds after the
-                          backup has succeeded or failed. Whether the backup in the
-                          store goes too is up to `deletionPolicy`.
+                        description: Delete this object N seconds after the backup
+                          finishes. `deletionPolicy` applies to the stored backup.
                         format: int64
                         minimum: 0
                         type: integer
@@ -1420,7 +1377,7 @@ spec:
                 type: object
               timeZone:
                 default: UTC
-                description: The time zone of the schedule, such as `Europe/Berlin`.
+                description: Time zone, such as `Europe/Berlin`.
                 minLength: 1
                 type: string
             required:
@@ -1428,40 +1385,38 @@ spec:
             - template
             type: object
           status:
-            description: The state of the schedule.
+            description: The observed state of the schedule.
             properties:
               active:
-                description: The EtcdBackup that is running.
+                description: The running EtcdBackup.
                 type: string
               conditions:
-                description: '`Ready`: whether backups can be made on schedule and
-                  the last one succeeded. `Retained`: whether old backups were deleted
-                  after the last backup. `RevisionFallen`: the newest backup has a
-                  lower revision than an earlier one. `Recording`: whether history
-                  can restore the newest changes.'
+                description: '`Ready`: backups can run on schedule and the last one
+                  succeeded. `Retained`: retention was applied after the last backup.
+                  `RevisionFallen`: the latest backup has a lower revision than an
+                  earlier one. `Recording`: history can restore the latest changes.'
                 items:
-                  description: One aspect of the object's state.
+                  description: A condition of the object.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The details, for people. It may be empty.
+                      description: Human-readable details. May be empty.
                       type: string
                     observedGeneration:
-                      description: The generation of the object that this condition
-                        describes.
+                      description: The object generation that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: The cause of the status, as one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
                       description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: The name of the condition.
+                      description: Condition type.
                       type: string
                   required:
                   - lastTransitionTime
@@ -1475,35 +1430,33 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               history:
-                description: What history can restore, as of at most half a minute
-                  ago.
+                description: Restorable range of history, at most 30 seconds out of
+                  date.
                 properties:
                   damagedRanges:
-                    description: How many ranges of revisions in between were found
-                      damaged.
+                    description: Number of damaged revision ranges.
                     format: int64
                     minimum: 0
                     type: integer
                   holes:
-                    description: How many ranges of revisions in between were never
-                      recorded.
+                    description: Number of gaps (unrecorded revision ranges).
                     format: int64
                     minimum: 0
                     type: integer
                   recoverableFrom:
-                    description: The earliest moment that can be restored.
+                    description: Earliest restorable time.
                     format: date-time
                     type: string
                   recoverableUntil:
-                    description: The latest moment that can be restored.
+                    description: Latest restorable time.
                     format: date-time
                     type: string
                   revision:
-                    description: The latest revision that can be restored.
+                    description: Latest restorable revision.
                     format: int64
                     type: integer
                   timeline:
-                    description: The timeline of that revision.
+                    description: Timeline of the latest restorable revision.
                     format: int64
                     minimum: 0
                     type: integer
@@ -1512,21 +1465,21 @@ spec:
                 - holes
                 type: object
               lastFailureTime:
-                description: When a backup last failed for good, after all its attempts.
+                description: When a backup last failed after all attempts.
                 format: date-time
                 type: string
               lastRunNow:
-                description: The last value of `lifeboat.dev/run-now` that was handled.
+                description: Last `lifeboat.dev/run-now` value handled.
                 type: string
               lastScheduleTime:
-                description: The last scheduled time that was handled.
+                description: Last scheduled time handled.
                 format: date-time
                 type: string
               lastSuccessBackup:
-                description: The name of the last successful backup in the store.
+                description: Name of the last successful backup in the store.
                 type: string
               lastSuccessRevision:
-                description: The revision of the last successful backup.
+                description: Revision of the last successful backup.
                 format: int64
                 type: integer
               lastSuccessTime:
@@ -1534,11 +1487,11 @@ spec:
                 format: date-time
                 type: string
               nextScheduleTime:
-                description: The next scheduled time.
+                description: Next scheduled time.
                 format: date-time
                 type: string
               observedGeneration:
-                description: The generation of the object that this status describes.
+                description: Object generation that this status describes.
                 format: int64
                 type: integer
             type: object
@@ -1593,98 +1546,97 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Restores a backup into a running cluster or into a volume. Nothing
-          starts until `confirm` holds the target's name. Old data are renamed, never
-          deleted. Once the restore has started, only `job` and `readySeconds` can
-          be changed; other changes are ignored, and the condition `SpecChanged` says
-          so. Deleting the object stops the restore and puts the old data back.
+        description: Restores a backup to a running cluster or a volume, once `confirm`
+          is set to the target's name. Old data is renamed, never deleted. After the
+          restore starts, only `job` and `readySeconds` can change; other changes
+          are ignored and reported in the `SpecChanged` condition. Deleting the object
+          stops the restore and rolls back to the old data.
         properties:
           spec:
-            description: What is wanted.
+            description: The desired state.
             properties:
               bumpRevision:
                 default: Auto
-                description: How far revisions are raised, so that no client sees
+                description: Whether to bump the revision so that clients never see
                   an old revision again.
                 enum:
                 - Auto
                 - None
                 type: string
               confirm:
-                description: The name of the StatefulSet or PersistentVolumeClaim
-                  that will be written to. Nothing happens until it is set.
+                description: Name of the target StatefulSet or PersistentVolumeClaim.
+                  The restore waits until this is set.
                 type: string
               job:
-                description: 'Options for the pods that write the volumes. Can be
-                  changed at any time: a pod that has not started yet is then replaced.'
+                description: Options for the restore pods. Can be changed at any time;
+                  pods that have not started are replaced.
                 properties:
                   image:
-                    description: 'The image of the pods. Default: the operator''s
-                      own image.'
+                    description: 'Container image. Default: the operator''s image.'
                     type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels that a node must have to run the pods.
+                    description: Node labels required to schedule the pods.
                     type: object
                   resources:
-                    description: Resource requests and limits of the pods.
+                    description: Resource requests and limits.
                     properties:
                       limits:
                         additionalProperties:
-                          description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                          description: 'A quantity, as a string: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: The most that a pod may use of each resource.
+                        description: Resource limits for each pod.
                         type: object
                       requests:
                         additionalProperties:
-                          description: 'An amount, in quotes: `"1"`, `250m`, `512Mi`.'
+                          description: 'A quantity, as a string: `"1"`, `250m`, `512Mi`.'
                           pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
                           type: string
-                        description: 'What is reserved for a pod of each resource.
-                          Default: its limit.'
+                        description: 'Resource requests for each pod. Default: the
+                          limits.'
                         type: object
                     type: object
                   securityContext:
-                    description: 'The user that the pods run as. Default for backups:
-                      the image''s user. Default for restores: the user of etcd''s
-                      container if the target is a StatefulSet, otherwise root, which
-                      can write any volume.'
+                    description: 'Pod security context. Default user for backups:
+                      the image''s. For restores: the etcd container''s if the target
+                      is a StatefulSet, otherwise root, which can write to any volume.'
                     properties:
                       fsGroup:
-                        description: The group that gets access to the volume, if
-                          the volume's type supports that.
+                        description: Group that is granted access to the volume, if
+                          the volume type supports it.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsGroup:
-                        description: The group id.
+                        description: Group ID.
                         format: int64
                         minimum: 0
                         type: integer
                       runAsUser:
-                        description: The user id. In a restore it owns the new data.
+                        description: User ID. In a restore, this user owns the new
+                          data.
                         format: int64
                         minimum: 0
                         type: integer
                     type: object
                   serviceAccountName:
-                    description: The pods' ServiceAccount. It needs no rights in Kubernetes;
-                      its cloud identity is used for a store without credentials.
+                    description: ServiceAccount of the pods. It needs no RBAC permissions;
+                      stores without credentials use its cloud identity.
                     type: string
                   tolerations:
-                    description: Taints of nodes that the pods tolerate.
+                    description: Pod tolerations.
                     items:
-                      description: A toleration, as in the spec of a pod.
+                      description: A pod toleration.
                       properties:
                         effect:
                           description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
-                            Default: all of them.'
+                            Default: all effects.'
                           type: string
                         key:
-                          description: 'The key of the taint. Default: all keys, which
-                            needs the operator `Exists`.'
+                          description: 'Taint key. Default: all keys, which requires
+                            operator `Exists`.'
                           type: string
                         operator:
                           description: '`Equal` for one value, `Exists` for any. Default:
@@ -1692,20 +1644,19 @@ spec:
                           type: string
                         tolerationSeconds:
                           description: 'How long a `NoExecute` taint is tolerated.
-                            Default: for ever.'
+                            Default: forever.'
                           format: int64
                           type: integer
                         value:
-                          description: The value of the taint, for the operator `Equal`.
+                          description: Taint value, for operator `Equal`.
                           type: string
                       type: object
                     type: array
                 type: object
               readySeconds:
                 default: 300
-                description: How many seconds the restored cluster may take to become
-                  healthy before the old data are put back. Can be changed at any
-                  time.
+                description: Seconds to wait for the restored cluster to become healthy
+                  before rolling back. Can be changed at any time.
                 format: int64
                 minimum: 10
                 type: integer
@@ -1720,7 +1671,7 @@ spec:
                   - url
                 properties:
                   backupName:
-                    description: Name of an EtcdBackup in the object's namespace.
+                    description: EtcdBackup name, in the same namespace.
                     minLength: 1
                     type: string
                   store:
@@ -1728,17 +1679,17 @@ spec:
                     properties:
                       at:
                         default: latest
-                        description: 'Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
-                          or the name of a backup. With history also `mark:NAME`,
-                          `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.'
+                        description: 'Restore point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
+                          or a backup name. With history, also `mark:NAME`, `before-delete:KEY`,
+                          `before:KEY@REVISION` and `BACKUP@REVISION`.'
                         minLength: 1
                         type: string
                       cluster:
-                        description: The cluster's name in the store.
+                        description: Cluster name in the store.
                         minLength: 1
                         type: string
                       name:
-                        description: Name of a BackupStore in the object's namespace.
+                        description: BackupStore name, in the same namespace.
                         minLength: 1
                         type: string
                     required:
@@ -1746,19 +1697,19 @@ spec:
                     - name
                     type: object
                   url:
-                    description: 'URL of a plain snapshot in an object store, with
-                      the store''s options after a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
+                    description: 'URL of a plain snapshot in object storage, with
+                      store options as query parameters: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
                     pattern: ^(s3|gcs|azblob|oss)://[^@]+$
                     type: string
                   urlCredentials:
-                    description: 'Credentials for that URL. Default: the cloud identity
-                      of the pods, set by `job.serviceAccountName`.'
+                    description: 'Credentials for `url`. Default: the cloud identity
+                      of `job.serviceAccountName`.'
                     properties:
                       secretName:
-                        description: Name of a Secret in the object's namespace with
-                          `access-key-id` and `secret-access-key`, and `session-token`
-                          if there is one. Names such as `AWS_ACCESS_KEY_ID` work
-                          too, and so does a file `credentials` as in `~/.aws`.
+                        description: Secret in the same namespace with `access-key-id`,
+                          `secret-access-key` and optionally `session-token`. Names
+                          such as `AWS_ACCESS_KEY_ID`, or a `credentials` file as
+                          in `~/.aws`, also work.
                         minLength: 1
                         type: string
                     required:
@@ -1766,7 +1717,7 @@ spec:
                     type: object
                 type: object
               target:
-                description: Where to restore it.
+                description: The restore destination.
                 oneOf:
                 - required:
                   - statefulSet
@@ -1776,41 +1727,39 @@ spec:
                   - files
                 properties:
                   files:
-                    description: The snapshot itself as a file in a volume.
+                    description: Write the snapshot file to a volume.
                     properties:
                       claimName:
-                        description: Name of a PersistentVolumeClaim in the object's
-                          namespace.
+                        description: PersistentVolumeClaim name, in the same namespace.
                         minLength: 1
                         type: string
                       path:
                         default: snapshot.db
-                        description: The path of the file in the volume.
+                        description: File path in the volume.
                         pattern: ^([^/.]|\.[^/.])[^/]*(/([^/.]|\.[^/.])[^/]*)*$
                         type: string
                     required:
                     - claimName
                     type: object
                   pvc:
-                    description: New data directories in a volume that no pod uses.
+                    description: Create data directories in an unused volume.
                     properties:
                       claimName:
-                        description: Name of a PersistentVolumeClaim in the object's
-                          namespace.
+                        description: PersistentVolumeClaim name, in the same namespace.
                         minLength: 1
                         type: string
                       members:
-                        description: The members to create data directories for, each
-                          in a folder with the member's name.
+                        description: Members to create data directories for. Each
+                          directory is named after its member.
                         items:
                           description: A member of the restored cluster.
                           properties:
                             name:
-                              description: 'The name of the member: etcd''s `--name`.'
+                              description: The member's `--name`.
                               pattern: ^[^,=/\s]+$
                               type: string
                             peerUrls:
-                              description: 'The peer URLs of the member: etcd''s `--initial-advertise-peer-urls`.'
+                              description: The member's `--initial-advertise-peer-urls`.
                               items:
                                 pattern: ^https?://[^/@?#]+$
                                 type: string
@@ -1827,12 +1776,11 @@ spec:
                     - members
                     type: object
                   statefulSet:
-                    description: A StatefulSet whose pods run etcd, each with its
-                      own volume. It is stopped, gets the new data, and is started
-                      and verified.
+                    description: An etcd StatefulSet with one volume per pod. It is
+                      stopped, restored, started and verified.
                     properties:
                       cluster:
-                        description: How to reach the cluster once it runs again.
+                        description: Connection to the restored cluster.
                         oneOf:
                         - required:
                           - endpoints
@@ -1842,44 +1790,42 @@ spec:
                           - statefulSet
                         properties:
                           authSecretName:
-                            description: Name of a Secret with `username` and `password`,
-                              if etcd's authentication is on.
+                            description: Secret with `username` and `password`, if
+                              etcd authentication is enabled.
                             minLength: 1
                             type: string
                           endpoints:
-                            description: URLs of members, such as `https://etcd-0.etcd.prod.svc:2379`,
-                              without user and path. The backup is taken from a healthy
-                              one; if that fails, from the next.
+                            description: Member URLs without credentials or path,
+                              such as `https://etcd-0.etcd.prod.svc:2379`. The backup
+                              uses a healthy member and fails over to the next.
                             items:
                               pattern: ^https?://[^/@?#]+/?$
                               type: string
                             minItems: 1
                             type: array
                           name:
-                            description: The name of the cluster in the store. Its
-                              backups are stored under this name, so no two clusters
-                              may share one.
+                            description: Name that the cluster's backups are stored
+                              under. Must be unique in the store.
                             pattern: ^[A-Za-z0-9]([A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$
                             type: string
                           service:
-                            description: A Service in the object's namespace whose
-                              endpoints are the members.
+                            description: A Service in the same namespace whose endpoints
+                              are the members.
                             properties:
                               name:
-                                description: The name of the Service or StatefulSet.
+                                description: Service or StatefulSet name.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port that etcd serves clients on.
+                                description: etcd client port.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: Whether the members are reached by `http`
-                                  or `https`.
+                                description: URL scheme of the members.
                                 enum:
                                 - http
                                 - https
@@ -1888,25 +1834,23 @@ spec:
                             - name
                             type: object
                           statefulSet:
-                            description: A StatefulSet in the object's namespace whose
-                              pods are the members. They are reached by their names
-                              in its headless Service.
+                            description: A StatefulSet in the same namespace whose
+                              pods are the members, reached through its headless Service.
                             properties:
                               name:
-                                description: The name of the Service or StatefulSet.
+                                description: Service or StatefulSet name.
                                 minLength: 1
                                 type: string
                               port:
                                 default: 2379
-                                description: The port that etcd serves clients on.
+                                description: etcd client port.
                                 format: int32
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
                               scheme:
                                 default: http
-                                description: Whether the members are reached by `http`
-                                  or `https`.
+                                description: URL scheme of the members.
                                 enum:
                                 - http
                                 - https
@@ -1915,25 +1859,24 @@ spec:
                             - name
                             type: object
                           tls:
-                            description: 'Certificates for the connection. Default:
-                              the system''s certificate authorities, and no client
-                              certificate.'
+                            description: 'TLS and mTLS certificates. Default: the
+                              system CAs and no client certificate.'
                             properties:
                               insecureSkipVerify:
                                 default: false
-                                description: Accept any server certificate. Anybody
-                                  on the network path can then read all data.
+                                description: Skip server certificate verification.
+                                  Anyone on the network path can then read all data.
                                 type: boolean
                               secretName:
-                                description: Name of a Secret in the object's namespace
-                                  with `ca.crt`, `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
-                                  `etcd-client.crt` and `etcd-client.key`. `ca.crt`
-                                  alone is enough if etcd asks for no client certificate.
+                                description: Secret in the same namespace with `ca.crt`,
+                                  `tls.crt` and `tls.key`, or `etcd-client-ca.crt`,
+                                  `etcd-client.crt` and `etcd-client.key`. Without
+                                  mTLS, `ca.crt` is enough.
                                 minLength: 1
                                 type: string
                               serverName:
-                                description: The host name to expect in the members'
-                                  certificates, if it is not the one in their URLs.
+                                description: 'Host name expected in the members''
+                                  certificates. Default: the host in their URLs.'
                                 type: string
                             required:
                             - secretName
@@ -1942,27 +1885,26 @@ spec:
                         - name
                         type: object
                       container:
-                        description: 'The container that runs etcd. Default: the only
-                          container, or the one named `etcd`.'
+                        description: 'The etcd container. Default: the only container,
+                          or the one named `etcd`.'
                         type: string
                       dataDir:
-                        description: 'etcd''s `--data-dir` in that container. Default:
-                          what its arguments or environment variables say.'
+                        description: 'etcd''s `--data-dir`. Default: read from the
+                          container''s arguments or environment.'
                         pattern: ^/
                         type: string
                       members:
-                        description: 'All members with their peer URLs, in the order
-                          of the pods. Each name is etcd''s `--name` in its pod. Default:
-                          the members in the backup, if they are named like the pods.'
+                        description: 'All members, in pod order. Default: the backup''s
+                          members, if their names match the pods.'
                         items:
                           description: A member of the restored cluster.
                           properties:
                             name:
-                              description: 'The name of the member: etcd''s `--name`.'
+                              description: The member's `--name`.
                               pattern: ^[^,=/\s]+$
                               type: string
                             peerUrls:
-                              description: 'The peer URLs of the member: etcd''s `--initial-advertise-peer-urls`.'
+                              description: The member's `--initial-advertise-peer-urls`.
                               items:
                                 pattern: ^https?://[^/@?#]+$
                                 type: string
@@ -1974,20 +1916,19 @@ spec:
                           type: object
                         type: array
                       name:
-                        description: The name of the StatefulSet.
+                        description: StatefulSet name.
                         minLength: 1
                         type: string
                       replicas:
-                        description: 'How many members the restored cluster has. Default:
-                          the replicas of the StatefulSet.'
+                        description: 'Number of members after the restore. Default:
+                          the StatefulSet''s replicas.'
                         format: int32
                         maximum: 9
                         minimum: 1
                         type: integer
                       suspendDeployment:
-                        description: 'Name of a Deployment to scale to 0 during the
-                          restore: another operator that would otherwise scale the
-                          StatefulSet up again.'
+                        description: 'Deployment to scale to 0 during the restore:
+                          another operator that would scale the StatefulSet back up.'
                         type: string
                     required:
                     - cluster
@@ -1995,8 +1936,8 @@ spec:
                     type: object
                 type: object
               targetVersion:
-                description: 'The version of etcd that will run on the data, such
-                  as `3.6`. Default: the version in the backup.'
+                description: 'etcd version that will run on the restored data, such
+                  as `3.6`. Default: the backup''s version.'
                 pattern: ^v?[0-9]+\.[0-9]+
                 type: string
             required:
@@ -2004,44 +1945,42 @@ spec:
             - target
             type: object
           status:
-            description: The state of the restore, and what it needs to remember.
+            description: The observed state of the restore.
             properties:
               backup:
-                description: The backup that is restored. Before the restore is confirmed,
-                  the one that would be restored now. For `source.url`, that URL.
+                description: The backup being restored, or `source.url`. Before confirmation,
+                  the backup that would be restored now.
                 type: string
               begunWith:
-                description: The spec at the time when the restore started to change
-                  something, as JSON. It applies until the end.
+                description: The spec in effect, as JSON, recorded when the restore
+                  started making changes.
                 type: string
               conditions:
-                description: '`Succeeded`: whether the restore succeeded, with the
-                  reason if not. `SpecChanged`: a change of the spec came too late
-                  and is ignored. `RevisionFallen`: the latest backup has a lower
-                  revision than an earlier one; the message names both.'
+                description: '`Succeeded`: the restore succeeded. `SpecChanged`: a
+                  late spec change is ignored. `RevisionFallen`: the latest backup
+                  has a lower revision than an earlier one; the message names both.'
                 items:
-                  description: One aspect of the object's state.
+                  description: A condition of the object.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The details, for people. It may be empty.
+                      description: Human-readable details. May be empty.
                       type: string
                     observedGeneration:
-                      description: The generation of the object that this condition
-                        describes.
+                      description: The object generation that this condition describes.
                       format: int64
                       type: integer
                     reason:
-                      description: The cause of the status, as one word for programs.
+                      description: Machine-readable reason for the status.
                       type: string
                     status:
                       description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
-                      description: The name of the condition.
+                      description: Condition type.
                       type: string
                   required:
                   - lastTransitionTime
@@ -2055,13 +1994,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               failure:
-                description: Why the old data are put back.
+                description: Cause of the failure or rollback.
                 properties:
                   message:
-                    description: What happened, as a sentence.
+                    description: Human-readable details.
                     type: string
                   phase:
-                    description: The phase in which the restore failed.
+                    description: Phase that failed.
                     enum:
                     - Pending
                     - Checking
@@ -2075,7 +2014,7 @@ spec:
                     - Failed
                     type: string
                   reason:
-                    description: The reason as one word.
+                    description: Machine-readable reason.
                     type: string
                 required:
                 - message
@@ -2083,35 +2022,34 @@ spec:
                 - reason
                 type: object
               finishedAt:
-                description: When the restore succeeded or failed.
+                description: Time of success or failure.
                 format: date-time
                 type: string
               hashKv:
-                description: The HashKV that each member must have at that revision.
+                description: Expected HashKV at `restoredRevision`.
                 format: int64
                 minimum: 0
                 type: integer
               history:
-                description: The point that was chosen, if the store has history of
-                  the cluster.
+                description: The selected point, if the store has history for the
+                  cluster.
                 properties:
                   asked:
-                    description: What was asked for. The choice is made anew if that
-                      changes.
+                    description: The requested point. Changing it triggers a new selection.
                     properties:
                       at:
                         default: latest
-                        description: 'Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
-                          or the name of a backup. With history also `mark:NAME`,
-                          `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.'
+                        description: 'Restore point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
+                          or a backup name. With history, also `mark:NAME`, `before-delete:KEY`,
+                          `before:KEY@REVISION` and `BACKUP@REVISION`.'
                         minLength: 1
                         type: string
                       cluster:
-                        description: The cluster's name in the store.
+                        description: Cluster name in the store.
                         minLength: 1
                         type: string
                       name:
-                        description: Name of a BackupStore in the object's namespace.
+                        description: BackupStore name, in the same namespace.
                         minLength: 1
                         type: string
                     required:
@@ -2119,16 +2057,16 @@ spec:
                     - name
                     type: object
                   chosenAt:
-                    description: When the choice was made.
+                    description: Time of the selection.
                     format: date-time
                     type: string
                   point:
-                    description: The choice, as `BACKUP@REVISION` or the name of a
-                      backup.
+                    description: 'The selected point: `BACKUP@REVISION` or a backup
+                      name.'
                     type: string
                   recordedRevision:
-                    description: The highest revision that history had recorded. `bumpRevision`
-                      raises revisions above it.
+                    description: Highest revision recorded in history. `bumpRevision`
+                      bumps past it.
                     format: int64
                     type: integer
                   time:
@@ -2136,8 +2074,8 @@ spec:
                     format: date-time
                     type: string
                   warnings:
-                    description: Why the choice may not be what was meant, such as
-                      a hole or another timeline.
+                    description: Warnings about the selected point, such as a gap
+                      or a different timeline.
                     items:
                       type: string
                     type: array
@@ -2148,7 +2086,7 @@ spec:
                 - recordedRevision
                 type: object
               observedGeneration:
-                description: The generation of the object that this status describes.
+                description: Object generation that this status describes.
                 format: int64
                 type: integer
               phase:
@@ -2170,24 +2108,22 @@ spec:
                 format: date-time
                 type: string
               replicas:
-                description: How many replicas the StatefulSet had before.
+                description: The StatefulSet's original replica count.
                 format: int32
                 type: integer
               restoredRevision:
-                description: The revision that the restored cluster starts with.
+                description: Initial revision of the restored cluster.
                 format: int64
                 type: integer
               revision:
-                description: The revision of the backup, with the history on top of
-                  it.
+                description: Revision of the backup, including replayed history.
                 format: int64
                 type: integer
               run:
-                description: The name of this restore on the volumes. Old data are
-                  kept under it.
+                description: Run ID. Old data is kept in each volume under this ID.
                 type: string
               source:
-                description: The source with the exact backup that was chosen.
+                description: The source, resolved to an exact backup.
                 oneOf:
                 - required:
                   - backupName
@@ -2197,7 +2133,7 @@ spec:
                   - url
                 properties:
                   backupName:
-                    description: Name of an EtcdBackup in the object's namespace.
+                    description: EtcdBackup name, in the same namespace.
                     minLength: 1
                     type: string
                   store:
@@ -2205,17 +2141,17 @@ spec:
                     properties:
                       at:
                         default: latest
-                        description: 'Which point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
-                          or the name of a backup. With history also `mark:NAME`,
-                          `before-delete:KEY`, `before:KEY@REVISION` and `BACKUP@REVISION`.'
+                        description: 'Restore point: `latest`, `revision:N`, `time:2026-11-22T10:00:00Z`
+                          or a backup name. With history, also `mark:NAME`, `before-delete:KEY`,
+                          `before:KEY@REVISION` and `BACKUP@REVISION`.'
                         minLength: 1
                         type: string
                       cluster:
-                        description: The cluster's name in the store.
+                        description: Cluster name in the store.
                         minLength: 1
                         type: string
                       name:
-                        description: Name of a BackupStore in the object's namespace.
+                        description: BackupStore name, in the same namespace.
                         minLength: 1
                         type: string
                     required:
@@ -2223,19 +2159,19 @@ spec:
                     - name
                     type: object
                   url:
-                    description: 'URL of a plain snapshot in an object store, with
-                      the store''s options after a `?`: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
+                    description: 'URL of a plain snapshot in object storage, with
+                      store options as query parameters: `s3://bucket/etcd.db?region=eu-central-1&endpoint=https://minio.example.com`.'
                     pattern: ^(s3|gcs|azblob|oss)://[^@]+$
                     type: string
                   urlCredentials:
-                    description: 'Credentials for that URL. Default: the cloud identity
-                      of the pods, set by `job.serviceAccountName`.'
+                    description: 'Credentials for `url`. Default: the cloud identity
+                      of `job.serviceAccountName`.'
                     properties:
                       secretName:
-                        description: Name of a Secret in the object's namespace with
-                          `access-key-id` and `secret-access-key`, and `session-token`
-                          if there is one. Names such as `AWS_ACCESS_KEY_ID` work
-                          too, and so does a file `credentials` as in `~/.aws`.
+                        description: Secret in the same namespace with `access-key-id`,
+                          `secret-access-key` and optionally `session-token`. Names
+                          such as `AWS_ACCESS_KEY_ID`, or a `credentials` file as
+                          in `~/.aws`, also work.
                         minLength: 1
                         type: string
                     required:
@@ -2243,48 +2179,47 @@ spec:
                     type: object
                 type: object
               startedAgainAt:
-                description: When etcd was started again on the old data.
+                description: When etcd was restarted on the old data.
                 format: date-time
                 type: string
               startedAt:
-                description: When the restore started.
+                description: Start time.
                 format: date-time
                 type: string
               suspendedReplicas:
-                description: How many replicas the Deployment in `suspendDeployment`
-                  had before.
+                description: Original replica count of `suspendDeployment`.
                 format: int32
                 type: integer
               target:
-                description: The object that is written to, such as `statefulset/etcd`.
+                description: Target object, such as `statefulset/etcd`.
                 type: string
               volumes:
-                description: The volumes that are written.
+                description: Target volumes.
                 items:
                   description: A volume that is written, and the member it belongs
                     to.
                   properties:
                     claim:
-                      description: The name of the PersistentVolumeClaim.
+                      description: PersistentVolumeClaim name.
                       type: string
                     claimUid:
-                      description: The claim's uid when the restore started. A claim
-                        of the same name with another uid has other data.
+                      description: The claim's UID when the restore started, used
+                        to detect a replaced claim.
                       type: string
                     member:
-                      description: The member whose data are in the volume.
+                      description: Member that uses the volume.
                       type: string
                     path:
-                      description: The path of etcd's data directory in the volume
-                        when the restore started.
+                      description: Data directory path in the volume when the restore
+                        started.
                       type: string
                     peerUrls:
-                      description: The peer URLs of that member.
+                      description: The member's peer URLs.
                       items:
                         type: string
                       type: array
                     phase:
-                      description: The phase of the volume.
+                      description: Current phase of the volume.
                       enum:
                       - Untouched
                       - Building

@@ -64,7 +64,10 @@ fn the_one_snapshot_of_a_tar_archive_is_taken_whatever_lies_beside_it() {
 fn what_is_sound_and_not_read_is_named_and_not_called_damaged() {
     for (command, words) in [
         ("xz -0 -c s.db > out", "compression format: xz"),
-        ("python3 -c \"import bz2; open('out', 'wb').write(bz2.compress(b'x'))\"", "by bzip2"),
+        (
+            "python3 -c \"import bz2; open('out', 'wb').write(bz2.compress(b'x'))\"",
+            "compression format: bzip2",
+        ),
         ("cp s.db t.db; tar cf out s.db t.db", "multiple snapshots: s.db, t.db"),
         ("gzip s.db; tar cf out s.db.gz", "its first entries are: s.db.gz"),
     ] {

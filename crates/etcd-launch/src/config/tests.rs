@@ -120,7 +120,7 @@ fn of_a_key_that_stands_twice_the_last_counts_and_an_error_shows_nothing_of_the_
     let broken = |_: &str| Some("name: m1\nwal-dir: {x: hunter2}\n".to_owned());
     let error = EtcdConfig::resolve(&words("--config-file=/x"), "u", &[], broken).unwrap_err();
     let ConfigFileError::Invalid { source, .. } = error else { panic!("{error}") };
-    assert!(source.to_string().starts_with("line 2, "), "{source}");
+    assert!(source.to_string().starts_with("unexpected content at line 2, "), "{source}");
 }
 
 #[test]
