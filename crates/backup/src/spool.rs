@@ -47,10 +47,16 @@ pub enum SpoolError {
 impl SpoolError {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
-        advise!(
-            "free up disk space",
-            "use another writable directory for temporary files" => SpoolDir,
-        )
+        match self {
+            Self::Create { source, .. } if source.kind() != io::ErrorKind::StorageFull => advise!(
+                "check that the directory exists and is writable",
+                "use another writable directory for temporary files" => SpoolDir,
+            ),
+            _ => advise!(
+                "free up disk space",
+                "use another writable directory for temporary files" => SpoolDir,
+            ),
+        }
     }
 }
 

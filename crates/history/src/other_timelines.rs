@@ -253,7 +253,7 @@ fn compare_at_time(
                 format!("was also live at that time{}", nearest(before))
             }
             (Some(before), Some(after)) => format!(
-                "was live until {before:.0} and again from {after:.0}, as after a rollback; time:{after} restores it as of then"
+                "was live until {before:.0} and again from {after:.0}, as after a rollback or a prune; time:{after} restores it as of then"
             ),
             (None, Some(after)) if own.is_some() && !is_live && next == Some(after) => format!(
                 "may already have been live: it was first seen at {after:.0}{}",

@@ -86,7 +86,7 @@ impl Explain for RepairError {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
             Self::NoRoom(_) => advise!("free up disk space", "build the new files and keep the old ones on another disk" => AsideDir),
-            Self::Io { .. } => advise!("check the path and its disk, then retry; the old files are preserved"),
+            Self::Io { .. } => advise!("check the path and its disk, then retry; nothing was deleted"),
             Self::Unfinished { .. } => advise!("run `lifeboat repair DIR` to finish the repair"),
             Self::NothingToUndo { .. } => advise!("check its lifeboat-repair-N directories, which contain all replaced files"),
         }

@@ -103,6 +103,10 @@ impl Explain for FindError {
                     "select a backup by name to use it regardless of its state; list the backups" => ListBackups,
                 )
             }
+            Self::NoSuchName { name, .. } if name.parse::<u64>().is_ok() => advise!(
+                "to select a revision, write revision:N",
+                "list the available backups" => ListBackups,
+            ),
             Self::NoSuchName { .. } => advise!("list the available backups" => ListBackups),
             Self::Ambiguous { .. } => advise!("specify more of the name"),
             Self::AllNewer { .. } => {

@@ -110,7 +110,7 @@ fn describe_proof(stretch: &StretchStatus) -> String {
     match stretch.unproved[..] {
         [] => "verified".to_owned(),
         [all] if (all.after, all.last) == (stretch.from.revision, stretch.until.revision) => {
-            "not verified yet (run `lifeboat verify`)".to_owned()
+            "not verified yet (`lifeboat verify` checks it once a hash is recorded)".to_owned()
         }
         [only] => format!("verified except for {only}"),
         [ref earlier @ .., last] => {
