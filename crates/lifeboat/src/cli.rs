@@ -24,12 +24,13 @@ const HEADING: &str = "Output";
 
 /// Backup, point-in-time recovery and disaster recovery for etcd
 ///
-/// When run through a link named `etcdctl` or `etcdutl`, Lifeboat accepts that tool's command line for snapshot, member list,
-/// endpoint and cluster-health, and passes other commands to the real tool. Settings come from flags, then LIFEBOAT_* variables,
-/// then ETCDCTL_* variables, then the config file.
+/// When run through a link named `etcdctl` or `etcdutl`, Lifeboat accepts that tool's command line
+/// for snapshot, member list, endpoint and cluster-health, and passes other commands to the real
+/// tool. Settings come from flags, then LIFEBOAT_* variables, then ETCDCTL_* variables, then the
+/// config file.
 ///
-/// Exit codes: 0 success; 1 failure; 2 invalid usage; 3 damage found, or members differ; 4 cluster or store unreachable;
-/// 5 refused by a safety check; 130 interrupted.
+/// Exit codes: 0 success; 1 failure; 2 invalid usage; 3 damage found, or members differ; 4 cluster
+/// or store unreachable; 5 refused by a safety check; 130 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "lifeboat", version, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -45,16 +46,17 @@ pub(crate) struct Cli {
 
     /// Match the output of this etcd release's tools: 3.4 to 3.7 [default: 3.5]
     ///
-    /// Releases differ in columns, fields and table borders. When Lifeboat runs as etcdctl or etcdutl, this also selects etcd's
-    /// exit codes. By default, a snapshot that has a storage version (etcd 3.6 or later) is described in the 3.6 format. [env:
-    /// LIFEBOAT_ETCD_VERSION, ETCDCTL_ETCD_VERSION]
+    /// Releases differ in columns, fields and table borders. When Lifeboat runs as etcdctl or
+    /// etcdutl, this also selects etcd's exit codes. By default, a snapshot that has a storage
+    /// version (etcd 3.6 or later) is described in the 3.6 format. [env: LIFEBOAT_ETCD_VERSION,
+    /// ETCDCTL_ETCD_VERSION]
     #[arg(long, global = true, help_heading = HEADING, value_enum, value_name = "VERSION")]
     etcd_version: Option<EtcdVersion>,
 
     /// Print only warnings, errors and requested output
     ///
-    /// Suppresses progress and notes. Commands that create, verify or delete backups also omit their report, unless they fail
-    /// or --dry-run, --write-out or --json is set.
+    /// Suppresses progress and notes. Commands that create, verify or delete backups also omit
+    /// their report, unless they fail or --dry-run, --write-out or --json is set.
     #[arg(short, long, global = true, help_heading = HEADING)]
     quiet: bool,
 

@@ -60,7 +60,8 @@ pub(crate) fn rewrite_arguments(
         }
     }
     if has_operand && path[path.len() - 1].has_subcommands() {
-        // The operand is an unknown command. clap reports the first error, which must not be about one of its flags.
+        // The operand is an unknown command. clap reports the first error, which must not be about
+        // one of its flags.
         end_of_command = rewritten.iter().position(|word| word == "--").unwrap_or(rewritten.len());
     }
     rewritten.splice(end_of_command..end_of_command, early_flags);

@@ -25,8 +25,9 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 pub(crate) struct ConnectionArgs {
     /// Comma-separated etcd endpoints [default: 127.0.0.1:2379]
     ///
-    /// HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH. Without a scheme, TLS is used if a certificate or CA is
-    /// set. If one response is enough, the best member is chosen. [env: LIFEBOAT_ENDPOINTS, ETCDCTL_ENDPOINTS]
+    /// HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix:///PATH. Without a scheme, TLS is
+    /// used if a certificate or CA is set. If one response is enough, the best member is chosen.
+    /// [env: LIFEBOAT_ENDPOINTS, ETCDCTL_ENDPOINTS]
     #[arg(
         long,
         help_heading = HEADING,
@@ -91,7 +92,8 @@ pub(crate) struct ConnectionArgs {
     #[arg(long, help_heading = HEADING, global = true, value_name = "DURATION")]
     keepalive_timeout: Option<String>,
 
-    /// Use plain HTTP for endpoints without a scheme, unless a certificate or CA is set [default: true]
+    /// Use plain HTTP for endpoints without a scheme, unless a certificate or CA is set [default:
+    /// true]
     ///
     /// [env: LIFEBOAT_INSECURE_TRANSPORT, ETCDCTL_INSECURE_TRANSPORT]
     #[arg(

@@ -12,7 +12,8 @@ use operator::crds::{ValidationRules, coreos_yaml, crds_yaml};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CrdsArgs {
-    /// Add CEL rules that make a backup's spec and a restore's target immutable (Kubernetes 1.25 or later)
+    /// Add CEL rules that make a backup's spec and a restore's target immutable (Kubernetes 1.25 or
+    /// later)
     #[arg(long)]
     cel: bool,
 

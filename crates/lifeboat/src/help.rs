@@ -1,7 +1,8 @@
 //! The layout of `--help`: an overview of one screen, and one entry per flag.
 //!
-//! The texts are the doc comments of the argument structs. `-h` and `--help` both print a flag's first paragraph; any further
-//! paragraphs appear in the man pages, which are generated from the commands without this layout.
+//! The texts are the doc comments of the argument structs. `-h` and `--help` both print a flag's
+//! first paragraph; any further paragraphs appear in the man pages, which are generated from the
+//! commands without this layout.
 
 use clap::{
     Arg, Command,
@@ -99,7 +100,8 @@ fn lay_out_command(command: Command) -> Command {
     }
 }
 
-/// Lists the flags that the command's example uses first in their section, and `--repo` in the first section.
+/// Lists the flags that the command's example uses first in their section, and `--repo` in the
+/// first section.
 fn order_by_example(flag: Arg, example: &str) -> Arg {
     let Some(long) = flag.get_long() else { return flag };
     let used: Vec<_> = example.split_whitespace().filter_map(|w| w.strip_prefix("--")).collect();

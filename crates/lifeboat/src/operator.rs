@@ -44,7 +44,8 @@ pub(crate) struct OperatorArgs {
 
     /// Also reconcile CoreOS etcd-operator EtcdBackups; stop that operator first
     ///
-    /// Requires the CRD from `lifeboat crds --coreos-compat`. These backups are plain snapshot files.
+    /// Requires the CRD from `lifeboat crds --coreos-compat`. These backups are plain snapshot
+    /// files.
     #[arg(long)]
     coreos_compat: bool,
 

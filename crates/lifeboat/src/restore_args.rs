@@ -29,12 +29,13 @@ const HEADING: &str = "New cluster";
 /// The new cluster that a snapshot is restored to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewClusterArgs {
-    /// Member to restore [default: `default`; for `lifeboat restore`, the backup's member if it has only one]
+    /// Member to restore [default: `default`; for `lifeboat restore`, the backup's member if it has
+    /// only one]
     #[arg(long, help_heading = HEADING)]
     name: Option<String>,
 
-    /// Members of the new cluster, as NAME=PEER_URL,… [default: the backup's with --name or --all-members, else
-    /// default=http://localhost:2380]
+    /// Members of the new cluster, as NAME=PEER_URL,… [default: the backup's with --name or
+    /// --all-members, else default=http://localhost:2380]
     #[arg(long, value_name = "MEMBERS", help_heading = HEADING)]
     initial_cluster: Option<String>,
 
@@ -54,7 +55,8 @@ pub(crate) struct NewClusterArgs {
     #[arg(long, value_name = "DIR", conflicts_with = "all_members")]
     wal_dir: Option<PathBuf>,
 
-    /// Bump the revision by N (auto: 1000000000) and mark earlier ones compacted [default: auto; for `snapshot restore`, 0]
+    /// Bump the revision by N (auto: 1000000000) and mark earlier ones compacted [default: auto;
+    /// for `snapshot restore`, 0]
     #[arg(long, value_name = "N|auto", help_heading = HEADING)]
     bump_revision: Option<RevisionBump>,
 
@@ -84,8 +86,9 @@ pub(crate) struct NewClusterArgs {
 
     /// Show the plan and any problems, without restoring
     ///
-    /// The exit code is the one that the restore would have. A snapshot file is read and verified. For a repository, the plan
-    /// also shows the backup's age, the data that would be lost and the disk space required.
+    /// The exit code is the one that the restore would have. A snapshot file is read and verified.
+    /// For a repository, the plan also shows the backup's age, the data that would be lost and the
+    /// disk space required.
     #[arg(long, short = 'n', alias = "plan")]
     pub(crate) dry_run: bool,
 

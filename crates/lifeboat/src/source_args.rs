@@ -23,10 +23,12 @@ const HEADING: &str = "Data directory";
 /// The command itself declares the file, directory or URL of another tool, under the id `source`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, before:KEY@REVISION or a backup name
+    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
+    /// before:KEY@REVISION or a backup name
     ///
-    /// If history does not cover the revision or time, the nearest earlier backup is used. A backup selected by name is
-    /// restored without later history. Points that name a key require history, etcd-backup-restore deltas or --from-data-dir.
+    /// If history does not cover the revision or time, the nearest earlier backup is used. A backup
+    /// selected by name is restored without later history. Points that name a key require history,
+    /// etcd-backup-restore deltas or --from-data-dir.
     #[arg(long, value_name = "POINT", default_value = "latest")]
     pub(crate) at: PointArg,
 
@@ -46,7 +48,8 @@ pub(crate) struct SourceArgs {
 
     /// Read a stopped member's data directory and WAL
     ///
-    /// The directory is not modified. If a base is needed, the repository is searched for a backup to replay the WAL on.
+    /// The directory is not modified. If a base is needed, the repository is searched for a backup
+    /// to replay the WAL on.
     #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR", conflicts_with = "source", help_heading = HEADING)]
     data_dir: Option<PathBuf>,
 
@@ -58,7 +61,8 @@ pub(crate) struct SourceArgs {
     #[arg(long, requires = "member_dir", help_heading = HEADING)]
     db_only: bool,
 
-    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or lost ones
+    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or
+    /// lost ones
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
     salvage: bool,
 

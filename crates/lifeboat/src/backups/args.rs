@@ -21,9 +21,11 @@ const HEADING: &str = "Repository";
 pub(crate) struct RepositoryArgs {
     /// Repository: a directory, a URL, or a name from the config file [env: LIFEBOAT_REPO]
     ///
-    /// file:///PATH, s3://BUCKET/PREFIX, gcs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or oss://BUCKET/PREFIX. Options go in
-    /// the query string, as in `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; see
-    /// docs/backup/storage-backends.md. Credentials come from the provider's standard locations, never from the URL.
+    /// file:///PATH, s3://BUCKET/PREFIX, gcs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or
+    /// oss://BUCKET/PREFIX. Options go in the query string, as in
+    /// `s3://backups/etcd?endpoint=https://s3.example.com&region=eu-1`; see
+    /// docs/backup/storage-backends.md. Credentials come from the provider's standard locations,
+    /// never from the URL.
     #[arg(long, help_heading = HEADING, value_name = "URL")]
     pub(crate) repo: Option<String>,
 
@@ -37,7 +39,8 @@ pub(crate) struct RepositoryArgs {
 pub(crate) struct IdentityArgs {
     /// Private key file (age) for encrypted backups [env: LIFEBOAT_IDENTITY]
     ///
-    /// If the file has a passphrase, it is read from --passphrase-file, LIFEBOAT_PASSPHRASE or a terminal prompt.
+    /// If the file has a passphrase, it is read from --passphrase-file, LIFEBOAT_PASSPHRASE or a
+    /// terminal prompt.
     #[arg(long = "identity", help_heading = HEADING, value_name = "FILE")]
     pub(crate) identities: Vec<PathBuf>,
 

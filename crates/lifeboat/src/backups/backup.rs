@@ -67,7 +67,8 @@ pub(crate) struct BackupArgs {
 
     /// Back up a stopped member's data directory and WAL
     ///
-    /// If its database is corrupted, the first repository is searched for a backup to replay the WAL on.
+    /// If its database is corrupted, the first repository is searched for a backup to replay the
+    /// WAL on.
     #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR")]
     from_data_dir: Option<PathBuf>,
 
@@ -93,7 +94,8 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_enum, value_name = "POLICY")]
     hash_kv: Option<HashKv>,
 
-    /// Temporary directory; needs space for the database [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory; needs space for the database [default: $TMPDIR] [env:
+    /// LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

@@ -10,7 +10,8 @@ const HEADING: &str = "Encryption and upload";
 /// How backups are stored
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct EncodingArgs {
-    /// Encrypt to this age public key (age1…); repeatable [env: LIFEBOAT_RECIPIENTS, comma-separated]
+    /// Encrypt to this age public key (age1…); repeatable [env: LIFEBOAT_RECIPIENTS,
+    /// comma-separated]
     ///
     /// Any matching private key can decrypt the backup. This machine does not need one.
     #[arg(long = "recipient", help_heading = HEADING, value_name = "AGE")]

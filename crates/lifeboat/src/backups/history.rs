@@ -50,7 +50,8 @@ struct WriteArgs {
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
-    /// Directory for pending uploads and temporary files [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
+    /// Directory for pending uploads and temporary files [default: $TMPDIR] [env:
+    /// LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

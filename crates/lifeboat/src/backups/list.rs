@@ -39,9 +39,10 @@ pub(crate) struct ListArgs {
 
     /// Recreate the EtcdBackup objects of this BackupStore in Kubernetes
     ///
-    /// The BackupStore must point to this repository. KUBECONFIG selects the Kubernetes cluster and the default namespace.
-    /// Creating or deleting these objects does not create or delete backups. Objects whose backup no longer exists are deleted.
-    /// With `sync: true` in the BackupStore, the operator does this continuously.
+    /// The BackupStore must point to this repository. KUBECONFIG selects the Kubernetes cluster and
+    /// the default namespace. Creating or deleting these objects does not create or delete backups.
+    /// Objects whose backup no longer exists are deleted. With `sync: true` in the BackupStore, the
+    /// operator does this continuously.
     #[cfg(feature = "operator")]
     #[arg(long, value_name = "[NAMESPACE/]STORE", conflicts_with_all = ["since", "until"])]
     sync: Option<String>,

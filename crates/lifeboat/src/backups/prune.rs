@@ -43,9 +43,9 @@ pub(crate) struct PruneArgs {
 
     /// Record BACKUP as the first after an intended cluster reset; deletes nothing
     ///
-    /// Use this when etcd was deliberately restarted empty or from older data, as after `kubeadm reset`. Earlier backups have
-    /// higher revisions, so they would otherwise still count as the latest and be restored first. The next prune treats them as
-    /// older.
+    /// Use this when etcd was deliberately restarted empty or from older data, as after `kubeadm
+    /// reset`. Earlier backups have higher revisions, so they would otherwise still count as the
+    /// latest and be restored first. The next prune treats them as older.
     #[arg(
         long,
         visible_alias = "first-after-reset",

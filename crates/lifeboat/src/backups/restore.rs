@@ -39,8 +39,8 @@ use units::is_relative_time;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
-    /// Another tool's backup (file, directory or URL) instead of a repository: etcdctl, k3s, RKE2, OpenShift, kOps or
-    /// etcd-backup-restore
+    /// Another tool's backup (file, directory or URL) instead of a repository: etcdctl, k3s, RKE2,
+    /// OpenShift, kOps or etcd-backup-restore
     #[arg(value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     source: Option<String>,
 

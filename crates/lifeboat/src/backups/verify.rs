@@ -56,7 +56,8 @@ pub(crate) struct VerifyArgs {
     #[arg(long)]
     no_record: bool,
 
-    /// Temporary directory; needs space for the largest database [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
+    /// Temporary directory; needs space for the largest database [default: $TMPDIR] [env:
+    /// LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 

@@ -41,9 +41,10 @@ pub(crate) struct SnapshotSaveArgs {
 
     /// Read a stopped member's data directory instead of a live cluster
     ///
-    /// All WAL entries are applied, including those past the recorded commit index, because they may have been acknowledged. A
-    /// corrupted database is rebuilt from a complete WAL, a backup (--base, --repo) or another member's data; if none fits, the
-    /// exit code is 3. After losing a cluster, pass every surviving directory with --other-member: the most recent WAL is used,
+    /// All WAL entries are applied, including those past the recorded commit index, because they
+    /// may have been acknowledged. A corrupted database is rebuilt from a complete WAL, a backup
+    /// (--base, --repo) or another member's data; if none fits, the exit code is 3. After losing a
+    /// cluster, pass every surviving directory with --other-member: the most recent WAL is used,
     /// and a majority has every acknowledged write.
     #[arg(id = "member_dir", long = "data-dir", value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -54,7 +55,8 @@ pub(crate) struct SnapshotSaveArgs {
 
     /// Ignore the WAL; may lose acknowledged writes
     ///
-    /// The database is not checked against the WAL either, so data lost in a power failure goes unnoticed.
+    /// The database is not checked against the WAL either, so data lost in a power failure goes
+    /// unnoticed.
     #[arg(long, requires = "member_dir")]
     db_only: bool,
 

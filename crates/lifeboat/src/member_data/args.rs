@@ -42,7 +42,8 @@ pub(crate) struct StateArgs {
     #[arg(long, value_name = "POINT", requires = "member_dir", help_heading = HEADING)]
     at: Option<MemberPoint>,
 
-    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or lost ones
+    /// If exact recovery is impossible, salvage keys from corrupted pages and list the doubtful or
+    /// lost ones
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
     salvage: bool,
 

@@ -47,7 +47,8 @@ const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LE
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct LogArgs {
-    /// Data directory or snapshot file; with --repo, `history`, `newest`, a backup name or a point such as mark:NAME
+    /// Data directory or snapshot file; with --repo, `history`, `newest`, a backup name or a point
+    /// such as mark:NAME
     #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
     source: PathBuf,
 

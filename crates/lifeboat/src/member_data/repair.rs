@@ -36,11 +36,13 @@ pub(crate) struct RepairArgs {
     #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
-    /// Where to build the new files and keep the old ones; use another disk if this one is full [default: DIR]
+    /// Where to build the new files and keep the old ones; use another disk if this one is full
+    /// [default: DIR]
     #[arg(long, value_name = "DIR")]
     aside_dir: Option<PathBuf>,
 
-    /// If the database and the WAL disagree, use the WAL and drop the writes that only the database has
+    /// If the database and the WAL disagree, use the WAL and drop the writes that only the database
+    /// has
     #[arg(long, conflicts_with = "undo")]
     prefer_wal: bool,
 

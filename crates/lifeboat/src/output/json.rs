@@ -4,7 +4,8 @@ use etcd_schema::go_json;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Fields that were released in camelCase. New fields exist in snake_case only, so this list does not grow.
+/// Fields that were released in camelCase. New fields exist in snake_case only, so this list does
+/// not grow.
 const RELEASED_FIELDS: &[&str] = &[
     "baseName",
     "beyondCommit",
@@ -42,9 +43,11 @@ pub(crate) fn to_json_line<T: Serialize>(value: &T) -> String {
     go_json::to_string(value) + "\n"
 }
 
-/// Like [`to_json_line`], but also writes each field under its released camelCase name, if it has one.
+/// Like [`to_json_line`], but also writes each field under its released camelCase name, if it has
+/// one.
 ///
-/// For the commands that were released with such names. `value` must not contain a map whose keys are user data.
+/// For the commands that were released with such names. `value` must not contain a map whose keys
+/// are user data.
 pub(crate) fn to_compatible_json_line<T: Serialize>(value: &T) -> String {
     let mut value = serde_json::to_value(value).expect("plain structs always have a JSON form");
     add_released_fields(&mut value);

@@ -26,8 +26,8 @@ pub(super) struct ClusterArgs {
 /// The folder of runs.
 #[derive(Debug, clap::Args)]
 pub(super) struct RunsArgs {
-    /// Directory for plans and journals [default: $XDG_STATE_HOME/lifeboat or ~/.local/state/lifeboat] [env:
-    /// LIFEBOAT_STATE_DIR]
+    /// Directory for plans and journals [default: $XDG_STATE_HOME/lifeboat or
+    /// ~/.local/state/lifeboat] [env: LIFEBOAT_STATE_DIR]
     #[arg(long, value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,
 }
@@ -37,7 +37,8 @@ pub(super) struct RunsArgs {
 pub(super) struct PatienceArgs {
     /// How long to retry an unreachable host, such as 10m; 0 disables retries [default: 60s]
     ///
-    /// Without this flag, an unknown host or a refused connection fails immediately if the run has not started yet.
+    /// Without this flag, an unknown host or a refused connection fails immediately if the run has
+    /// not started yet.
     #[arg(long, visible_alias = "retry-for", value_name = "TIME", value_parser = parse_patience)]
     patience: Option<Duration>,
 }

@@ -67,7 +67,8 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
     backup: Option<String>,
 
-    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, before:KEY@REVISION or a backup name
+    /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
+    /// before:KEY@REVISION or a backup name
     ///
     /// With --from-member: revision:N, time:TIME, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
@@ -91,11 +92,13 @@ pub(super) struct BackupArgs {
 
     /// Have each host download the backup and build its own data
     ///
-    /// The backup is still downloaded and built here, to verify it before anything is stopped and to compare the result.
+    /// The backup is still downloaded and built here, to verify it before anything is stopped and
+    /// to compare the result.
     #[arg(long)]
     pull: bool,
 
-    /// File on the hosts with the store's credentials as variables [default: forward the local ones, without storing them]
+    /// File on the hosts with the store's credentials as variables [default: forward the local
+    /// ones, without storing them]
     #[arg(long, value_name = "FILE", requires = "pull")]
     pull_env: Option<PathBuf>,
 

@@ -27,8 +27,8 @@ const HEADING: &str = "Discovery";
 pub(super) struct DiscoverArgs {
     /// Generate CLUSTER.yaml by inspecting these hosts over SSH
     ///
-    /// Reads systemd units, static pods and config files, and changes nothing. Missing or conflicting settings are written as
-    /// comments, and no plan is created if there are any.
+    /// Reads systemd units, static pods and config files, and changes nothing. Missing or
+    /// conflicting settings are written as comments, and no plan is created if there are any.
     #[arg(long, help_heading = HEADING, value_name = "HOST,…", value_delimiter = ',')]
     discover: Vec<String>,
 

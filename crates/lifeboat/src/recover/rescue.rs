@@ -19,10 +19,12 @@ use std::{sync::Arc, time::Duration};
 /// Whether a member's data are taken, and how.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct RescueArgs {
-    /// Recover from this member's data and WAL after quorum loss; `newest` picks the most recent member
+    /// Recover from this member's data and WAL after quorum loss; `newest` picks the most recent
+    /// member
     ///
-    /// The member is stopped first, and its directory is only read. If you also specify a backup, it is compared with the
-    /// member's data, and used as the base for the WAL if the database is corrupted.
+    /// The member is stopped first, and its directory is only read. If you also specify a backup,
+    /// it is compared with the member's data, and used as the base for the WAL if the database is
+    /// corrupted.
     #[arg(long, value_name = "MEMBER", conflicts_with = "pull")]
     from_member: Option<WantedMember>,
 

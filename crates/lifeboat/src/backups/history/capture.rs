@@ -39,7 +39,8 @@ pub(crate) struct CaptureArgs {
     #[arg(long, value_name = "SPAN")]
     hash_every: Option<Span>,
 
-    /// Request a full HashKV above 64 MiB too; blocks writes on each watched member for about a second per GB
+    /// Request a full HashKV above 64 MiB too; blocks writes on each watched member for about a
+    /// second per GB
     #[arg(long)]
     full_hash_kv: bool,
 
