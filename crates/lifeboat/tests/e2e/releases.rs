@@ -109,7 +109,9 @@ fn every_release_describes_a_snapshot_as_its_own_tool_does() {
 fn every_release_ends_with_the_exit_codes_of_its_own_tool() {
     let folder = tempfile::tempdir().unwrap();
     let etcdctl = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).linked_as("etcdctl", folder.path());
-    let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    // On a busy machine, five logins at the default cost exceed etcdctl's dial timeout of 2 s.
+    let builder = Cluster::builder(Etcd::V3_5).flag("--bcrypt-cost=4");
+    let mut cluster = builder.members(1).security(Security::Plain).start();
     for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
         cluster.etcdctl(words(line));
     }
@@ -126,7 +128,7 @@ fn every_release_ends_with_the_exit_codes_of_its_own_tool() {
         });
     };
     check(&[
-        "--user root:secret member list",
+        "--user root:secret --dial-timeout 60s member list",
         "--user root:wrong member list",
         "--user root:wrong endpoint status",
         "--user root:wrong endpoint hashkv",

@@ -138,8 +138,9 @@ fn a_hint_names_only_flags_that_the_command_has() {
     let (data_dir, new) = (text(dir.path()), dir.path().join("new"));
     let restore = ["restore", "--from-data-dir", data_dir, "--data-dir", text(&new)];
     lifeboat().run(restore).code_is(1).stderr_has(&["--db-only", "--salvage"]);
-    let log = lifeboat().run(["log", data_dir]).code_is(1).stderr_has(&["--wal-dir"]);
-    assert!(!log.stderr.contains("--db-only") && !log.stderr.contains("--salvage"), "{log}");
+    let backup = ["backup", "--from-data-dir", data_dir, "--cluster", "c", "--repo", text(&new)];
+    let backup = lifeboat().run(backup).stderr_has(&["--salvage"]);
+    assert!(backup.code != Some(0) && !backup.stderr.contains("--db-only"), "{backup}");
 }
 
 fn send_v2(cluster: &Cluster, method: &str, path: &str) {
