@@ -6,6 +6,17 @@
 #[expect(dead_code, reason = "a capture needs more of it than a reader")]
 mod content;
 
+#[path = "../../crates/history/src/cluster_state.rs"]
+#[expect(dead_code, reason = "only its encoding is fuzzed")]
+mod cluster_state;
+
+/// The one type that `cluster_state` takes from the rest of its crate.
+mod state {
+    pub(crate) type RowChanges =
+        std::collections::BTreeMap<(&'static [u8], Vec<u8>), Option<Vec<u8>>>;
+}
+
+use cluster_state::ClusterState;
 use codec::{Encoding, Identities};
 use content::{BlockContent, BlockDraft};
 use crc32c::crc32c;
