@@ -125,15 +125,17 @@ impl<'r> Recorder<'r> {
         self.check_clock().await?;
         match observation {
             Observation::Revisions(revisions, received) => {
-                let received = self.clock.date(received);
+                let (received, has_revisions) = (self.clock.date(received), !revisions.is_empty());
                 for (revision, changes) in revisions {
                     if !self.agrees_with_past(revision, &changes) {
                         return Ok(ControlFlow::Break(format!(
                             "the cluster's revision {revision} differs from the recorded one"
                         )));
                     }
-                    self.recording.is_joined.send_replace(true);
                     self.add_revision(revision, changes, received).await?;
+                }
+                if has_revisions {
+                    self.recording.is_joined.send_replace(true);
                 }
             }
             Observation::Newest(_, asked) if self.clock.is_before_step(asked) => {}
