@@ -30,11 +30,13 @@ mod refusal;
 mod remote;
 #[doc(hidden)]
 pub mod testing;
+mod variables;
 
 pub use contact::{WaitingForStore, WhileWaiting};
 pub use error::{ErrorSource, StoreError, StoreOperation, StoreRequest};
 pub use options::{Credentials, StoreOptions};
 pub use userfile::Secret;
+pub use variables::{credential_variables, portable_credential_variables};
 
 /// How many small objects are worth reading at once: it hides a store's answering time, and no store minds.
 pub const REQUESTS_PARALLEL: usize = 64;

@@ -44,21 +44,6 @@ const WAYS: &str = "pass --backup FILE or --backup REPO (a directory, or a URL s
                     s3://backups/etcd), or set `backup: {repo: REPO}` or `backup: {file: FILE}` \
                     in the cluster file; --repo, LIFEBOAT_REPO and --config also select a \
                     repository";
-/// The variables with the credentials of a store. Those that name files of this machine are useless on the hosts.
-const STORE_VARIABLES: [&str; 12] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_REGION",
-    "AWS_DEFAULT_REGION",
-    "AWS_EC2_METADATA_DISABLED",
-    "AZURE_STORAGE_ACCOUNT",
-    "AZURE_STORAGE_KEY",
-    "AZURE_STORAGE_SAS_TOKEN",
-    "ALIBABA_CLOUD_ACCESS_KEY_ID",
-    "ALIBABA_CLOUD_ACCESS_KEY_SECRET",
-    "ALIBABA_CLOUD_SECURITY_TOKEN",
-];
 
 /// Which backup, and how it is read.
 #[derive(Debug, clap::Args)]
@@ -363,11 +348,13 @@ impl BackupArgs {
             return Ok(None);
         }
         let (env_file, identity) = (self.pull_env.clone(), self.pull_identity.clone());
-        let known: &[&str] = if env_file.is_none() { &STORE_VARIABLES } else { &[] };
-        let set = known.iter().filter(|name| read_variable(name).is_some());
-        let variables = set.map(|name| (*name).to_owned()).collect();
         match self.shared_repository(spec).filter(|repo| repo.contains("://")) {
-            Some(repo) => Ok(Some(PullSettings { repo, env_file, variables, identity })),
+            Some(repo) => {
+                let known = stores::portable_credential_variables(&repo).iter();
+                let set = known.filter(|name| env_file.is_none() && read_variable(name).is_some());
+                let variables = set.map(|name| (*name).to_owned()).collect();
+                Ok(Some(PullSettings { repo, env_file, variables, identity }))
+            }
             None => Err(Failure::new(
                 Exit::Usage,
                 "--pull requires a repository that the hosts can reach",
