@@ -11,7 +11,7 @@ use etcd_live::{
 };
 use repository::retention::Policy;
 use std::{io, path::PathBuf};
-use stores::{Store, StoreError, StoreOptions, WhileWaiting};
+use stores::{CredentialFiles, Store, StoreError, StoreOptions, WhileWaiting};
 use userfile::Secret;
 
 /// The names that `credential-files` can have.
@@ -71,7 +71,8 @@ impl RepositoryAccess {
         let bandwidth = settings.bandwidth_limit.as_ref().map(|limit| limit.parse()).transpose()?;
         let options = StoreOptions {
             settings: settings.options.clone(),
-            credentials: read_store_credentials(settings)?,
+            credentials: None,
+            credential_files: read_credential_files(settings)?,
             while_waiting,
         };
         Ok(Self {
@@ -101,19 +102,10 @@ fn read_passphrase(settings: &RepositorySettings) -> io::Result<SecretString> {
     Ok(Secret::read(file)?.into())
 }
 
-fn read_store_credentials(
-    settings: &RepositorySettings,
-) -> Result<Option<stores::Credentials>, AccessError> {
-    let read =
-        |name: &str| settings.credential_files.get(name).map(|file| Secret::read(file)).transpose();
-    let [id, key, token] = CREDENTIAL_NAMES.map(read);
-    let (id, key, token) = (id?, key?, token?);
-    let Some((id, key)) = id.zip(key) else { return Ok(None) };
-    Ok(Some(stores::Credentials {
-        access_key_id: id.reveal().to_owned(),
-        secret_access_key: key,
-        session_token: token,
-    }))
+fn read_credential_files(settings: &RepositorySettings) -> io::Result<Option<CredentialFiles>> {
+    let [id, key, token] =
+        CREDENTIAL_NAMES.map(|name| settings.credential_files.get(name).map(PathBuf::as_path));
+    id.zip(key).map(|(id, key)| CredentialFiles::read(id, key, token)).transpose()
 }
 
 /// Returns how a cluster is reached, and its members. To be called anew for each backup, as passwords

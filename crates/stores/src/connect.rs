@@ -2,16 +2,25 @@
 //!
 //! Where credentials come from, first found wins: [`StoreOptions::credentials`]; the provider's variables; its files and
 //! profiles; a role by web identity (IRSA, workload identity); the metadata of the machine or container.
+//! They are [reloaded](cache) while the store is open.
 //! Variables of the AWS SDKs for the endpoint (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`), and
 //! `STORAGE_EMULATOR_HOST` of Google's, are heeded too.
 
+mod aws_credentials;
 mod azblob;
+mod cache;
+mod configured;
+mod file_watch;
+mod gcs;
 mod oss;
+mod process;
+#[cfg(test)]
+mod renewal_tests;
 mod s3;
 mod signing;
 
 use super::{
-    Credentials, StoreError,
+    CredentialFiles, Credentials, StoreError,
     client::build_transport,
     contact::{FIRST_CONTACT, StoreContact},
     options::{BucketKind, BucketLocation, StoreOptions},
@@ -19,8 +28,8 @@ use super::{
 use opendal::{
     Builder, HttpTransporter, OperationContext, Operator,
     layers::{RetryLayer, TimeoutLayer},
-    services::Gcs,
 };
+use reqsign_core::{Context, OsEnv};
 use std::{env, sync::Arc, time::Duration};
 
 /// How long a silent store is waited for unless `timeout` says otherwise.
@@ -75,24 +84,28 @@ pub(super) fn connect_to_bucket(
         });
     let contact = Arc::new(StoreContact::new(options.while_waiting.clone(), first_contact));
     let endpoint = choose_endpoint(location)?;
+    let files = options.credential_files.as_ref();
     let parts = OperatorParts {
         location,
         endpoint: endpoint.as_deref(),
-        credentials: options.credentials.as_ref(),
+        credentials: files.map(|files| &files.credentials).or(options.credentials.as_ref()),
+        credential_files: files,
+        environment: Context::new().with_env(OsEnv),
         is_anonymous: location.bool_setting("anonymous")? == Some(true),
         transport: build_transport(location, patience, contact.clone())?,
         patience,
         retries,
     };
     let (is_s3, is_azure) = (location.kind == BucketKind::S3, location.kind == BucketKind::Azblob);
+    let Operators { operator, with_checksums, tag_reader } = build_operators(&parts)?;
     Ok(StoreConnection {
-        operator: build_operator(&parts)?,
-        with_checksums: is_s3.then(|| s3::build_operator(&parts, Some("crc32c"))).transpose()?,
+        operator,
+        with_checksums,
         // An upload in parts cannot be begun with MD5. Amazon is not probed, so a large object can be the first that a
         // locking bucket gets, and it takes checksums in any bucket.
         parts_with_checksums: is_s3
             && (endpoint.is_none() || location.setting("checksum") == Some("md5")),
-        tag_reader: is_azure.then(|| azblob::build_tag_reader(&parts)).transpose()?,
+        tag_reader,
         // An endpoint of one's own can be anything: rclone, for one, ignores the condition. So do buckets of OSS that keep
         // versions.
         is_known_create_only: match location.kind {
@@ -115,6 +128,10 @@ struct OperatorParts<'a> {
     /// `None` for the provider's own.
     endpoint: Option<&'a str>,
     credentials: Option<&'a Credentials>,
+    /// The files that `credentials` came from.
+    credential_files: Option<&'a CredentialFiles>,
+    /// The variables and the home directory in which credentials are looked up.
+    environment: Context,
     is_anonymous: bool,
     /// Sends requests as they are.
     transport: HttpTransporter,
@@ -125,6 +142,11 @@ struct OperatorParts<'a> {
 impl OperatorParts<'_> {
     fn root(&self) -> String {
         format!("/{}", self.location.prefix)
+    }
+
+    /// The environment, with access to token and metadata services.
+    fn credential_context(&self) -> Context {
+        self.environment.clone().with_http_send(self.transport.clone())
     }
 
     /// Makes the operator of a provider's service, which sends through `transport`, with timeouts and retries.
@@ -149,12 +171,20 @@ impl OperatorParts<'_> {
     }
 }
 
-fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
+/// The operators of a [`StoreConnection`]. They share their credentials.
+struct Operators {
+    operator: Operator,
+    with_checksums: Option<Operator>,
+    tag_reader: Option<Operator>,
+}
+
+fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
+    let only = |operator| Operators { operator, with_checksums: None, tag_reader: None };
     match parts.location.kind {
-        BucketKind::S3 => s3::build_operator(parts, parts.location.setting("checksum")),
-        BucketKind::Gcs => parts.assemble(configure_gcs(parts), parts.transport.clone()),
-        BucketKind::Azblob => azblob::build_operator(parts),
-        BucketKind::Oss => oss::build_operator(parts),
+        BucketKind::S3 => s3::build_operators(parts),
+        BucketKind::Gcs => gcs::build_operator(parts).map(only),
+        BucketKind::Azblob => azblob::build_operators(parts),
+        BucketKind::Oss => oss::build_operator(parts).map(only),
     }
 }
 
@@ -179,21 +209,6 @@ fn choose_endpoint(location: &BucketLocation) -> Result<Option<String>, StoreErr
     };
     location.check_endpoint(name, &value)?;
     Ok(Some(value.trim_end_matches('/').to_owned()))
-}
-
-fn configure_gcs(parts: &OperatorParts<'_>) -> Gcs {
-    let OperatorParts { location, endpoint, .. } = *parts;
-    let mut gcs = Gcs::default().bucket(&location.bucket).root(&parts.root());
-    if let Some(endpoint) = endpoint {
-        gcs = gcs.endpoint(endpoint);
-    }
-    if let Some(file) = location.setting("credential-file") {
-        gcs = gcs.credential_path(file);
-    }
-    if let Some(class) = location.setting("storage-class") {
-        gcs = gcs.default_storage_class(class);
-    }
-    if parts.is_anonymous { gcs.skip_signature() } else { gcs }
 }
 
 fn read_variable(name: &str) -> Option<String> {
@@ -282,12 +297,14 @@ mod tests {
             location: &location,
             endpoint: location.setting("endpoint"),
             credentials: Some(&keys),
+            credential_files: None,
+            environment: Context::new(),
             is_anonymous: false,
             transport: HttpTransporter::new(RequestRecorder(Arc::clone(&recorded))),
             patience: Duration::from_secs(600),
             retries: 0,
         };
-        build_operator(&parts).unwrap().stat("x").await.unwrap_err();
+        build_operators(&parts).unwrap().operator.stat("x").await.unwrap_err();
         let first = recorded.lock().unwrap().remove(0);
         (first.uri.to_string(), first.headers["authorization"].to_str().unwrap().to_owned())
     }

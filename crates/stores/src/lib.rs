@@ -20,6 +20,7 @@ mod client;
 mod connect;
 #[cfg_attr(not(feature = "buckets"), allow(dead_code, reason = "a folder is never waited for"))]
 mod contact;
+mod credential_files;
 mod error;
 mod local;
 mod options;
@@ -33,6 +34,7 @@ pub mod testing;
 mod variables;
 
 pub use contact::{WaitingForStore, WhileWaiting};
+pub use credential_files::CredentialFiles;
 pub use error::{ErrorSource, StoreError, StoreOperation, StoreRequest};
 pub use options::{Credentials, StoreOptions};
 pub use userfile::Secret;

@@ -29,7 +29,7 @@
 //! Settings stand in the URL's query or in [`StoreOptions`]; the URL wins. A setting that a store has not is refused.
 //! Secrets stand in neither: they come from the provider's standard chain or from [`StoreOptions::credentials`].
 
-use super::{StoreError, WhileWaiting, path::check_path};
+use super::{CredentialFiles, StoreError, WhileWaiting, path::check_path};
 use std::{collections::BTreeMap, path::PathBuf};
 use userfile::Secret;
 
@@ -40,6 +40,8 @@ pub struct StoreOptions {
     pub settings: BTreeMap<String, String>,
     /// Credentials to be used instead of those of the provider's standard chain.
     pub credentials: Option<Credentials>,
+    /// Like `credentials`, but renewed when the files change. They take precedence.
+    pub credential_files: Option<CredentialFiles>,
     /// Who is told when the store does not answer and is waited for.
     pub while_waiting: WhileWaiting,
 }

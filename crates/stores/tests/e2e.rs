@@ -5,7 +5,7 @@ mod providers;
 
 use common::{conforms, content, one_creator_wins, paths, read_all, write_all};
 use std::error::Error;
-use stores::{Credentials, Secret, Store, StoreError, StoreOptions};
+use stores::{CredentialFiles, Credentials, Secret, Store, StoreError, StoreOptions};
 use testbed::{Identity, Rclone, S3};
 
 /// What a user of that identity has in the config file; retries are few, to be quick where they are in vain.
@@ -157,6 +157,31 @@ async fn credentials_that_do_not_suffice_are_a_denial_and_never_printed() {
     let nobody = StoreOptions::default();
     let store = Store::open(&format!("{}&anonymous=true", server.url("p")), &nobody).unwrap();
     assert!(store.read("object", 10).await.unwrap_err().is_denied());
+}
+
+#[tokio::test]
+async fn an_upload_continues_while_its_credential_files_are_rotated() {
+    let server = S3::start();
+    let directory = tempfile::tempdir().unwrap();
+    let [id, key] = ["id", "key"].map(|name| directory.path().join(name));
+    let write = |path: &std::path::Path, value: &str| std::fs::write(path, value).unwrap();
+    write(&id, Identity::ReadOnly.access_key());
+    write(&key, Identity::ReadOnly.secret());
+    let credential_files = Some(CredentialFiles::read(&id, &key, None).unwrap());
+    let options = StoreOptions { credential_files, ..StoreOptions::default() };
+    let store = Store::open(&server.url("p"), &options).unwrap();
+    assert!(store.create("x", "x".into()).await.unwrap_err().is_denied());
+
+    write(&id, Identity::Admin.access_key());
+    write(&key, Identity::Admin.secret());
+    let content = content(17 << 20);
+    let mut writer = store.writer("large").await.unwrap();
+    writer.write(content.slice(..9 << 20)).await.unwrap();
+    // The next rotation stops halfway: a new key ID with the old secret.
+    write(&id, Identity::NoAccess.access_key());
+    writer.write(content.slice(9 << 20..)).await.unwrap();
+    writer.finish().await.unwrap();
+    assert!(read_all(&store, "large").await.unwrap() == content);
 }
 
 #[tokio::test]

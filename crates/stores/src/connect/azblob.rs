@@ -1,39 +1,38 @@
 //! Azure Blob Storage.
 
 use super::{
-    OperatorParts, read_variable,
-    signing::{SigningTransport, credential_context},
+    OperatorParts, Operators,
+    cache::CredentialCache,
+    configured::ConfiguredProvider,
+    read_variable,
+    signing::{SigningTransport, StoreCredential, StoreSigner},
 };
 use crate::{Secret, StoreError};
 use http::{HeaderValue, header::CONTENT_LENGTH, request::Parts};
-use opendal::{Buffer, HttpBody, HttpTransport, HttpTransporter, Operator, services::Azblob};
+use opendal::{Buffer, HttpBody, HttpTransport, HttpTransporter, services::Azblob};
 use reqsign_azure_storage::{
     Credential, DefaultCredentialProvider, RequestSigner, StaticCredentialProvider,
 };
-use reqsign_core::{ProvideCredentialChain, Signer, hash::base64_decode};
+use reqsign_core::{ProvideCredentialChain, hash::base64_decode};
+use std::sync::Arc;
 
 /// The version of Azure's protocol that OpenDAL speaks.
 const PROTOCOL_VERSION: &str = "2022-11-02";
 
-pub(super) fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
-    let azblob = configure_container(parts)?;
-    let azblob = match parts.is_anonymous {
-        true => azblob.skip_signature(),
-        false => azblob.credential_provider_chain(build_credential_chain(parts)?),
+/// The tag reader returns the index tags of a blob in place of its content. OpenDAL has no call
+/// for them.
+pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
+    let signer = (!parts.is_anonymous).then(|| build_signer(parts)).transpose()?;
+    let build = |amend: fn(&mut Parts), inner| {
+        let signing = SigningTransport { amend, signer: signer.clone(), inner };
+        parts.assemble(configure_container(parts)?.skip_signature(), HttpTransporter::new(signing))
     };
-    parts.assemble(azblob, parts.transport.clone())
-}
-
-/// Builds an operator that reads the index tags of a blob in place of its content. OpenDAL has no call for them.
-pub(super) fn build_tag_reader(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
-    let context = credential_context(&parts.transport);
-    let signer = match parts.is_anonymous {
-        true => None,
-        false => Some(Signer::new(context, build_credential_chain(parts)?, RequestSigner::new())),
-    };
-    let inner = HttpTransporter::new(BufferingTransport(parts.transport.clone()));
-    let signing = SigningTransport { amend: ask_for_tags, signer, inner };
-    parts.assemble(configure_container(parts)?.skip_signature(), HttpTransporter::new(signing))
+    let buffering = HttpTransporter::new(BufferingTransport(parts.transport.clone()));
+    Ok(Operators {
+        operator: build(|_| {}, parts.transport.clone())?,
+        with_checksums: None,
+        tag_reader: Some(build(ask_for_tags, buffering)?),
+    })
 }
 
 fn ask_for_tags(request: &mut Parts) {
@@ -81,9 +80,7 @@ fn find_account(parts: &OperatorParts<'_>) -> Option<String> {
         .or_else(in_endpoint)
 }
 
-fn build_credential_chain(
-    parts: &OperatorParts<'_>,
-) -> Result<ProvideCredentialChain<Credential>, StoreError> {
+fn build_signer(parts: &OperatorParts<'_>) -> Result<Arc<StoreSigner<Credential>>, StoreError> {
     let (key, token) = match parts.credentials {
         Some(given) => (Some(given.secret_access_key.clone()), given.session_token.clone()),
         None => (
@@ -92,7 +89,15 @@ fn build_credential_chain(
         ),
     };
     let key = key.filter(|key| !key.reveal().is_empty());
-    let mut chain = ProvideCredentialChain::new();
+    let account = find_account(parts);
+    let configured = ConfiguredProvider::new(parts, move |given| {
+        let key = Some(given.secret_access_key.reveal()).filter(|key| !key.is_empty());
+        match &given.session_token {
+            Some(token) => Some(Credential::with_sas_token(token.reveal())),
+            None => Some(Credential::with_shared_key(account.as_deref()?, key?)),
+        }
+    });
+    let mut chain = ProvideCredentialChain::new().push(configured);
     if let Some(token) = token {
         chain = chain.push(StaticCredentialProvider::new_sas_token(token.reveal()));
     }
@@ -104,5 +109,20 @@ fn build_credential_chain(
         }
         chain = chain.push(StaticCredentialProvider::new_shared_key(&account, key.reveal()));
     }
-    Ok(chain.push(DefaultCredentialProvider::new()))
+    let chain = chain.push(DefaultCredentialProvider::new());
+    let cache = CredentialCache::new(parts, parts.credential_context(), chain);
+    Ok(StoreSigner::new(cache, RequestSigner::new()))
+}
+
+impl StoreCredential for Credential {
+    fn keys(&self) -> [Option<&str>; 3] {
+        match self {
+            Self::SharedKey { account_name, account_key } => {
+                [Some(account_name), Some(account_key), None]
+            }
+            Self::SasToken { token, .. } | Self::BearerToken { token, .. } => {
+                [None, None, Some(token)]
+            }
+        }
+    }
 }

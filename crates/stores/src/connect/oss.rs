@@ -5,7 +5,9 @@
 
 use super::{
     OperatorParts,
-    signing::{SigningTransport, credential_context},
+    cache::CredentialCache,
+    configured::ConfiguredProvider,
+    signing::{SigningTransport, StoreCredential, StoreSigner, with_variable},
 };
 use crate::{StoreError, options::BucketLocation};
 use http::{header::HOST, request::Parts};
@@ -13,9 +15,9 @@ use opendal::{HttpTransporter, Operator, services::Oss};
 use reqsign_aliyun_oss::{
     AssumeRoleCredentialProvider, AssumeRoleWithOidcCredentialProvider, Credential,
     EcsRamRoleCredentialProvider, EnvCredentialProvider, RequestSigner, SigningVersion,
-    StaticCredentialProvider,
 };
-use reqsign_core::{Env, OsEnv, ProvideCredentialChain, Signer, StaticEnv};
+use reqsign_core::ProvideCredentialChain;
+use std::sync::Arc;
 
 pub(super) fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
     let location = parts.location;
@@ -45,26 +47,24 @@ fn find_region(endpoint: &str) -> Option<&str> {
     is_region.then(|| region.trim_end_matches("-internal"))
 }
 
-fn build_signer(parts: &OperatorParts<'_>, region: Option<&str>) -> Signer<Credential> {
-    let mut context = credential_context(&parts.transport);
-    let mut chain = ProvideCredentialChain::new();
-    if let Some(given) = parts.credentials {
-        let keys =
-            StaticCredentialProvider::new(&given.access_key_id, given.secret_access_key.reveal());
-        chain = chain.push(match &given.session_token {
-            Some(token) => keys.with_security_token(token.reveal()),
-            None => keys,
-        });
-    }
-    chain = chain
+fn build_signer(parts: &OperatorParts<'_>, region: Option<&str>) -> Arc<StoreSigner<Credential>> {
+    let mut context = parts.credential_context();
+    let configured = ConfiguredProvider::new(parts, |given| {
+        Some(Credential {
+            access_key_id: given.access_key_id.clone(),
+            access_key_secret: given.secret_access_key.reveal().to_owned(),
+            security_token: given.session_token.as_ref().map(|token| token.reveal().to_owned()),
+            expires_in: None,
+        })
+    });
+    let mut chain = ProvideCredentialChain::new()
+        .push(configured)
         .push(EnvCredentialProvider::new())
         .push(AssumeRoleWithOidcCredentialProvider::new())
         .push(EcsRamRoleCredentialProvider::new());
     if let Some(arn) = parts.location.setting("role-arn") {
         // The provider for OIDC takes its role from this variable only.
-        let mut envs = OsEnv.vars();
-        envs.insert("ALIBABA_CLOUD_ROLE_ARN".to_owned(), arn.to_owned());
-        context = context.with_env(StaticEnv { home_dir: OsEnv.home_dir(), envs });
+        context = with_variable(context, "ALIBABA_CLOUD_ROLE_ARN", arn);
         let role = AssumeRoleCredentialProvider::new().with_base_provider(chain).with_role_arn(arn);
         chain = ProvideCredentialChain::new().push(role);
     }
@@ -72,7 +72,13 @@ fn build_signer(parts: &OperatorParts<'_>, region: Option<&str>) -> Signer<Crede
     if let Some(region) = region {
         signer = signer.with_region(region).with_signing_version(SigningVersion::V4);
     }
-    Signer::new(context, chain, signer)
+    StoreSigner::new(CredentialCache::new(parts, context, chain), signer)
+}
+
+impl StoreCredential for Credential {
+    fn keys(&self) -> [Option<&str>; 3] {
+        [Some(&self.access_key_id), Some(&self.access_key_secret), self.security_token.as_deref()]
+    }
 }
 
 /// Makes a request as Alibaba's own SDKs sign it.

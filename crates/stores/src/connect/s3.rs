@@ -1,33 +1,60 @@
 //! Amazon S3, and the stores that speak its protocol.
 
 use super::{
-    OperatorParts, read_variable,
-    signing::{SigningTransport, credential_context},
+    OperatorParts, Operators,
+    aws_credentials::build_cache,
+    read_variable,
+    signing::{SigningTransport, StoreSigner},
 };
 use crate::{StoreError, options::BucketLocation};
 use http::{HeaderValue, request::Parts};
-use opendal::{HttpTransporter, Operator, services::S3};
-use reqsign_aws_v4::{
-    AssumeRoleCredentialProvider, Credential, DefaultCredentialProvider, RequestSigner,
-    StaticCredentialProvider,
-};
-use reqsign_core::{ProvideCredentialChain, Signer, hash::base64_decode};
-use std::path::Path;
+use opendal::{HttpTransporter, services::S3};
+use reqsign_aws_v4::RequestSigner;
+use reqsign_core::{ProvideCredentialChain, hash::base64_decode};
+use std::{path::Path, sync::Arc};
 use userfile::name_of;
 
 /// How the names of directory buckets (S3 Express) end.
 pub(super) const DIRECTORY_BUCKET: &str = "--x-s3";
 
-/// Builds the operator, which sends that kind of checksum with objects and parts.
-pub(super) fn build_operator(
+pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
+    let location = parts.location;
+    let region = choose_region(location, parts.endpoint)?;
+    let plain = configure_bucket(parts, &region, location.setting("checksum"))?;
+    let services = [plain, configure_bucket(parts, &region, Some("crc32c"))?];
+    let cache = (!parts.is_anonymous).then(|| build_cache(parts, &region));
+    let [operator, with_checksums] = match cache {
+        // These are signed with sessions, which OpenDAL keeps.
+        Some(cache) if location.bucket.ends_with(DIRECTORY_BUCKET) => {
+            let cache = Arc::new(cache);
+            services.map(|s3| {
+                let chain = ProvideCredentialChain::new().push(Arc::clone(&cache));
+                parts.assemble(s3.credential_provider_chain(chain), parts.transport.clone())
+            })
+        }
+        cache => {
+            let signer =
+                cache.map(|cache| StoreSigner::new(cache, RequestSigner::new("s3", &region)));
+            services.map(|s3| {
+                let (signer, inner) = (signer.clone(), parts.transport.clone());
+                let signing = SigningTransport { amend: amend_request, signer, inner };
+                parts.assemble(s3.skip_signature(), HttpTransporter::new(signing))
+            })
+        }
+    };
+    Ok(Operators { operator: operator?, with_checksums: Some(with_checksums?), tag_reader: None })
+}
+
+/// Configures the service, which sends that kind of checksum with objects and parts.
+fn configure_bucket(
     parts: &OperatorParts<'_>,
+    region: &str,
     checksum: Option<&str>,
-) -> Result<Operator, StoreError> {
+) -> Result<S3, StoreError> {
     let OperatorParts { location, endpoint, .. } = *parts;
-    let region = choose_region(location, endpoint)?;
-    let mut s3 = S3::default().bucket(&location.bucket).root(&parts.root()).region(&region);
+    let mut s3 = S3::default().bucket(&location.bucket).root(&parts.root()).region(region);
     // The builder reads variables of its own if it is given none.
-    s3 = s3.endpoint(endpoint.unwrap_or(&amazon_endpoint(&region)));
+    s3 = s3.endpoint(endpoint.unwrap_or(&amazon_endpoint(region)));
     // Amazon's certificates cover one label before their own name, so a bucket with a dot cannot be part of the host.
     let needs_path = endpoint.is_some() || location.bucket.contains('.');
     if !location.bool_setting("path-style")?.unwrap_or(needs_path) {
@@ -48,21 +75,7 @@ pub(super) fn build_operator(
     if let Some(algorithm) = checksum {
         s3 = s3.checksum_algorithm(algorithm);
     }
-    let s3 = set_encryption(s3, location)?;
-    match (!parts.is_anonymous).then(|| build_credential_chain(parts, &region)) {
-        // These are signed with sessions, which OpenDAL keeps.
-        Some(chain) if location.bucket.ends_with(DIRECTORY_BUCKET) => {
-            parts.assemble(s3.credential_provider_chain(chain), parts.transport.clone())
-        }
-        chain => {
-            let context = credential_context(&parts.transport);
-            let signer =
-                chain.map(|chain| Signer::new(context, chain, RequestSigner::new("s3", &region)));
-            let signing =
-                SigningTransport { amend: amend_request, signer, inner: parts.transport.clone() };
-            parts.assemble(s3.skip_signature(), HttpTransporter::new(signing))
-        }
-    }
+    set_encryption(s3, location)
 }
 
 fn choose_region(location: &BucketLocation, endpoint: Option<&str>) -> Result<String, StoreError> {
@@ -82,41 +95,6 @@ fn amazon_endpoint(region: &str) -> String {
         _ => "amazonaws.com",
     };
     format!("https://s3.{region}.{domain}")
-}
-
-fn build_credential_chain(
-    parts: &OperatorParts<'_>,
-    region: &str,
-) -> ProvideCredentialChain<Credential> {
-    let location = parts.location;
-    let mut chain = ProvideCredentialChain::new();
-    if let Some(given) = parts.credentials {
-        let keys =
-            StaticCredentialProvider::new(&given.access_key_id, given.secret_access_key.reveal());
-        chain = chain.push(match &given.session_token {
-            Some(token) => keys.with_session_token(token.reveal()),
-            None => keys,
-        });
-    }
-    let mut standard = DefaultCredentialProvider::builder();
-    if let Some(profile) = location.setting("profile") {
-        standard = standard.with_profile(profile);
-    }
-    if read_variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"))
-    {
-        standard = standard.no_imds();
-    }
-    let chain = chain.push(standard.build());
-    let Some(arn) = location.setting("role-arn") else { return chain };
-    let context = credential_context(&parts.transport);
-    let sts = Signer::new(context, chain, RequestSigner::new("sts", region));
-    let mut role = AssumeRoleCredentialProvider::new(arn.to_owned(), sts)
-        .with_region(region.to_owned())
-        .with_regional_sts_endpoint();
-    if let Some(id) = location.setting("external-id") {
-        role = role.with_external_id(id.to_owned());
-    }
-    ProvideCredentialChain::new().push(role)
 }
 
 /// Makes a request as Amazon's own SDKs send it.
