@@ -41,5 +41,5 @@ pub use manifest::{
 pub use mounts::MountTable;
 pub use pod::{StaticPod, etcd_version_of_image};
 pub use properties::Properties;
-pub use systemd::SystemdUnit;
+pub use systemd::{SystemdUnit, parse_environment_file};
 pub use yaml::LenientYamlError;

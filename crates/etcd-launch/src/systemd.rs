@@ -17,6 +17,8 @@ mod env_file;
 mod specifiers;
 mod words;
 
+pub use env_file::parse_assignments as parse_environment_file;
+
 use crate::{
     container,
     env_variable::{EnvVariable, is_variable_name},
@@ -39,6 +41,8 @@ pub struct SystemdUnit {
     pub user: Option<String>,
     /// `Group=`.
     pub group: Option<String>,
+    /// All lines of `[Service]` in order, as keys and values.
+    pub settings: Vec<(String, String)>,
     specifiers: UnitSpecifiers,
     /// `ExecStart=`, one line each, as it is written.
     exec_start: Vec<String>,
@@ -96,6 +100,7 @@ impl SystemdUnit {
     }
 
     fn apply_setting(&mut self, key: &str, value: &str) {
+        self.settings.push((key.to_owned(), self.specifiers.expand(value)));
         match key {
             "ExecStart" => extend_list(&mut self.exec_start, value, || vec![value.to_owned()]),
             "ExecStartPre" => {
@@ -209,6 +214,11 @@ impl SystemdUnit {
         }
         launches.retain(|launch| !launch.command.is_empty());
         launches
+    }
+
+    /// The words of the first `ExecStart=`, with the variables of `Environment=` replaced.
+    pub fn start_command(&self) -> Option<Vec<String>> {
+        self.parse_commands(&self.exec_start, &self.environment).into_iter().next()
     }
 
     /// Where the folders that the service sees are on the host.

@@ -16,7 +16,7 @@ use crate::env_variable::is_variable_name;
 use std::{iter::Peekable, str::Chars};
 
 /// Names and values in the order of the file. Lines that are no assignments are passed over, as systemd does it.
-pub(super) fn parse_assignments(text: &str) -> Vec<(String, String)> {
+pub fn parse_assignments(text: &str) -> Vec<(String, String)> {
     let mut rest = text.chars().peekable();
     let mut found = Vec::new();
     while rest.peek().is_some() {
