@@ -5,7 +5,7 @@ use data_dir::StateReport;
 use etcd_live::{Endpoint, one_line};
 use repository::{Manifest, listing::FallenRevision, manifest::HashKvCheck};
 use snapshot::{Finding, SaveError};
-use std::{error::Error, fmt, sync::Arc, time::Duration};
+use std::{error::Error, fmt, path::PathBuf, sync::Arc, time::Duration};
 use units::Revision;
 
 /// Something that happened. Repositories are counted in the order in which they were given.
@@ -36,6 +36,8 @@ pub enum Event {
     },
     /// What stands beside a file that another tool has made, and is not taken.
     LeftOut(LeftOut),
+    /// An included path does not exist, and the backup is created without it.
+    IncludeMissing(PathBuf),
     /// The log of a stopped member was applied.
     Replayed(Box<StateReport>),
     /// All is there; it is being proved.

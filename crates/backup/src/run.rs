@@ -106,6 +106,9 @@ pub struct Options {
     pub include: Vec<PathBuf>,
     /// Whether those may be stored unencrypted.
     pub include_plain: bool,
+    /// Whether an included path that does not exist is skipped with [`Event::IncludeMissing`],
+    /// instead of failing the backup.
+    pub skip_missing_includes: bool,
     /// By a target's name, the id of the repository that was there before. None is made in its place: if it is gone, it was
     /// unmounted, say, and a new one would hide that.
     pub known_repositories: BTreeMap<String, String>,
@@ -136,6 +139,7 @@ impl Default for Options {
             hash_kv: HashKvPolicy::default(),
             include: Vec::new(),
             include_plain: false,
+            skip_missing_includes: false,
             known_repositories: BTreeMap::new(),
             make_room: BTreeMap::new(),
             holder: Holder::this_process(),
@@ -384,6 +388,15 @@ impl RunningBackup<'_> {
         let plain = self.job.targets.iter().find(|target| target.encoding.recipients.is_empty());
         if let Some(target) = plain.filter(|_| !include_plain) {
             return Err(IncludeError::Plain { repository: target.name.clone() }.into());
+        }
+        let (missing, paths): (Vec<_>, Vec<_>) = paths.iter().cloned().partition(|path| {
+            let found = path.symlink_metadata();
+            self.job.options.skip_missing_includes
+                && found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        });
+        missing.into_iter().for_each(|path| self.watcher.tell(Event::IncludeMissing(path)));
+        if paths.is_empty() {
+            return Ok(None);
         }
         let file = tempfile::tempfile_in(spool_dir);
         let mut file =

@@ -69,6 +69,9 @@ impl EventRecorder {
             Event::NameDoubted { repository, doubt } => tracing::warn!(
                 %cluster, repository = name(repository), help = in_settings(&doubt.advice()), "{doubt}"
             ),
+            Event::IncludeMissing(path) => tracing::warn!(
+                %cluster, ?path, "included path does not exist; backing up without it"
+            ),
             Event::MadeRoom { repository, removed, bytes_freed } => tracing::warn!(
                 %cluster, repository = name(repository), removed, freed_bytes = bytes_freed,
                 "store is full: pruned by retention policy, retrying the backup"

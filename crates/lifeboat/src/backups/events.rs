@@ -55,6 +55,10 @@ impl PrinterState {
             Event::FailedOver { why, next } => {
                 stderr_line!("warning: {why}; restarting the snapshot from {next}");
             }
+            Event::IncludeMissing(path) => stderr_line!(
+                "warning: included path {} does not exist; backing up without it",
+                userfile::name_of(&path)
+            ),
             Event::LeftOut(left) => info_line!("note: {left}"),
             Event::Opened { repository, is_new: true, .. } => {
                 tell_new_repository(&self.repositories[repository]);
