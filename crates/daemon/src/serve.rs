@@ -15,7 +15,8 @@ use repository::{
     lease::{Clock, SystemClock},
 };
 use settings::{
-    ClusterSettings, LogFilterError, Problem, ScheduleError, Settings, SettingsError, in_settings,
+    ClusterSettings, LogFilterError, Problem, RequiredFiles, ScheduleError, Settings,
+    SettingsError, in_settings,
 };
 use std::{
     collections::BTreeMap,
@@ -134,7 +135,7 @@ impl Signals {
 
 /// What is wrong with a file of settings; nothing if it can be used. Reaches no store and no cluster.
 pub fn check(path: &Path) -> Result<Vec<Problem>, SettingsError> {
-    match Settings::load(path) {
+    match Settings::load_with(path, RequiredFiles::All) {
         Ok(_) => Ok(Vec::new()),
         Err(SettingsError::Problems(problems)) => Ok(problems),
         Err(error) => Err(error),
@@ -159,9 +160,9 @@ pub async fn serve_with(
     mut signals: Signals,
     make: &MakeJobs,
 ) -> Result<(), ServeError> {
-    let settings = Settings::load(path)?;
+    let settings = Settings::load_for_daemon(path)?;
     start_logging(&settings.log)?;
-    settings.find_ambiguities().iter().for_each(|note| tracing::warn!("{note}"));
+    settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
     let mut daemon = Daemon::start(settings, make).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), clusters = daemon.runners.len(), "started");
     while signals.next().await == DaemonSignal::Reload {
@@ -306,7 +307,7 @@ impl Daemon {
                 });
                 self.board.metrics.reloads.inc();
                 tracing::info!(clusters = self.runners.len(), "settings reloaded");
-                settings.find_ambiguities().iter().for_each(|note| tracing::warn!("{note}"));
+                settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
             }
             Err(error) => {
                 self.board.metrics.reload_failures.inc();
@@ -325,7 +326,7 @@ impl Daemon {
         path: &Path,
         make: &MakeJobs,
     ) -> Result<(Settings, Option<Access>, Vec<ClusterPlan>, Arc<dyn DaemonJobs>), ServeError> {
-        let settings = Settings::load(path)?;
+        let settings = Settings::load_for_daemon(path)?;
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
         let jobs = make(&settings, self.clock.clone()).map_err(ServeError::Jobs)?;

@@ -17,7 +17,8 @@ mod show;
 mod verify;
 
 pub(crate) use args::{
-    ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, place, setting, spool_dir,
+    ChosenRepository, IdentityArgs, RepositoryArgs, find_settings_file, one_cluster, place,
+    setting, spool_dir,
 };
 pub(crate) use backup::BackupArgs;
 pub(crate) use copy::CopyArgs;

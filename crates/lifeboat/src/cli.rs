@@ -215,7 +215,10 @@ impl Cli {
             .args_override_self(invoked_as == InvokedAs::EtcdTool);
         let line = rewrite_arguments(&commands, std::env::args_os());
         let parsed = commands.try_get_matches_from_mut(line.arguments);
-        let parsed = parsed.inspect(|matches| crate::report::record_flags(&commands, matches));
+        let parsed = parsed.inspect(|matches| {
+            crate::report::record_flags(&commands, matches);
+            crate::default_config::select(&commands, matches);
+        });
         let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
         parsed.map_err(|error| error.format(&mut commands)).unwrap_or_else(|error| {
             if invoked_as == InvokedAs::EtcdTool {

@@ -32,6 +32,7 @@ mod context;
 mod control_characters;
 #[cfg(feature = "operator")]
 mod crds;
+mod default_config;
 mod etcd_version;
 mod exit_codes;
 mod help;

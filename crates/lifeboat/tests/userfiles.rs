@@ -196,7 +196,7 @@ fn no_secret_that_settings_name_or_hold_is_shown() {
                 folder.path("repository").display()
             ),
         );
-        lifeboat().run(["config", "check", &settings])
+        lifeboat().run(["config", "check", "--offline", &settings])
     };
     let as_files: [&dyn Fn(&str) -> Run; 6] = [
         &|file| check(&format!("  user: root\n  password-file: {file}\n"), "", ""),
@@ -251,8 +251,9 @@ fn settings_are_read_as_people_save_them() {
          repositories:\n- {{name: disk, url: {}}}\n",
         folder.path("repository").display()
     );
-    let check =
-        |content: &[u8]| lifeboat().run(["config", "check", &folder.write("saved.yaml", content)]);
+    let check = |content: &[u8]| {
+        lifeboat().run(["config", "check", "--offline", &folder.write("saved.yaml", content)])
+    };
     let bom = format!("\u{feff}{settings}");
     for saved in [
         settings.clone().into_bytes(),

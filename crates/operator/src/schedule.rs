@@ -190,9 +190,10 @@ fn parse_schedule(schedule: &EtcdBackupSchedule) -> Result<Schedule, Failure> {
             ScheduleError::Zone { .. } => {
                 ("spec.timeZone", "use a name such as `Europe/Berlin`, or omit it for UTC")
             }
+            ScheduleError::TwoZones { .. } => ("spec.timeZone", "omit it, or the schedule's prefix"),
             _ => (
                 "spec.schedule",
-                "specify minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), such as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly",
+                "specify minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), such as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly, @every 6h",
             ),
         };
         Failure { reason: ConditionReason::Invalid, ..Failure::of_setting(field, &error, remedy) }

@@ -86,7 +86,7 @@ impl RepositoryAccess {
 }
 
 /// Reads the identities that the settings name, and their passphrase if they need one.
-pub(crate) fn read_identities(settings: &RepositorySettings) -> Result<Identities, SealError> {
+pub fn read_identities(settings: &RepositorySettings) -> Result<Identities, SealError> {
     let mut identities = Identities::none();
     for file in &settings.identities {
         identities.add_file(file, |_| read_passphrase(settings))?;
@@ -155,6 +155,7 @@ pub fn backup_options(cluster: &ClusterSettings, spool_dir: PathBuf) -> backup::
         },
         include: cluster.include.clone(),
         include_plain: cluster.include_unencrypted,
+        skip_missing_includes: true,
         ..backup::Options::default()
     }
 }

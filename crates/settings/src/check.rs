@@ -35,9 +35,25 @@ impl fmt::Display for Problem {
     }
 }
 
+/// Which of the files that a config file names must be usable. Each level includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequiredFiles {
+    /// Only the text is validated.
+    None,
+    /// Those without which the daemon cannot work: certificates, credentials and the spool.
+    Daemon,
+    /// Also included paths, identities and the files of hooks.
+    All,
+}
+
 impl Settings {
     /// Finds everything that is wrong. Reads the files that the settings name, but contacts no store and no cluster.
     pub fn check(&self) -> Vec<Problem> {
+        self.find_problems(RequiredFiles::All)
+    }
+
+    /// Validates the text, and the required files among those that it names.
+    pub fn find_problems(&self, required: RequiredFiles) -> Vec<Problem> {
         let mut problems = Problems(Vec::new());
         problems.check_general(self);
         for cluster in &self.clusters {
@@ -49,6 +65,12 @@ impl Settings {
         problems.check_http(&self.http);
         for (index, hook) in self.hooks.iter().enumerate() {
             problems.check_hook(&format!("hooks[{index}]"), hook);
+        }
+        if required >= RequiredFiles::Daemon {
+            problems.check_daemon_files(self);
+        }
+        if required == RequiredFiles::All {
+            problems.check_other_files(self);
         }
         problems.0
     }
@@ -80,12 +102,64 @@ impl Problems {
         if let Err(error) = parse_log_filter(&settings.log.level) {
             self.add("log.level", error);
         }
+    }
+
+    fn check_daemon_files(&mut self, settings: &Settings) {
         if let Some(spool) = &settings.spool {
             self.require(
                 spool.is_dir(),
                 "spool",
                 format_args!("{} is not a directory", name_of(spool)),
             );
+        }
+        for ClusterSettings { name, tls, password_file, .. } in &settings.clusters {
+            let at = format!("clusters.{name}");
+            self.check_pem(&format!("{at}.tls.ca"), tls.ca.as_ref(), read_certificates);
+            self.check_pem(&format!("{at}.tls.cert"), tls.cert.as_ref(), read_certificates);
+            self.check_pem(&format!("{at}.tls.key"), tls.key.as_ref(), read_private_key);
+            self.check_secret(&format!("{at}.password-file"), password_file.as_ref());
+        }
+        for repository in &settings.repositories {
+            let at = format!("repositories.{}", repository.name);
+            self.check_store(&at, repository);
+            for (name, file) in &repository.credential_files {
+                self.check_secret(&format!("{at}.credential-files.{name}"), Some(file));
+            }
+        }
+        if let Some(tls) = &settings.http.tls {
+            self.check_pem("http.tls.cert", Some(&tls.cert), read_certificates);
+            self.check_pem("http.tls.key", Some(&tls.key), read_private_key);
+        }
+        self.check_secret("http.token-file", settings.http.token_file.as_ref());
+    }
+
+    fn check_other_files(&mut self, settings: &Settings) {
+        for cluster in &settings.clusters {
+            for path in &cluster.include {
+                let at = format!("clusters.{}.include", cluster.name);
+                match path.try_exists() {
+                    Ok(true) => {}
+                    Ok(false) => self.add(at, format_args!("{} does not exist", name_of(path))),
+                    Err(error) => {
+                        self.add(at, format_args!("cannot read {}: {error}", name_of(path)));
+                    }
+                }
+            }
+        }
+        for RepositorySettings { name, identities, passphrase_file, .. } in &settings.repositories {
+            let at = format!("repositories.{name}");
+            for file in identities {
+                self.check_readable(&format!("{at}.identities"), Some(file));
+            }
+            self.check_secret(&format!("{at}.passphrase-file"), passphrase_file.as_ref());
+        }
+        for (index, hook) in settings.hooks.iter().enumerate() {
+            let at = format!("hooks[{index}]");
+            if let Some(program) = hook.command.first() {
+                self.check_program(&format!("{at}.command"), program);
+            }
+            self.check_secret(&format!("{at}.webhook-file"), hook.webhook_file.as_ref());
+            self.check_secret(&format!("{at}.bearer-file"), hook.bearer_file.as_ref());
         }
     }
 
@@ -135,13 +209,6 @@ impl Problems {
         }
         self.check_connection(&at, cluster);
         self.check_history(&format!("{at}.history"), cluster);
-        for path in &cluster.include {
-            self.require(
-                path.exists(),
-                format_args!("{at}.include"),
-                format_args!("{} does not exist", name_of(path)),
-            );
-        }
     }
 
     fn check_history(&mut self, at: &str, cluster: &ClusterSettings) {
@@ -169,9 +236,6 @@ impl Problems {
 
     fn check_connection(&mut self, at: &str, cluster: &ClusterSettings) {
         let tls = &cluster.tls;
-        self.check_pem(&format!("{at}.tls.ca"), tls.ca.as_ref(), read_certificates);
-        self.check_pem(&format!("{at}.tls.cert"), tls.cert.as_ref(), read_certificates);
-        self.check_pem(&format!("{at}.tls.key"), tls.key.as_ref(), read_private_key);
         self.require(
             tls.cert.is_some() == tls.key.is_some(),
             format_args!("{at}.tls"),
@@ -182,25 +246,30 @@ impl Problems {
             format_args!("{at}.user"),
             "user and password-file must be set together",
         );
-        self.check_secret(&format!("{at}.password-file"), cluster.password_file.as_ref());
     }
 
     fn check_repository(&mut self, repository: &RepositorySettings) {
         let at = format!("repositories.{}", repository.name);
         self.require(!repository.name.is_empty(), "repositories", "a repository has an empty name");
         self.require(!repository.url.is_empty(), format_args!("{at}.url"), "must not be empty");
-        let credentials = match url::Url::parse(&repository.url) {
-            Ok(url) => url.password().is_some() || !url.username().is_empty(),
-            // A key with a slash in it makes the URL unreadable, and is a key all the same.
-            Err(_) => repository.url.contains("://") && repository.url.contains('@'),
-        };
         self.require(
-            !credentials,
+            !has_credentials(&repository.url),
             format_args!("{at}.url"),
             "must not contain credentials: use credential-files",
         );
-        if !credentials && !repository.url.is_empty() {
-            self.check_store(&at, repository);
+        // A daemon is started in one folder today and in another tomorrow.
+        let url = &repository.url;
+        if !url.is_empty() && !url.contains("://") && !Path::new(url).is_absolute() {
+            match Store::open(url, &StoreOptions::default()) {
+                Err(error) => self.add(&at, one_line(&error)),
+                Ok(_) => self.add(
+                    format_args!("{at}.url"),
+                    format_args!(
+                        "{:?} is neither a URL nor an absolute path",
+                        name_of(url.as_ref())
+                    ),
+                ),
+            }
         }
         self.check_credentials(&format!("{at}.credential-files"), repository);
         for (n, recipient) in repository.recipients.iter().enumerate() {
@@ -209,10 +278,6 @@ impl Problems {
                 self.add(format_args!("{at}.recipients[{n}]"), what);
             }
         }
-        for file in &repository.identities {
-            self.check_readable(&format!("{at}.identities"), Some(file));
-        }
-        self.check_secret(&format!("{at}.passphrase-file"), repository.passphrase_file.as_ref());
         if let Some(Err(error)) =
             repository.bandwidth_limit.as_ref().map(|l| l.parse::<codec::Bandwidth>())
         {
@@ -229,29 +294,26 @@ impl Problems {
     /// What can be said of the store without reaching it.
     fn check_store(&mut self, at: &str, repository: &RepositorySettings) {
         let url = &repository.url;
+        // `check_repository` reports these.
+        if has_credentials(url) || !(url.contains("://") || Path::new(url).is_absolute()) {
+            return;
+        }
         let settings = repository.options.clone();
         let options = StoreOptions { settings, ..StoreOptions::default() };
         if let Err(error) = Store::open(url, &options) {
             self.add(at, one_line(&error));
-        } else if !url.contains("://") && !Path::new(url).is_absolute() {
-            // A daemon is started in one folder today and in another tomorrow.
-            self.add(
-                format_args!("{at}.url"),
-                format_args!("{:?} is neither a URL nor an absolute path", name_of(url.as_ref())),
-            );
         }
     }
 
     fn check_credentials(&mut self, at: &str, repository: &RepositorySettings) {
         let files = &repository.credential_files;
-        for (name, file) in files {
+        for name in files.keys() {
             let known = CREDENTIAL_NAMES.contains(&name.as_str());
             self.require(
                 known,
                 at,
                 format_args!("{name:?} is not one of {}", CREDENTIAL_NAMES.join(", ")),
             );
-            self.check_secret(&format!("{at}.{name}"), Some(file));
         }
         let [id, key, token] = CREDENTIAL_NAMES.map(|name| files.contains_key(name));
         let whole = id == key && (id || !token);
@@ -259,11 +321,6 @@ impl Problems {
     }
 
     fn check_http(&mut self, http: &HttpSettings) {
-        if let Some(tls) = &http.tls {
-            self.check_pem("http.tls.cert", Some(&tls.cert), read_certificates);
-            self.check_pem("http.tls.key", Some(&tls.key), read_private_key);
-        }
-        self.check_secret("http.token-file", http.token_file.as_ref());
         let Some(listen) = http.listen.filter(|listen| !listen.ip().is_loopback()) else { return };
         self.require(
             http.tls.is_some() && http.token_file.is_some(),
@@ -276,11 +333,6 @@ impl Problems {
         self.require(!hook.on.is_empty(), format_args!("{at}.on"), "must list at least one event");
         let one = hook.command.is_empty() == hook.webhook_file.is_some();
         self.require(one, at, "requires either command or webhook-file");
-        if let Some(program) = hook.command.first() {
-            self.check_program(&format!("{at}.command"), program);
-        }
-        self.check_secret(&format!("{at}.webhook-file"), hook.webhook_file.as_ref());
-        self.check_secret(&format!("{at}.bearer-file"), hook.bearer_file.as_ref());
         self.require(
             !hook.timeout.0.is_zero(),
             format_args!("{at}.timeout"),
@@ -337,6 +389,14 @@ impl Problems {
         } else {
             self.add(at, format_args!("cannot read {}: {error}", name_of(file)));
         }
+    }
+}
+
+fn has_credentials(url: &str) -> bool {
+    match url::Url::parse(url) {
+        Ok(url) => url.password().is_some() || !url.username().is_empty(),
+        // A key with a slash in it makes the URL unreadable, and is a key all the same.
+        Err(_) => url.contains("://") && url.contains('@'),
     }
 }
 

@@ -17,15 +17,6 @@ where
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// For a section that turns something on by being named.
-pub(super) fn or_some_default<'de, D, T>(from: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    or_default(from).map(Some)
-}
-
 /// For settings whose default is not that of their type.
 macro_rules! or {
     ($($name:ident: $type:ty = $default:expr;)*) => {$(

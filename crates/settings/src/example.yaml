@@ -1,5 +1,6 @@
-# Configuration for `lifeboat serve`. Commented-out settings are optional.
-# Validate with `lifeboat config check FILE`. The daemon reloads this file on SIGHUP.
+# /etc/lifeboat/lifeboat.yaml: read by `lifeboat serve`, and by other commands without --repo.
+# Test it with `sudo lifeboat config check`. The daemon reloads it on SIGHUP.
+# Commented-out settings are optional.
 # Passwords, tokens and private keys are always read from separate files.
 
 clusters:
@@ -15,19 +16,23 @@ clusters:
     # user: backup
     # password-file: /etc/lifeboat/etcd-password
     repositories: [disk, bucket]
-    schedule:
-      cron: "0 */2 * * *"          # minute, hour, day, month, weekday
-      time-zone: Europe/Berlin
-      jitter: 2m                   # spread out start times
-      # catch-up: false            # skip backups missed during downtime
-    # history:                     # continuous backup, for point-in-time recovery
+    schedule: "0 */2 * * *"        # minute, hour, day, month, weekday (UTC); or "@every 2h"
+    history: true                  # continuous backup, for point-in-time recovery
+    verify: "30 4 * * *"           # encrypted backups require `identities` (below)
+    # The long forms of these three have more settings:
+    # schedule:
+    #   cron: "0 */2 * * *"
+    #   time-zone: Europe/Berlin
+    #   jitter: 2m                 # spread out start times
+    #   catch-up: false            # skip backups missed during downtime
+    # history:
     #   repository: bucket
     #   segment-age: 10s           # maximum upload delay (RPO)
     #   fill-from: /var/lib/etcd   # fill gaps from a local member's WAL
-    verify:                        # encrypted backups require `identities` (below)
-      cron: "30 4 * * *"
-      time-zone: Europe/Berlin
-      sample: 1/7                  # verify every backup once a week
+    # verify:
+    #   cron: "30 4 * * *"
+    #   time-zone: Europe/Berlin
+    #   sample: 1/7                # verify every backup once a week
     include:                       # other files needed for a restore
       - /etc/kubernetes/pki
       - /etc/kubernetes/manifests
@@ -40,9 +45,13 @@ clusters:
 
 repositories:
   - name: disk
-    url: file:///var/backups/etcd
+    url: /var/lib/lifeboat/backups # elsewhere, the service needs ReadWritePaths=
     recipients:                    # public keys (age1…); create one with `age-keygen`
       - YOUR-PUBLIC-KEY
+    # Private keys. Set them on every repository with recipients, or remove `verify`,
+    # which fails without them.
+    identities:
+      - /etc/lifeboat/identity.txt
     # unencrypted: true            # allow unencrypted backups after encrypted ones
     retention:
       keep-last: 12
@@ -59,9 +68,8 @@ repositories:
       secret-access-key: /etc/lifeboat/s3-secret-access-key
     recipients:
       - YOUR-PUBLIC-KEY
-    # Private keys. Set them on every repository with recipients, or remove `verify`,
-    # which fails without them.
-    # identities: [/etc/lifeboat/identity.txt]
+    identities:
+      - /etc/lifeboat/identity.txt
     # passphrase-file: /etc/lifeboat/identity-passphrase
     retention:
       keep-within: 2d
@@ -75,7 +83,7 @@ repositories:
     # bandwidth-limit: 20MiB/s
     # compression-level: 1
 
-# spool: /var/lib/lifeboat/spool
+# spool: /var/cache/lifeboat
 # parallel-backups: 2
 # retries: {attempts: 5, first-wait: 30s, longest-wait: 10m}
 # stop-grace: 30s

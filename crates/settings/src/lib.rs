@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   YAML ──▶ Settings ──┬─▶ check ──▶ every Problem, with its line
+//!                       ├─▶ probe ──▶ every Obstacle that the daemon would meet
 //!                       ├─▶ summary ──▶ what the settings mean, for whoever wrote them
 //!                       └─▶ access ──▶ repositories with their keys, connections to clusters
 //! ```
@@ -19,14 +20,20 @@ mod check;
 mod emptied;
 mod help;
 mod log_filter;
+mod probe;
 mod scalar;
 pub mod schedule;
+mod short_form;
 mod summary;
 
-pub use access::{AccessError, RepositoryAccess, backup_options, connect_to_cluster, spool_folder};
-pub use check::Problem;
+pub use access::{
+    AccessError, RepositoryAccess, backup_options, connect_to_cluster, read_identities,
+    spool_folder,
+};
+pub use check::{Problem, RequiredFiles};
 pub use help::in_settings;
 pub use log_filter::{LogFilterError, parse_log_filter};
+pub use probe::{Obstacle, ProbeScope};
 pub use scalar::{Share, Span};
 pub use schedule::{Schedule, ScheduleError};
 pub use summary::{ClusterSummary, KeptBackups, RepositorySummary, SettingsSummary};
@@ -43,6 +50,12 @@ use std::{
     path::{Path, PathBuf},
 };
 use userfile::{Lines, YamlError, name_of, parse_yaml, read_text};
+
+/// The config file that commands read when they are given neither a repository nor a config file.
+pub const DEFAULT_FILE: &str = "/etc/lifeboat/lifeboat.yaml";
+
+/// The service's variables, such as store credentials, in the syntax of systemd's `EnvironmentFile=`.
+pub const ENVIRONMENT_FILE: &str = "/etc/lifeboat/environment";
 
 /// Top-level settings.
 #[derive(Clone, Debug, Deserialize)]
@@ -78,6 +91,9 @@ pub struct Settings {
     /// Log level and format.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub log: LogSettings,
+    /// Unusable files that [`Settings::load_for_daemon`] accepted.
+    #[serde(skip)]
+    tolerated: Vec<Problem>,
 }
 
 /// A cluster to back up.
@@ -102,13 +118,15 @@ pub struct ClusterSettings {
     /// Repositories that receive every backup. A failure in one does not affect the others.
     #[serde(deserialize_with = "emptied::or_default")]
     pub repositories: Vec<String>,
-    /// Backup schedule.
+    /// Backup schedule. `schedule: '0 2 * * *'` is short for a section with only `cron`.
+    #[serde(deserialize_with = "short_form::schedule")]
     pub schedule: Timetable,
-    /// Continuous backup. An empty section enables it with the defaults. Default: disabled.
-    #[serde(default, deserialize_with = "emptied::or_some_default")]
+    /// Continuous backup. `true` or an empty section enables it with the defaults. Default: `false`.
+    #[serde(default, deserialize_with = "short_form::history")]
     pub history: Option<HistorySettings>,
-    /// Scheduled verification of stored backups and new history. Default: never.
-    #[serde(default)]
+    /// Scheduled verification of stored backups and new history. `verify: '30 4 * * *'` is short
+    /// for a section with only `cron`. Default: never.
+    #[serde(default, deserialize_with = "short_form::verify")]
     pub verify: Option<VerifySettings>,
     /// Retention policy for this cluster. Default: the repository's `retention`.
     #[serde(default)]
@@ -117,7 +135,7 @@ pub struct ClusterSettings {
     #[serde(default = "default_true", deserialize_with = "emptied::or_true")]
     pub prune: bool,
     /// Local files and directories to store with the snapshot, such as certificates and static pod
-    /// manifests.
+    /// manifests. A path that has disappeared is skipped with a warning.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include: Vec<PathBuf>,
     /// Allow `include` in repositories without recipients, where anyone with read access can read
@@ -156,7 +174,9 @@ pub struct ClientTls {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Timetable {
-    /// Cron expression (minute, hour, day, month, weekday), or `@hourly`, `@daily`, `@weekly`.
+    /// Cron expression (minute, hour, day, month, weekday) as in a CronJob, `@hourly`, `@daily`,
+    /// `@weekly`, `@monthly` or `@every 6h`. `@every` counts from 1970-01-01 00:00 UTC, so all hosts
+    /// agree on the times. A `CRON_TZ=ZONE` or `TZ=ZONE` prefix replaces `time-zone`.
     pub cron: String,
     /// Time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default = "default_time_zone", deserialize_with = "emptied::or_utc")]
@@ -367,15 +387,50 @@ pub enum LogFormat {
 impl Settings {
     /// Reads the text of a file, but none of the files that it names.
     pub fn parse(yaml: &str) -> Result<Self, SettingsError> {
-        parse_yaml(yaml).map_err(|source| SettingsError::Syntax { source })
+        parse_yaml(yaml).map_err(|source| match has_unquoted_schedule(yaml, source.line) {
+            true => SettingsError::UnquotedSchedule { line: source.line },
+            false => SettingsError::Syntax { source },
+        })
     }
 
-    /// Reads a file and checks it.
+    /// Reads and validates a config file. The files that it names are read later, by the code that
+    /// uses them, so a restore works when they are gone.
     pub fn load(path: &Path) -> Result<Self, SettingsError> {
+        Self::load_with(path, RequiredFiles::None)
+    }
+
+    /// Reads a config file for the daemon, which requires only the files that backups depend on.
+    /// [`list_warnings`](Self::list_warnings) reports the others.
+    pub fn load_for_daemon(path: &Path) -> Result<Self, SettingsError> {
+        let mut settings = Self::load_with(path, RequiredFiles::Daemon)?;
+        settings.tolerated = settings.check();
+        for repository in &mut settings.repositories {
+            if let Err(error) = read_identities(repository) {
+                let at = format!("repositories.{}.identities", repository.name);
+                let what = format!(
+                    "{}; encrypted backups cannot be verified until this is corrected and the \
+                     settings are reloaded",
+                    etcd_live::one_line(&error)
+                );
+                settings.tolerated.retain(|problem| problem.at != at);
+                settings.tolerated.push(Problem { at, what, line: None });
+                repository.identities.clear();
+            }
+        }
+        Ok(settings)
+    }
+
+    /// What the daemon logs after loading: unusable files, and settings that may be mistakes.
+    pub fn list_warnings(&self) -> Vec<String> {
+        self.tolerated.iter().map(ToString::to_string).chain(self.find_ambiguities()).collect()
+    }
+
+    /// Reads and validates a config file, and the required files among those that it names.
+    pub fn load_with(path: &Path, required: RequiredFiles) -> Result<Self, SettingsError> {
         let yaml = read_text(path)
             .map_err(|source| SettingsError::Read { path: path.to_owned(), source })?;
         let settings = Self::parse(&yaml)?;
-        let mut problems = settings.check();
+        let mut problems = settings.find_problems(required);
         if problems.is_empty() {
             return Ok(settings);
         }
@@ -470,6 +525,11 @@ pub enum SettingsError {
     /// It is no YAML, or has other fields.
     #[error("cannot parse the configuration")]
     Syntax { source: YamlError },
+    /// YAML takes the start of a schedule for its own syntax.
+    #[error(
+        "cannot parse the configuration: line {line}: a value that starts with * or @ needs quotes"
+    )]
+    UnquotedSchedule { line: u64 },
     /// It can be read, but some settings are wrong.
     #[error("{}", describe_problems(.0))]
     Problems(Vec<Problem>),
@@ -485,6 +545,12 @@ impl Explain for SettingsError {
             Self::Read { source, .. } if source.kind() == std::io::ErrorKind::InvalidData => {
                 advise!("save the file as UTF-8")
             }
+            Self::Read { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
+                advise!("run the command with sudo, or as a user who can read the file")
+            }
+            Self::UnquotedSchedule { .. } => {
+                advise!("put the schedule in quotes, as in cron: '*/30 * * * *' or cron: '@daily'")
+            }
             Self::Read { .. } => advise!(
                 "check the file name and permissions; `lifeboat config example` prints an example file"
             ),
@@ -496,6 +562,18 @@ impl Explain for SettingsError {
             }
         }
     }
+}
+
+/// Whether that line has a schedule that starts with `*` or `@` and has no quotes.
+fn has_unquoted_schedule(yaml: &str, line: u64) -> bool {
+    let Some((_, text)) = (1..).zip(yaml.lines()).find(|(number, _)| *number == line) else {
+        return false;
+    };
+    let values = ["cron:", "schedule:", "verify:"].map(|key| text.split_once(key));
+    values.into_iter().flatten().map(|(_, value)| value.trim_start()).any(|value| {
+        // `*name` is an alias.
+        value.starts_with('@') || ["* ", "*/", "*,"].iter().any(|start| value.starts_with(start))
+    })
 }
 
 fn describe_problems(problems: &[Problem]) -> String {

@@ -12,10 +12,9 @@
 //!
 //! Nothing here asks a clock.
 
-use croner::{
-    Cron,
-    parser::{CronParser, Seconds, Year},
-};
+mod expression;
+
+use expression::Slots;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ const PUNCTUAL: SignedDuration = SignedDuration::from_mins(5);
 /// The instants at which a cron expression is due, and how they are kept.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    cron: Cron,
+    slots: Slots,
     zone: TimeZone,
     /// The longest delay of a start after its slot.
     pub jitter: Duration,
@@ -41,6 +40,14 @@ pub enum ScheduleError {
     /// Not a cron expression.
     #[error("{expression:?} is not a valid five-field cron expression")]
     Cron { expression: String, source: croner::errors::CronError },
+    /// Neither five fields nor a known `@` form.
+    #[error("{expression:?} is not a valid schedule: {cure}")]
+    Form { expression: String, cure: String },
+    /// The expression's prefix and the time zone setting disagree.
+    #[error(
+        "the expression is in time zone {prefix:?}, but the setting is {setting:?}: remove one"
+    )]
+    TwoZones { prefix: String, setting: String },
     /// No such instant will come.
     #[error("{0:?} never matches a future date")]
     Never(String),
@@ -66,32 +73,54 @@ pub enum Due {
 }
 
 impl Schedule {
-    /// The instants that a cron expression of five fields names in a time zone.
+    /// The instants that a cron expression of five fields names in a time zone. Also accepts the
+    /// `@` forms, and a `CRON_TZ=` or `TZ=` prefix in place of the default zone, `UTC`.
     pub fn new(expression: &str, zone: &str) -> Result<Self, ScheduleError> {
-        let parser =
-            CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        let cron = parser.parse(expression);
-        let cron = cron
-            .map_err(|source| ScheduleError::Cron { expression: expression.to_owned(), source })?;
+        let (prefix, rest) = expression::split_zone(expression);
+        let slots = expression::parse(rest)?;
+        if let Some(prefix) = prefix.filter(|prefix| zone != "UTC" && *prefix != zone) {
+            let (prefix, setting) = (prefix.to_owned(), zone.to_owned());
+            return Err(ScheduleError::TwoZones { prefix, setting });
+        }
+        let zone = prefix.unwrap_or(zone);
         let found = TimeZone::get(zone);
         let zone = found.map_err(|source| ScheduleError::Zone { zone: zone.to_owned(), source })?;
-        let schedule = Self { cron, zone, jitter: Duration::ZERO, catch_up: true };
+        let schedule = Self { slots, zone, jitter: Duration::ZERO, catch_up: true };
         match schedule.after(Timestamp::UNIX_EPOCH) {
             Some(_) => Ok(schedule),
             None => Err(ScheduleError::Never(expression.to_owned())),
         }
     }
 
+    /// The time zone in which the expression is evaluated.
+    pub fn zone(&self) -> &TimeZone {
+        &self.zone
+    }
+
     /// The first slot later than that.
     pub fn after(&self, instant: Timestamp) -> Option<Timestamp> {
-        let from = instant.to_zoned(self.zone.clone());
-        Some(self.cron.find_next_occurrence(&from, false).ok()?.timestamp())
+        match &self.slots {
+            Slots::Cron(cron) => {
+                let from = instant.to_zoned(self.zone.clone());
+                Some(cron.find_next_occurrence(&from, false).ok()?.timestamp())
+            }
+            Slots::Every(seconds) => {
+                self.at_or_before(instant)?.checked_add(SignedDuration::from_secs(*seconds)).ok()
+            }
+        }
     }
 
     /// The newest slot that is not later than that.
     pub fn at_or_before(&self, instant: Timestamp) -> Option<Timestamp> {
-        let from = instant.to_zoned(self.zone.clone());
-        Some(self.cron.find_previous_occurrence(&from, true).ok()?.timestamp())
+        match &self.slots {
+            Slots::Cron(cron) => {
+                let from = instant.to_zoned(self.zone.clone());
+                Some(cron.find_previous_occurrence(&from, true).ok()?.timestamp())
+            }
+            Slots::Every(seconds) => {
+                Timestamp::from_second(instant.as_second().div_euclid(*seconds) * seconds).ok()
+            }
+        }
     }
 
     /// How much later than its slot a run of that name starts: always the same.
@@ -216,6 +245,57 @@ mod tests {
             Schedule::new("0 0 * * *", "Mars/Olympus"),
             Err(ScheduleError::Zone { .. })
         ));
+    }
+
+    #[test]
+    fn schedules_of_cronjobs_and_k3s_are_accepted() {
+        let month = |text, zone| slots(text, zone, "2026-10-10T00:07:00Z", "2026-11-10T00:00:00Z");
+        for (written, standard, zone) in [
+            ("0/30 3 * * *", "0,30 3 * * *", "UTC"),
+            ("0 2/6 * * *", "0 2,8,14,20 * * *", "UTC"),
+            ("0 0 2/10,5 * *", "0 0 2,5,12,22 * *", "UTC"),
+            ("0 0 * * 1/2", "0 0 * * 1,3,5", "UTC"),
+            ("0 0 ? Feb/3 mon/2", "0 0 * 11 1,3,5", "UTC"),
+            ("0 ?/12 1 ? ?", "0 0,12 1 * *", "UTC"),
+            ("*/60 */24 * * *", "@daily", "UTC"),
+            ("@midnight", "@daily", "UTC"),
+            ("@every 6h", "0 */6 * * *", "UTC"),
+            ("@every 480m", "0 */8 * * *", "UTC"),
+            ("@every 1.5h", "@every 1h30m", "UTC"),
+            ("CRON_TZ=Europe/Berlin 30 2 * * *", "30 2 * * *", "Europe/Berlin"),
+            ("TZ=Asia/Tokyo  @midnight", "@daily", "Asia/Tokyo"),
+        ] {
+            assert_eq!(month(written, "UTC"), month(standard, zone), "{written}");
+        }
+    }
+
+    #[test]
+    fn interval_slots_do_not_depend_on_the_start_time_or_the_zone() {
+        for (zone, now) in
+            [("UTC", "1970-01-01T21:00:00Z"), ("Asia/Tokyo", "1970-01-02T03:59:59.9Z")]
+        {
+            let schedule = Schedule::new("@every 7h", zone).unwrap();
+            assert_eq!(schedule.at_or_before(at(now)), Some(at("1970-01-01T21:00:00Z")));
+            assert_eq!(schedule.after(at(now)), Some(at("1970-01-02T04:00:00Z")));
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_cure() {
+        for (expression, cure) in [
+            ("daily", "write `@daily`"),
+            ("6h", "write `@every 6h`"),
+            ("every 30m", "write `@every 30m`"),
+            ("@every 6", "with its unit"),
+            ("@every 0s", "at least 1s"),
+            ("0 0 2 * * *", "without seconds"),
+            ("@reboot", "`0 2 * * *`"),
+            ("CRON_TZ=Asia/Tokyo", "`0 2 * * *`"),
+            ("CRON_TZ=Europe/Berlin @daily", "remove one"),
+        ] {
+            let error = Schedule::new(expression, "Asia/Tokyo").unwrap_err().to_string();
+            assert!(error.contains(cure), "{expression}: {error}");
+        }
     }
 
     proptest! {

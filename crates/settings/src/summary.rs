@@ -2,10 +2,13 @@
 
 use crate::{ClusterSettings, RepositorySettings, Settings, access::read_identities};
 use codec::Recipients;
-use jiff::{Timestamp, Zoned, tz::TimeZone};
+use jiff::{Timestamp, Zoned};
 use repository::retention::Policy;
 use serde::Serialize;
 use std::fmt;
+
+/// The lowest `max-total-size` that is not questioned.
+const PLAUSIBLE_SIZE_MIN: u64 = 1_000_000;
 
 /// Sound settings, as they are understood.
 #[derive(Clone, Debug, Serialize)]
@@ -85,10 +88,11 @@ impl Settings {
             let delay = schedule.delay(cluster.name.as_str());
             let slots = std::iter::successors(schedule.after(now), |slot| schedule.after(*slot));
             let starts = slots.filter_map(|slot| slot.checked_add(delay).ok());
-            next_backups.extend(starts.take(2).map(|at| to_zone(at, &cluster.schedule.time_zone)));
+            next_backups.extend(starts.take(2).map(|at| at.to_zoned(schedule.zone().clone())));
         }
         let next_verification = cluster.verify.as_ref().and_then(|verify| {
-            Some(to_zone(verify.schedule().ok()?.after(now)?, &verify.time_zone))
+            let schedule = verify.schedule().ok()?;
+            Some(schedule.after(now)?.to_zoned(schedule.zone().clone()))
         });
         let repositories = cluster.repositories.iter().map(|name| KeptBackups {
             repository: name.clone(),
@@ -126,9 +130,12 @@ impl Settings {
         let told = policies.flat_map(|(at, policy)| {
             let spans =
                 [("keep-within", policy.keep_within), ("keep-history", policy.keep_history)];
-            spans.into_iter().filter_map(move |(name, span)| {
+            let size = question_size(policy)
+                .map(|doubt| format!("{at}.retention.max-total-size: {doubt}"));
+            let spans = spans.into_iter().filter_map(move |(name, span)| {
                 Some(format!("{at}.retention.{name}: {}", span?.ambiguity()?))
-            })
+            });
+            spans.chain(size)
         });
         told.collect()
     }
@@ -184,8 +191,15 @@ impl RepositorySummary {
     }
 }
 
-fn to_zone(at: Timestamp, zone: &str) -> Zoned {
-    at.to_zoned(TimeZone::get(zone).unwrap_or(TimeZone::UTC))
+/// Questions a size limit that is so low that its unit was probably forgotten.
+fn question_size(policy: &Policy) -> Option<String> {
+    let bytes = policy.max_total_size?.bytes();
+    (bytes < PLAUSIBLE_SIZE_MIN).then(|| {
+        format!(
+            "this is only {bytes} bytes, so pruning deletes every backup that it may; add a unit, \
+             as in 50GiB"
+        )
+    })
 }
 
 /// A policy in words.

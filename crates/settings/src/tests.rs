@@ -49,6 +49,10 @@ fn the_example_is_read_also_with_everything_that_it_only_shows() {
     // A line that is commented out, and whose comment is not prose, is a setting.
     let all: Vec<String> = Settings::example()
         .lines()
+        // The long forms replace the short ones.
+        .filter(|line| {
+            !["schedule:", "history:", "verify:"].iter().any(|key| line.trim().starts_with(key))
+        })
         .map(|line| {
             let (indent, rest) = line.split_at(line.len() - line.trim_start().len());
             let setting = rest.strip_prefix("# ").filter(|rest| {
@@ -244,7 +248,7 @@ fn a_secret_that_stands_where_its_file_belongs_is_not_repeated() {
             yaml(|y| y.replace("  schedule", &format!("{setting}  schedule"))),
         )
         .unwrap();
-        let error = Settings::load(file.path()).unwrap_err();
+        let error = Settings::load_with(file.path(), RequiredFiles::All).unwrap_err();
         let told = format!("{error:?} {}", etcd_live::one_line(&error));
         assert!(told.contains("line 5") && !told.contains("hunter2"), "{told}");
     }
@@ -431,11 +435,22 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
     sections
 }
 
+const DEFAULT_FILE_DOCS: &str = "\
+Commands read `/etc/lifeboat/lifeboat.yaml` unless they are given another config file, a repository
+URL or path, or a backup to read. They then also use the variables in `/etc/lifeboat/environment`;
+your own variables and store credentials take precedence. An empty `LIFEBOAT_CONFIG` turns this off,
+and the etcdctl-compatible commands never do it.
+
+A command requires only the files that it uses, so `list` and `restore` work after etcd's
+certificates are lost. `serve` starts with a warning if an included path, an identity or a hook's
+file is missing.
+";
+
 #[test]
 fn the_reference_says_what_the_doc_comments_say() {
     let path = "../../docs/reference/configuration.md";
     let mut page = format!(
-        "# Configuration file reference\n\nThis file configures `lifeboat serve` and defines cluster and repository names for other commands.\n`lifeboat config example` prints the example below; `lifeboat config check` validates a file.\nDurations are written as `30s`, `5m` or `2d`, and sizes as `50GiB`.\n\nGenerated from the doc comments in `crates/settings/src/lib.rs` by\n`UPDATE_DOCS=1 cargo test -p settings`.\n\n## Example\n\n```yaml\n{}```\n",
+        "# Configuration file reference\n\nThis file configures `lifeboat serve` and defines cluster and repository names for other commands.\n`lifeboat config example` prints the example below; `lifeboat config check` [tests a file](../backup/scheduling.md#check-the-configuration).\nDurations are written as `30s`, `5m` or `2d`, and sizes as `50GiB`.\n\n{DEFAULT_FILE_DOCS}\nGenerated from the doc comments in `crates/settings/src/lib.rs` by\n`UPDATE_DOCS=1 cargo test -p settings`.\n\n## Example\n\n```yaml\n{}```\n",
         Settings::example()
     );
     for (name, text, settings) in all_documented() {
@@ -513,6 +528,68 @@ fn an_emptied_history_section_records_into_the_first_repository() {
     }
     assert!(!summarize("").contains("history"));
     assert!(summarize("retention: {keep-history: 7d}").contains("all; history for the last 7d"));
+}
+
+#[test]
+fn short_forms_equal_their_long_forms() {
+    let read = |yaml: &str| format!("{:?}", Settings::parse(yaml).unwrap());
+    assert_eq!(read(&yaml(|y| y.replace("{cron: '0 * * * *'}", "0 * * * *"))), read(&yaml(|y| y)));
+    for (short, long) in [
+        ("history: true", "history: {}"),
+        ("history: yes", "history: {}"),
+        ("history: false", ""),
+        ("verify: '@daily'", "verify: {cron: '@daily'}"),
+        ("verify: false", ""),
+        ("verify:", ""),
+    ] {
+        let [short, long] = [short, long].map(|line| with_setting("Cluster", line));
+        assert_eq!(read(&short), read(&long), "{short}");
+    }
+}
+
+#[test]
+fn likely_mistakes_are_reported_with_their_line_and_cure() {
+    for (written, cure) in [
+        ("schedule: */30 * * * *", "quotes"),
+        ("schedule: * * * * *", "quotes"),
+        ("schedule: {cron: @daily}", "quotes"),
+        ("schedule: 6", "a cron expression such as"),
+        ("schedule: false", "requires a cron expression"),
+        ("schedule: {cron: '@daily', timezone: UTC}", "time-zone"),
+        ("verify: true", "a cron expression such as"),
+        ("history: enabled", "true, false or a section"),
+    ] {
+        let wrong = yaml(|y| y.replace("schedule: {cron: '0 * * * *'}", written));
+        let error = etcd_live::one_line(&Settings::parse(&wrong).unwrap_err());
+        assert!(error.contains(cure) && error.contains("line 5"), "{written}: {error}");
+    }
+}
+
+#[test]
+fn a_size_limit_without_a_unit_is_questioned() {
+    let warnings = |line| Settings::parse(&with_setting("Policy", line)).unwrap().list_warnings();
+    assert!(warnings("max-total-size: 50")[0].contains("max-total-size: this is only 50 bytes"));
+    assert_eq!(warnings("max-total-size: 50GiB"), [""; 0]);
+}
+
+#[test]
+fn each_caller_requires_only_its_files() {
+    let settings = yaml(|y| {
+        y.replace(
+            "  schedule",
+            "  tls: {ca: /gone}\n  include: [/gone]\n  include-unencrypted: true\n  schedule",
+        ) + "  identities: [/gone]\nspool: /gone\nhooks: [{on: [failure], command: [/gone]}]\n"
+    });
+    let settings = Settings::parse(&settings).unwrap();
+    let places = |required| -> Vec<_> {
+        settings.find_problems(required).into_iter().map(|problem| problem.at).collect()
+    };
+    assert_eq!(places(RequiredFiles::None), [""; 0]);
+    assert_eq!(places(RequiredFiles::Daemon), ["spool", "clusters.prod.tls.ca"]);
+    assert_eq!(
+        places(RequiredFiles::All)[2..],
+        ["clusters.prod.include", "repositories.disk.identities", "hooks[0].command"]
+    );
 }
 
 #[test]

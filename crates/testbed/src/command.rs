@@ -125,6 +125,8 @@ impl Tool {
                 command.env_remove(&*name);
             }
         }
+        // Keeps the default config file of this machine out of the tests.
+        command.env("LIFEBOAT_CONFIG", "");
         command.envs(self.variables.iter().copied());
         command
     }

@@ -1,11 +1,14 @@
 //! Flags that all commands of the repository share.
 
 use super::encoding::usage;
-use crate::report::{Exit, Failure};
+use crate::{
+    default_config,
+    report::{self, Exit, Failure},
+};
 use codec::{Identities, SecretString};
 use jiff::Timestamp;
 use repository::{ClusterName, Manifest, Repository, listing::Target};
-use settings::{RepositoryAccess, RepositorySettings, Settings};
+use settings::{RepositoryAccess, RepositorySettings, Settings, SettingsError};
 use std::{
     io::{self, IsTerminal},
     path::{Path, PathBuf},
@@ -30,6 +33,8 @@ pub(crate) struct RepositoryArgs {
     pub(crate) repo: Option<String>,
 
     /// Config file that defines clusters and repositories [env: LIFEBOAT_CONFIG]
+    ///
+    /// Without a repository URL or path, the default is /etc/lifeboat/lifeboat.yaml.
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -71,15 +76,15 @@ pub(crate) struct ChosenRepository {
     pub(crate) store: Store,
     /// What the config file says of it, if it is named there.
     pub(crate) settings: Option<RepositoryAccess>,
+    /// Its section in the config file. The identities that it names are read only when needed.
+    section: Option<RepositorySettings>,
 }
 
 impl RepositoryArgs {
-    /// Whether a flag or a variable names a repository, or a config file.
+    /// Whether a flag or a variable names a repository, or there is a config file.
     pub(crate) fn is_given(&self) -> bool {
-        self.config.is_some()
-            || setting(self.repo.as_deref(), "LIFEBOAT_REPO")
-                .or(setting(None, "LIFEBOAT_CONFIG"))
-                .is_some()
+        find_settings_file(self.config.as_deref()).is_some()
+            || setting(self.repo.as_deref(), "LIFEBOAT_REPO").is_some()
     }
 
     /// The repository that is meant.
@@ -147,8 +152,15 @@ impl ChosenRepository {
     /// What decrypts any of its backups.
     pub(crate) fn configured_identities(&self, args: &IdentityArgs) -> Result<Identities, Failure> {
         let identities = args.read()?;
-        match &self.settings {
-            Some(settings) if identities.is_empty() => Ok(settings.identities.clone()),
+        match &self.section {
+            Some(section) if identities.is_empty() => {
+                settings::read_identities(section).map_err(|error| {
+                    let message = format!("cannot read the identities of repository {}", self.name);
+                    let help = "pass the private key with --identity FILE, or correct \
+                                `identities` in the config file";
+                    Failure::caused(Exit::Usage, message, &error, help)
+                })
+            }
             _ => Ok(identities),
         }
     }
@@ -164,25 +176,53 @@ impl ChosenRepository {
     }
 }
 
-/// The config file, if there is one.
+/// The path of the config file: from the flag, else from its variable, else the host's default.
+pub(crate) fn find_settings_file(flag: Option<&Path>) -> Option<PathBuf> {
+    let variable = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
+    flag.map(Path::to_owned).or_else(variable).or_else(default_config::fallback)
+}
+
+/// The config file, if there is one. None of the files that it names is read.
 pub(crate) fn load_settings(flag: Option<&Path>) -> Result<Option<Settings>, Failure> {
-    let file =
-        flag.map(Path::to_owned).or_else(|| setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from));
-    Ok(file.map(|file| Settings::load(&file)).transpose()?)
+    let Some(file) = find_settings_file(flag) else { return Ok(None) };
+    Settings::load(&file).map(Some).map_err(|error| match error {
+        SettingsError::Read { .. } => error.into(),
+        // The user may not know that the default file is read.
+        _ => {
+            let message = format!("cannot use {}", file.display());
+            Failure::caused(Exit::Usage, message, &error, report::help(&error))
+        }
+    })
 }
 
 /// A repository of the config file.
 pub(crate) fn open_configured(
     repository: &RepositorySettings,
 ) -> Result<ChosenRepository, Failure> {
-    let opened = RepositoryAccess::open(repository, report_waiting()).map_err(|error| {
+    let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
+    let opened = RepositoryAccess::open(&keyless, report_waiting()).map_err(|error| {
         let message = format!("cannot use repository {} from the config file", repository.name);
-        Failure::caused(Exit::Usage, message, &error, "correct its settings")
+        Failure::caused(
+            Exit::Usage,
+            message,
+            &error,
+            "correct its settings, or use sudo if its files are not readable",
+        )
     })?;
+    if default_config::are_credentials_unreadable()
+        && repository.credential_files.is_empty()
+        && !opened.store.url().starts_with("file:")
+    {
+        stderr_line!(
+            "warning: no permission to read the store credentials in {}; run the command with sudo",
+            settings::ENVIRONMENT_FILE
+        );
+    }
     Ok(ChosenRepository {
         name: repository.name.clone(),
         store: opened.store.clone(),
         settings: Some(opened),
+        section: Some(repository.clone()),
     })
 }
 
@@ -206,7 +246,7 @@ fn unknown_repository(repo: &str, known: &[RepositorySettings]) -> Failure {
 pub(crate) fn place(repo: &str) -> Result<ChosenRepository, Failure> {
     let options = StoreOptions { while_waiting: report_waiting(), ..StoreOptions::default() };
     let store = Store::open(repo, &options)?;
-    Ok(ChosenRepository { name: store.url().to_owned(), store, settings: None })
+    Ok(ChosenRepository { name: store.url().to_owned(), store, settings: None, section: None })
 }
 
 /// Says that a store is waited for.
@@ -220,12 +260,19 @@ pub(crate) fn setting(flag: Option<&str>, variable: &str) -> Option<String> {
         .or_else(|| std::env::var(variable).ok().filter(|value| !value.is_empty()))
 }
 
-/// Where temporary files go.
+/// Where temporary files go. The configured spool is a preference: it may be gone, or belong to the
+/// service.
 pub(crate) fn spool_dir(
     flag: Option<&PathBuf>,
     repository: &RepositoryArgs,
 ) -> Result<PathBuf, Failure> {
-    let config = load_settings(repository.config.as_deref())?;
+    let config = match load_settings(repository.config.as_deref()) {
+        // A command that needs the default file reports its errors when it opens the repository.
+        Err(_) if default_config::fallback().is_some() => None,
+        config => config?,
+    };
+    let is_usable = |spool: &PathBuf| tempfile::tempfile_in(spool).is_ok();
+    let config = config.filter(|config| config.spool.as_ref().is_some_and(is_usable));
     Ok(flag.cloned().unwrap_or_else(|| settings::spool_folder(config.as_ref())))
 }
 
@@ -293,10 +340,18 @@ pub(crate) fn read_cluster_setting() -> Result<Option<ClusterName>, Failure> {
     Ok(setting(None, "LIFEBOAT_CLUSTER").map(|name| name.parse()).transpose()?)
 }
 
-/// The name under which a cluster is written, by its flag or the environment.
-pub(crate) fn require_cluster_name(flag: Option<&ClusterName>) -> Result<ClusterName, Failure> {
+/// The name under which a cluster is written, by its flag or the environment, or as the only
+/// cluster of the config file.
+pub(crate) fn require_cluster_name(
+    flag: Option<&ClusterName>,
+    config: Option<&Settings>,
+) -> Result<ClusterName, Failure> {
+    let only = config.and_then(|config| match config.clusters.as_slice() {
+        [only] => Some(only.name.clone()),
+        _ => None,
+    });
     let name = flag.map_or_else(read_cluster_setting, |name| Ok(Some(name.clone())))?;
-    name.ok_or_else(|| {
+    name.or(only).ok_or_else(|| {
         usage("no cluster name specified", "pass --cluster NAME, the name in the repository")
     })
 }

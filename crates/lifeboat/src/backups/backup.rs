@@ -41,7 +41,7 @@ const AGE_HEAD_BYTES: u64 = 32;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct BackupArgs {
-    /// Cluster name in the repository [default with --config: all] [env: LIFEBOAT_CLUSTER]
+    /// Cluster name in the repository [default with a config file: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<ClusterName>,
 
@@ -53,7 +53,8 @@ pub(crate) struct BackupArgs {
 
     /// Back up the clusters in this config file [env: LIFEBOAT_CONFIG]
     ///
-    /// With --repo, only to that repository of the file.
+    /// With --repo NAME, only to that repository of the file. Without a repository URL or path, the
+    /// default is /etc/lifeboat/lifeboat.yaml.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -152,7 +153,7 @@ impl BackupArgs {
     /// A file of settings, if there is one, still says what its names of repositories mean.
     fn job(&self, context: &CommandContext, config: Option<&Settings>) -> Result<Job, Failure> {
         let cluster = match self.clusters.as_slice() {
-            [] | [_] => require_cluster_name(self.clusters.first())?,
+            [] | [_] => require_cluster_name(self.clusters.first(), config)?,
             _ => {
                 return Err(usage(
                     "backing up multiple clusters requires a config file",
@@ -160,21 +161,22 @@ impl BackupArgs {
                 ));
             }
         };
-        let mut places = self.places(config.is_some())?;
+        let configured = config.and_then(|config| config.cluster(&cluster));
+        let repos = self.choose_repos(configured);
+        let mut places = self.places(&repos, config.is_some())?;
         let mut seen = BTreeSet::new();
         places.retain(|place| seen.insert(place.name.clone()));
         let targets = places
             .into_iter()
             .map(|place| self.encoding.make_target(place, self.unencrypted))
             .collect::<Result<_, _>>()?;
-        let configured = config.and_then(|config| config.cluster(&cluster));
         let options = Options {
             spool_dir: settings::spool_folder(config),
             make_room: policies(config, configured),
             ..Options::default()
         };
         let options = self.options(options);
-        let source = self.source(context, &cluster, &options.spool_dir)?;
+        let source = self.source(context, &cluster, repos.first(), &options.spool_dir)?;
         Ok(Job { cluster, source, targets, options })
     }
 
@@ -187,7 +189,7 @@ impl BackupArgs {
         if self.encoding.is_given() || context.connection.names_endpoints() {
             return Err(usage(
                 "endpoint and storage flags cannot be combined with a config file",
-                "omit --endpoints, --recipient, --level and --bandwidth-limit, or omit --config (LIFEBOAT_CONFIG)",
+                "omit --endpoints, --recipient, --level and --bandwidth-limit, or pass --repo URL without --config (LIFEBOAT_CONFIG)",
             ));
         }
         for name in &self.clusters {
@@ -208,7 +210,7 @@ impl BackupArgs {
         let mut targets = Vec::new();
         for name in cluster.repositories.iter().filter(meant) {
             let named = config.repository(name).expect("the config file was checked");
-            let ChosenRepository { name, store, settings } = open_configured(named)?;
+            let ChosenRepository { name, store, settings, .. } = open_configured(named)?;
             let encoding = settings.map(|settings| settings.encoding).unwrap_or_default();
             warn_unencrypted(&encoding, &name);
             let may_expose = self.unencrypted || named.unencrypted;
@@ -240,6 +242,7 @@ impl BackupArgs {
         &self,
         context: &CommandContext,
         cluster: &ClusterName,
+        first_repo: Option<&String>,
         spool: &Path,
     ) -> Result<Source, Failure> {
         if let Some(path) = &self.from_file {
@@ -252,8 +255,7 @@ impl BackupArgs {
         }
         if let Some(data_dir) = &self.from_data_dir {
             let mut member = self.state.choose_state(data_dir, self.wal_dir.clone());
-            let first =
-                RepositoryArgs { repo: self.repos.first().cloned(), config: self.config.clone() };
+            let first = RepositoryArgs { repo: first_repo.cloned(), config: self.config.clone() };
             member.backups =
                 RepositoryBackups::if_named(&first, Some(cluster), &self.identities, spool);
             return Ok(Source::DataDir(self.state.bases.add_to(
@@ -292,11 +294,23 @@ impl BackupArgs {
         }
     }
 
-    fn places(&self, is_configured: bool) -> Result<Vec<ChosenRepository>, Failure> {
+    /// The repositories from the flags, else from the variable, else those of the configured cluster.
+    fn choose_repos(&self, configured: Option<&ClusterSettings>) -> Vec<String> {
         let mut repos = self.repos.clone();
         if repos.is_empty() {
             repos.extend(setting(None, "LIFEBOAT_REPO"));
         }
+        match configured {
+            Some(cluster) if repos.is_empty() => cluster.repositories.clone(),
+            _ => repos,
+        }
+    }
+
+    fn places(
+        &self,
+        repos: &[String],
+        is_configured: bool,
+    ) -> Result<Vec<ChosenRepository>, Failure> {
         if repos.is_empty() {
             return Err(usage(
                 "no repository specified",

@@ -39,7 +39,7 @@ impl EncodingArgs {
         place: ChosenRepository,
         unencrypted: bool,
     ) -> Result<backup::Target, Failure> {
-        let ChosenRepository { name, store, settings } = place;
+        let ChosenRepository { name, store, settings, .. } = place;
         let settings = settings.filter(|_| !self.is_given() && !unencrypted);
         let may_expose =
             unencrypted || settings.as_ref().is_some_and(|settings| settings.may_expose);

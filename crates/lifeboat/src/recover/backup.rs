@@ -244,12 +244,13 @@ impl BackupArgs {
                     ..self.clone_args()
                 };
                 // The repository is opened as it is named now, with its options. If it is not named, the plan has its URL.
+                // The default config file counts only for a run that was started with a config file.
+                let may_use_config = crate::default_config::fallback().is_none()
+                    || plan.request.as_ref().is_some_and(|request| request.config.is_some());
                 match self.shared_repository(&plan.spec) {
                     Some(repo) => again.open_repository(context, &plan.spec, Some(&repo)),
-                    None if matches!(
-                        self.locate_backup(&plan.spec),
-                        BackupLocation::Configured
-                    ) =>
+                    None if may_use_config
+                        && matches!(self.locate_backup(&plan.spec), BackupLocation::Configured) =>
                     {
                         again.open_repository(context, &plan.spec, None).or_else(|_| {
                             again.open_repository(context, &plan.spec, Some(plan.repository_url()))
@@ -332,7 +333,10 @@ impl BackupArgs {
     fn shared_repository(&self, spec: &ClusterSpec) -> Option<String> {
         match self.locate_backup(spec) {
             BackupLocation::Repo(repo) => Some(repo),
-            BackupLocation::Configured if self.repository.config.is_none() => {
+            BackupLocation::Configured
+                if self.repository.config.is_none()
+                    && crate::default_config::fallback().is_none() =>
+            {
                 self.repository.repo.clone()
             }
             _ => None,

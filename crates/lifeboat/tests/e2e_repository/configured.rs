@@ -1,10 +1,11 @@
 //! Clusters and repositories by their names in the daemon's file.
 
 use std::path::Path;
+use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security};
 
-use crate::{lifeboat, observed, text};
+use crate::{keys::Keys, lifeboat, observed, snapshot, text};
 
 #[track_caller]
 fn run(config: &Path, arguments: &[&str]) -> Run {
@@ -66,4 +67,127 @@ fn clusters_and_repositories_are_known_by_their_names_in_the_config_file() {
     let unknown = run(&config, &["backup", "--cluster", "nobody"]);
     assert_eq!(unknown.code, Some(2));
     assert!(unknown.stderr.contains("nobody"), "{}", unknown.stderr);
+}
+
+#[test]
+fn a_command_requires_only_the_files_that_it_uses() {
+    let folder = tempfile::tempdir().unwrap();
+    let (keys, root) = (Keys::make_in(folder.path()), text(folder.path()));
+    let config = folder.path().join("lifeboat.yaml");
+    let yaml = format!(
+        "clusters:
+- name: prod
+  endpoints: [https://127.0.0.1:1]
+  tls: {{ca: /gone, cert: /gone, key: /gone}}
+  include: [/gone]
+  repositories: [disk]
+  schedule: '@daily'
+repositories:
+- {{name: disk, url: {root}/disk, recipients: [{}], identities: [/gone]}}
+- name: bucket
+  url: s3://bucket
+  options: {{endpoint: 'https://127.0.0.1:1', ca: /gone}}
+  credential-files: {{access-key-id: /gone, secret-access-key: /gone}}
+spool: /gone
+hooks: [{{on: [failure], command: [/gone]}}]
+",
+        keys.recipient
+    );
+    std::fs::write(&config, yaml).unwrap();
+    run(&config, &["backup", "--from-file", text(&snapshot()), "--spool-dir", root]).ok();
+    assert_eq!(backups(&config, "disk"), 1);
+    run(&config, &["verify", "--repo", "disk", "--quick"]).ok();
+    let (identity, restored) = (text(&keys.identity), format!("{root}/restored"));
+    run(&config, &["verify", "--repo", "disk", "--identity", identity]).ok();
+    let restore = ["restore", "--repo", "disk", "--data-dir", &restored, "--identity", identity];
+    run(&config, &restore[..5]).code_is(2).stderr_has(&["/gone", "--identity"]);
+    run(&config, &restore).ok();
+}
+
+/// Runs a shell script in a mount namespace in which `/etc` holds only a config file for a local
+/// repository `disk`. `lifeboat` is the tool, and `$SNAPSHOT` a snapshot.
+#[track_caller]
+fn with_default_file(script: &str) -> Run {
+    let folder = tempfile::tempdir().unwrap();
+    let prologue = r#"
+        mount -t tmpfs etc /etc
+        mkdir /etc/lifeboat
+        cat >/etc/lifeboat/lifeboat.yaml <<<"
+clusters: [{name: prod, endpoints: ['127.0.0.1:1'], repositories: [disk], schedule: '@daily'}]
+repositories: [{name: disk, url: $PWD/stored}]"
+        lifeboat() { "$LIFEBOAT" "$@"; }
+        # fails CODE TEXT COMMAND...
+        fails() {
+            local code=0
+            "${@:3}" 2>errors || code=$?
+            cat errors >&2
+            [ $code = $1 ] && grep -qF -- "$2" errors
+        }
+        set -x
+    "#;
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "bash", "-euc", &format!("{prologue}{script}")]);
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+    command.env("LIFEBOAT", env!("CARGO_BIN_EXE_lifeboat")).env("SNAPSHOT", snapshot());
+    Run::of(command.current_dir(folder.path()))
+}
+
+#[test]
+fn the_default_file_is_read_only_when_nothing_else_is_named() {
+    let script = r#"
+        lifeboat config check --offline
+        lifeboat backup --from-file $SNAPSHOT
+        test -d stored
+        lifeboat list | grep prod
+        lifeboat list --repo disk | grep prod
+        lifeboat verify
+        lifeboat prune --keep-last 1
+        lifeboat restore --data-dir restored
+        fails 4 127.0.0.1:1 lifeboat backup
+        LIFEBOAT_CONFIG= fails 2 'no repository specified' lifeboat list
+        lifeboat backup --from-file $SNAPSHOT --cluster other --repo relative
+        test -d relative
+
+        echo 'clusters: [' >/etc/lifeboat/lifeboat.yaml
+        fails 2 /etc/lifeboat/lifeboat.yaml lifeboat list
+        lifeboat list --repo relative | grep other
+        LIFEBOAT_REPO=$PWD/stored lifeboat verify
+        lifeboat restore $SNAPSHOT --data-dir from-file
+        lifeboat export --from-data-dir restored exported.db
+        lifeboat snapshot save --data-dir restored saved.db
+        lifeboat repair restored --dry-run
+
+        chmod 0 /etc/lifeboat
+        fails 2 sudo setpriv --bounding-set -all "$LIFEBOAT" list
+    "#;
+    with_default_file(script).ok();
+}
+
+#[test]
+fn the_variables_of_the_service_apply_unless_the_caller_has_its_own() {
+    let script = r#"
+        umask 077
+        printf '%s\n' 'AWS_ACCESS_KEY_ID="of the service"' AWS_SESSION_TOKEN=t AWS_REGION=r \
+            LIFEBOAT_REPO=elsewhere >/etc/lifeboat/environment
+        echo 'http: {listen: null}' >>/etc/lifeboat/lifeboat.yaml
+        variables() {
+            exec 3< <(exec env LIFEBOAT_STATE_DIR=state "$@" 2>&1)
+            local daemon=$!
+            grep -q started <&3
+            grep -zE '^(AWS_|LIFEBOAT_REPO)' /proc/$daemon/environ | sort -z | tr '\0' ';'
+            kill -KILL $daemon
+            echo
+        }
+        variables "$LIFEBOAT" serve
+        variables AWS_PROFILE=own "$LIFEBOAT" serve
+        cp /etc/lifeboat/lifeboat.yaml other.yaml
+        variables "$LIFEBOAT" serve --config other.yaml
+        chmod 666 /etc/lifeboat/environment
+        lifeboat config check --offline 2>&1 | grep -c 'other users can write'
+    "#;
+    assert_eq!(
+        with_default_file(script).ok().stdout,
+        "AWS_ACCESS_KEY_ID=of the service;AWS_REGION=r;AWS_SESSION_TOKEN=t;\n\
+         AWS_PROFILE=own;AWS_REGION=r;\n\n1\n"
+    );
 }

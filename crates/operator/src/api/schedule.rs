@@ -44,10 +44,10 @@ use units::Revision;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleSpec {
-    /// Cron expression (minute, hour, day, month, weekday), or `@hourly`, `@daily`, `@weekly`,
-    /// `@monthly`, `@yearly`.
+    /// Cron expression (minute, hour, day, month, weekday) as in a CronJob, or `@hourly`, `@daily`,
+    /// `@weekly`, `@monthly`, `@yearly`, `@every 6h`.
     #[schemars(regex(
-        pattern = r"^(@(hourly|daily|weekly|monthly|yearly|annually)|[^ @][^ ]*( +[^ ]+){4})$"
+        pattern = r"^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$"
     ))]
     pub schedule: String,
     /// Time zone, such as `Europe/Berlin`.

@@ -83,8 +83,8 @@ impl CaptureArgs {
 
     fn make_job(&self, context: &CommandContext) -> Result<CaptureJob, Failure> {
         let write = &self.write;
-        let cluster = require_cluster_name(write.cluster.as_ref())?;
         let config = load_settings(write.repository.config.as_deref())?;
+        let cluster = require_cluster_name(write.cluster.as_ref(), config.as_ref())?;
         let named = config.as_ref().and_then(|config| config.cluster(&cluster));
         let defaults = named.and_then(|named| named.history.clone()).unwrap_or_default();
         let options = self.choose_options(defaults.to_capture_options())?;
@@ -108,7 +108,14 @@ impl CaptureArgs {
                 )
             }
         };
-        let identities = place.configured_identities(&write.identities)?;
+        // Capturing works without a private key, so only a key that was passed must be readable.
+        let identities = match write.identities.read()? {
+            passed if !passed.is_empty() => passed,
+            none => place.configured_identities(&write.identities).unwrap_or_else(|failure| {
+                failure.warn();
+                none
+            }),
+        };
         Ok(CaptureJob {
             cluster,
             connector,

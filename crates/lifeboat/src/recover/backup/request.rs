@@ -2,14 +2,13 @@
 
 use super::{BackupArgs, BackupLocation};
 use crate::{
-    backups::setting,
+    backups::{find_settings_file, setting},
     recover::next_commands::NextCommands,
     report::{Exit, Failure},
     source_args::PointArg,
 };
 use history::RestorePoint;
 use recover::{PointMatch, RecoveryPlan, RecoveryRequest, RequestedPoint, spec::ClusterSpec};
-use std::path::PathBuf;
 
 impl PointArg {
     /// Returns the point as a plan stores it, or `None` for `latest`.
@@ -26,8 +25,7 @@ impl BackupArgs {
             BackupLocation::File(_) => (None, None),
             BackupLocation::Repo(repo) => (Some(repo), None),
             BackupLocation::Configured => {
-                let from_env = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
-                let config = self.repository.config.clone().or_else(from_env);
+                let config = find_settings_file(self.repository.config.as_deref());
                 (setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO"), config)
             }
         };

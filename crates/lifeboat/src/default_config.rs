@@ -1,0 +1,172 @@
+//! The host's default config file, and the service's environment file next to it.
+//!
+//! Whether a command falls back to the file is decided once, from its whole command line and before
+//! it starts, because applying the environment file restarts the process.
+
+use crate::backups::setting;
+use clap::ArgMatches;
+use recover::spec::ClusterSpec;
+use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, Settings};
+use std::{
+    collections::BTreeMap,
+    env, fs, io,
+    os::unix::{fs::MetadataExt, process::CommandExt},
+    path::{Path, PathBuf},
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+/// Variables that select an identity at a store. Those of the caller and of the service never mix.
+const CREDENTIAL_VARIABLES: [&str; 20] = [
+    "ALIBABA_CLOUD_ACCESS_KEY_ID",
+    "ALIBABA_CLOUD_ACCESS_KEY_SECRET",
+    "ALIBABA_CLOUD_ROLE_ARN",
+    "ALIBABA_CLOUD_SECURITY_TOKEN",
+    "AWS_ACCESS_KEY_ID",
+    "AWS_CONFIG_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_PROFILE",
+    "AWS_ROLE_ARN",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AZURE_CLIENT_ID",
+    "AZURE_CLIENT_SECRET",
+    "AZURE_FEDERATED_TOKEN_FILE",
+    "AZURE_STORAGE_KEY",
+    "AZURE_STORAGE_SAS_TOKEN",
+    "GOOGLE_APPLICATION_CREDENTIALS",
+];
+
+/// Variables that would change what a command operates on.
+const SELECTING_VARIABLES: [&str; 3] = ["LIFEBOAT_CLUSTER", "LIFEBOAT_CONFIG", "LIFEBOAT_REPO"];
+
+static IS_FALLBACK: AtomicBool = AtomicBool::new(false);
+static ARE_CREDENTIALS_UNREADABLE: AtomicBool = AtomicBool::new(false);
+
+/// The default config file, if the running command falls back to it.
+pub(crate) fn fallback() -> Option<PathBuf> {
+    IS_FALLBACK.load(Ordering::Relaxed).then(|| DEFAULT_FILE.into())
+}
+
+/// Whether the command lacks the service's credentials because this user may not read them.
+pub(crate) fn are_credentials_unreadable() -> bool {
+    ARE_CREDENTIALS_UNREADABLE.load(Ordering::Relaxed)
+}
+
+/// Decides whether the command uses the default file. If it does, this may restart the process with
+/// the service's variables.
+pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) {
+    let Some(line) = CommandLine::of(commands, matches) else { return };
+    let variable = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
+    let is_default = match line.path("config").or_else(|| line.path("file")).or_else(variable) {
+        Some(file) => file == Path::new(DEFAULT_FILE) && !line.names_other_source(),
+        None => {
+            // Set here, the variable is empty, which turns the fallback off.
+            let is_fallback = env::var_os("LIFEBOAT_CONFIG").is_none()
+                && !matches!(Path::new(DEFAULT_FILE).try_exists(), Ok(false))
+                && !line.names_other_source();
+            IS_FALLBACK.store(is_fallback, Ordering::Relaxed);
+            is_fallback
+        }
+    };
+    if is_default && let Err(error) = apply_service_environment() {
+        stderr_line!("warning: cannot apply the variables in {ENVIRONMENT_FILE}: {error}");
+    }
+}
+
+/// The arguments of a command that accepts `--config`.
+struct CommandLine<'a> {
+    command: &'a clap::Command,
+    matches: &'a ArgMatches,
+}
+
+impl<'a> CommandLine<'a> {
+    fn of(command: &'a clap::Command, matches: &'a ArgMatches) -> Option<Self> {
+        match matches.subcommand() {
+            // etcdctl's commands behave the same on every host.
+            Some(("snapshot", _)) => None,
+            Some((name, matches)) => Self::of(command.find_subcommand(name)?, matches),
+            None => Some(Self { command, matches }).filter(|line| line.accepts("config")),
+        }
+    }
+
+    fn accepts(&self, id: &str) -> bool {
+        self.command.get_arguments().any(|argument| argument.get_id() == id)
+    }
+
+    fn paths(&self, id: &str) -> Vec<PathBuf> {
+        let values = self.matches.try_get_raw(id).ok().flatten();
+        values.into_iter().flatten().map(PathBuf::from).collect()
+    }
+
+    fn path(&self, id: &str) -> Option<PathBuf> {
+        self.paths(id).pop()
+    }
+
+    /// Whether the command names a repository or a backup other than by its name in the default file.
+    fn names_other_source(&self) -> bool {
+        let mut repos = [self.paths("repo"), self.paths("repos")].concat();
+        if repos.is_empty() && (self.accepts("repo") || self.accepts("repos")) {
+            repos.extend(setting(None, "LIFEBOAT_REPO").map(PathBuf::from));
+        }
+        if !repos.is_empty() {
+            return !repos.iter().all(|repo| is_default_repository(repo));
+        }
+        let reads_local_log = self.command.get_name() == "log"
+            && self.path("member_dir").is_some_and(|source| source.exists());
+        // A pipe can be read only once, so it is left to the command.
+        let names_backup = |file: PathBuf| {
+            let spec = file.is_file().then(|| ClusterSpec::load(&file).ok()).flatten();
+            let backup = spec.and_then(|spec| spec.backup);
+            backup.is_some_and(|backup| backup.repo.is_some() || backup.file.is_some())
+        };
+        self.path("source").or_else(|| self.path("backup")).is_some()
+            || reads_local_log
+            || (self.path("config").is_none() && self.path("spec").is_some_and(names_backup))
+    }
+}
+
+/// Whether `--repo` is a name in the default file. An existing directory takes precedence.
+fn is_default_repository(repo: &Path) -> bool {
+    let name = repo.to_str().filter(|name| !name.contains('/') && !repo.is_dir());
+    name.is_some_and(|name| {
+        Settings::load(Path::new(DEFAULT_FILE)).is_ok_and(|file| file.repository(name).is_some())
+    })
+}
+
+/// Restarts the process with the service's variables added, as setting them in place is unsafe.
+/// Returns if there are none to add, which is the case after the restart.
+fn apply_service_environment() -> io::Result<()> {
+    let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
+    let has_credentials = CREDENTIAL_VARIABLES.into_iter().any(is_set);
+    let text = match userfile::read_text(Path::new(ENVIRONMENT_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            ARE_CREDENTIALS_UNREADABLE.store(!has_credentials, Ordering::Relaxed);
+            return Ok(());
+        }
+        text => text?,
+    };
+    let mut added: BTreeMap<_, _> =
+        etcd_launch::parse_environment_file(&text).into_iter().collect();
+    added.retain(|name, value| {
+        let is_excluded = SELECTING_VARIABLES.contains(&name.as_str())
+            || (has_credentials && CREDENTIAL_VARIABLES.contains(&name.as_str()));
+        !(is_excluded || value.is_empty() || is_set(name))
+    });
+    if added.is_empty() {
+        return Ok(());
+    }
+    // Variables such as LD_PRELOAD would give the file's author the caller's privileges.
+    let file = fs::metadata(ENVIRONMENT_FILE)?;
+    let is_trusted = [0, rustix::process::geteuid().as_raw()].contains(&file.uid());
+    if !is_trusted || file.mode() & 0o022 != 0 {
+        return Err(io::Error::other("other users can write to it; give it to root, mode 0600"));
+    }
+    let mut arguments = env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    Err(Command::new(env::current_exe()?).arg0(name).args(arguments).envs(added).exec())
+}

@@ -1,0 +1,219 @@
+//! Tries what the daemon will do, with the permissions of this process, and leaves nothing behind.
+//!
+//! Files are really opened: `access(2)` ignores capabilities such as `CAP_DAC_READ_SEARCH`.
+
+use crate::{
+    ClusterSettings, RepositoryAccess, RepositorySettings, Settings, connect_to_cluster,
+    in_settings, read_identities, spool_folder,
+};
+use advice::Explain;
+use backup::{Target, include::pack_files, refuse_to_expose};
+use etcd_live::{Connector, Endpoint, choose, one_line};
+use futures::future::{join, join_all};
+use repository::{Repository, RepositoryError};
+use serde::{Deserialize, Serialize};
+use std::{
+    fmt,
+    io::{self, Write},
+    path::{Path, PathBuf},
+    slice,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use stores::WhileWaiting;
+use tokio::time::timeout;
+use userfile::name_of;
+
+/// How long a member or a store may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Something that the daemon would be unable to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obstacle {
+    /// The setting, what failed, and what to do.
+    pub message: String,
+    /// Whether backups would fail because of it.
+    pub stops_backups: bool,
+}
+
+/// Whether a probe uses the network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeScope {
+    /// Only local files and repositories.
+    Offline,
+    /// Also etcd and remote stores.
+    Online,
+}
+
+impl Obstacle {
+    fn new(at: impl fmt::Display, what: impl fmt::Display) -> Self {
+        Self { message: format!("{at}: {what}"), stops_backups: true }
+    }
+}
+
+impl Settings {
+    /// Finds what would stop the daemon's work. Members and stores are contacted concurrently.
+    pub async fn probe(&self, scope: ProbeScope) -> Vec<Obstacle> {
+        let mut found = self.probe_files();
+        let clusters = self.clusters.iter().map(|cluster| probe_cluster(cluster, scope));
+        let repositories = self.repositories.iter().map(async |repository| {
+            let what = self.probe_repository(repository, scope).await.err()?;
+            Some(Obstacle {
+                stops_backups: self.clusters_of(repository).next().is_some(),
+                ..Obstacle::new(format_args!("repositories.{}", repository.name), what)
+            })
+        });
+        let (clusters, repositories) = join(join_all(clusters), join_all(repositories)).await;
+        found.extend(clusters.into_iter().flatten().chain(repositories.into_iter().flatten()));
+        found
+    }
+
+    fn probe_files(&self) -> Vec<Obstacle> {
+        let mut found = Vec::new();
+        let spool = spool_folder(Some(self));
+        if let Err(error) = write_temporary_file(&spool) {
+            let cure = "set `spool` to a writable directory";
+            let what = format!("cannot write to {}: {error}; {cure}", name_of(&spool));
+            found.push(Obstacle::new("spool", what));
+        }
+        for cluster in &self.clusters {
+            for path in &cluster.include {
+                let Err(error) = pack_files(slice::from_ref(path), io::sink()) else { continue };
+                let what = format!("{}; {}", one_line(&error), in_settings(&error.advice()));
+                found.push(Obstacle {
+                    // A backup skips a path that does not exist.
+                    stops_backups: !matches!(path.try_exists(), Ok(false)),
+                    ..Obstacle::new(format_args!("clusters.{}.include", cluster.name), what)
+                });
+            }
+        }
+        for repository in &self.repositories {
+            let Err(error) = read_identities(repository) else { continue };
+            let at = format!("repositories.{}.identities", repository.name);
+            found.push(Obstacle { stops_backups: false, ..Obstacle::new(at, explain(&error)) });
+        }
+        found
+    }
+
+    fn clusters_of(
+        &self,
+        repository: &RepositorySettings,
+    ) -> impl Iterator<Item = &ClusterSettings> {
+        self.clusters.iter().filter(|cluster| cluster.repositories.contains(&repository.name))
+    }
+
+    async fn probe_repository(
+        &self,
+        repository: &RepositorySettings,
+        scope: ProbeScope,
+    ) -> Result<(), String> {
+        // A store retries for longer than a probe waits, so its reason is collected on the way.
+        let reason = Arc::new(Mutex::new(None));
+        let collected = Arc::clone(&reason);
+        let while_waiting = WhileWaiting::tell(move |waiting| {
+            if let (Some(why), Ok(mut reason)) = (&waiting.why, collected.lock()) {
+                *reason = Some(format!(": {why}"));
+            }
+        });
+        let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
+        let access = RepositoryAccess::open(&keyless, while_waiting);
+        let RepositoryAccess { store, encoding, may_expose, .. } =
+            access.map_err(|error| one_line(&error))?;
+        let directory = local_directory(store.url());
+        if directory.is_none() && scope == ProbeScope::Offline {
+            return Ok(());
+        }
+        let target = Target { name: repository.name.clone(), store, encoding, may_expose };
+        let read = timeout(TIMEOUT, self.read_repository(repository, &target)).await;
+        read.unwrap_or_else(|_| {
+            let reason = reason.lock().ok().and_then(|mut reason| reason.take());
+            Err(format!(
+                "{} did not respond within {TIMEOUT:?}{}; check its address and the network",
+                target.store.url(),
+                reason.unwrap_or_default()
+            ))
+        })?;
+        directory.map_or(Ok(()), |directory| probe_directory(&directory))
+    }
+
+    async fn read_repository(
+        &self,
+        repository: &RepositorySettings,
+        target: &Target,
+    ) -> Result<(), String> {
+        match Repository::open(target.store.clone()).await {
+            // The first backup creates it.
+            Err(RepositoryError::NotARepository { .. }) => {
+                return target.store.check_place().await.map_err(|error| explain(&error));
+            }
+            opened => opened.map_err(|error| explain(&error))?,
+        };
+        for cluster in self.clusters_of(repository) {
+            refuse_to_expose(&cluster.name, target).await.map_err(|error| explain(&error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Loads the cluster's credentials and queries each member. One usable member is enough for a backup.
+async fn probe_cluster(cluster: &ClusterSettings, scope: ProbeScope) -> Vec<Obstacle> {
+    let at = format!("clusters.{}", cluster.name);
+    let (connector, endpoints) = match connect_to_cluster(cluster) {
+        Err(error) => return vec![Obstacle::new(at, one_line(&error))],
+        Ok(_) if scope == ProbeScope::Offline => return Vec::new(),
+        Ok(connection) => connection,
+    };
+    let results = join_all(endpoints.iter().map(|one| query_member(&connector, one))).await;
+    let ids: Vec<u64> = results.iter().flatten().copied().collect();
+    let at = format!("{at}.endpoints");
+    let failures = results.into_iter().filter_map(Result::err);
+    let mut found: Vec<_> = failures
+        .map(|what| Obstacle { stops_backups: ids.is_empty(), ..Obstacle::new(&at, what) })
+        .collect();
+    if ids.iter().any(|id| *id != ids[0]) {
+        let what = "the members belong to different clusters; list the members of one cluster";
+        found.push(Obstacle::new(&at, what));
+    }
+    found
+}
+
+/// Returns the ID of the member's cluster, if the member can serve a backup.
+async fn query_member(connector: &Connector, endpoint: &Endpoint) -> Result<u64, String> {
+    let choice = timeout(TIMEOUT, choose(connector, slice::from_ref(endpoint))).await;
+    let choice = choice.map_err(|_| {
+        format!("{endpoint} did not respond within {TIMEOUT:?}; check the address and the network")
+    })?;
+    let candidates = choice.map_err(|error| explain(&error))?.candidates;
+    Ok(candidates.first().map_or(0, |member| member.status.header.cluster_id.0))
+}
+
+fn local_directory(url: &str) -> Option<PathBuf> {
+    url::Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
+}
+
+/// Writes to a local repository, or to the directory in which it would be created.
+fn probe_directory(directory: &Path) -> Result<(), String> {
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(directory);
+    write_temporary_file(existing).map_err(|error| {
+        let action = if existing == directory { "write to" } else { "create" };
+        let cure = match error.kind() {
+            io::ErrorKind::ReadOnlyFilesystem => {
+                "use a directory in /var/lib/lifeboat, or add this one to the unit's ReadWritePaths="
+            }
+            io::ErrorKind::PermissionDenied => "make the daemon's user the owner of the directory",
+            _ => "check the path and its disk",
+        };
+        format!("cannot {action} {}: {error}; {cure}", name_of(directory))
+    })
+}
+
+fn write_temporary_file(directory: &Path) -> io::Result<()> {
+    tempfile::tempfile_in(directory)?.write_all(b"probe")
+}
+
+fn explain(error: &(impl Explain + 'static)) -> String {
+    match in_settings(&error.advice()) {
+        advice if advice.is_empty() => one_line(error),
+        advice => format!("{}; {advice}", one_line(error)),
+    }
+}
