@@ -21,8 +21,9 @@ pub(crate) use names::{ETCDBR_EXCLUDE, EtcdbrName};
 pub use names::{LeftOut, PickedFile};
 
 use advice::{Advice, Explain, advise};
-use codec::{CodecError, DecodeOptions, Identities};
+use codec::{CodecError, DecryptedFile, Identities};
 use names::NoPick;
+use repository::{BackupId, layout::MARKER};
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -52,7 +53,7 @@ pub enum ImportError {
     /// The file cannot be unwrapped.
     #[error("cannot extract a snapshot from {place}")]
     Unwrap { place: String, source: LayerError },
-    /// The file is encrypted by age, and cannot be opened, or has no zstd in it.
+    /// The file is encrypted by age, and cannot be decrypted.
     #[error("cannot decrypt {place}")]
     Decrypt { place: String, source: Box<CodecError> },
 }
@@ -105,7 +106,7 @@ pub(crate) fn list_folder(path: &Path) -> Result<(PathBuf, Vec<String>), ImportE
     if path.join("member/snap/db").exists() {
         return Err(ImportError::DataDir { path: path.to_owned() });
     }
-    if path.join(repository::layout::MARKER).is_file() {
+    if is_repository(path) {
         return Err(ImportError::Repository { path: path.to_owned() });
     }
     // etcd-backup-restore puts a folder of that name under the one that it was given.
@@ -124,6 +125,15 @@ pub(crate) fn list_folder(path: &Path) -> Result<(PathBuf, Vec<String>), ImportE
         }
     }
     Ok((folder.to_owned(), names))
+}
+
+/// Returns true if the directory has a repository's marker, or its backups without the marker.
+fn is_repository(path: &Path) -> bool {
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    let is_backup =
+        |entry: fs::DirEntry| entry.file_name().to_string_lossy().parse::<BackupId>().is_ok();
+    path.join(MARKER).is_file()
+        || entries(path).any(|cluster| entries(&cluster.path().join("snapshots")).any(is_backup))
 }
 
 /// Which of the files in one place is the backup. The names are paths from there.
@@ -150,8 +160,6 @@ pub(crate) fn is_wrapped_file(file: &File) -> io::Result<bool> {
 
 /// Writes the snapshot that `file` is, or has in it, to `output`, `bytes_max` bytes at most. Returns what
 /// it was wrapped in, the outermost first. `place` is what errors call it.
-///
-/// What age has encrypted must be a zstd file within, as backups of ours are.
 pub fn unwrap(
     place: &str,
     mut file: File,
@@ -163,43 +171,13 @@ pub fn unwrap(
     if !layers::is_age(&mut file).map_err(|e| unwrap(LayerError::Read(e)))? {
         return layers::unwrap(file, output, bytes_max).map_err(unwrap);
     }
-    let mut output = AtMost { output, left: bytes_max, exceeded: false };
-    let decoding =
-        DecodeOptions { object: place, identities: Some(identities), expected: None, workers: 1 };
-    let decoded = codec::decode(file, &mut output, &decoding, &|_| {});
-    if output.exceeded {
-        return Err(unwrap(LayerError::TooLarge { max: bytes_max }));
-    }
-    match decoded {
-        Ok(_) => Ok(vec![Layer::Age, Layer::Zstd]),
-        Err(error) => {
-            Err(ImportError::Decrypt { place: place.to_owned(), source: Box::new(error) })
-        }
-    }
-}
-
-/// Refuses what goes beyond the room.
-struct AtMost<'o> {
-    output: &'o mut dyn Write,
-    left: u64,
-    exceeded: bool,
-}
-
-impl Write for AtMost<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.left.checked_sub(bytes.len() as u64) {
-            Some(left) => self.left = left,
-            None => {
-                self.exceeded = true;
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-        }
-        self.output.write_all(bytes)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
+    let undecrypted =
+        |error| ImportError::Decrypt { place: place.to_owned(), source: Box::new(error) };
+    let mut plaintext = DecryptedFile::open(place, file, identities).map_err(undecrypted)?;
+    let inner = layers::unwrap(&mut plaintext, output, bytes_max);
+    match plaintext.into_failure() {
+        Some(error) => Err(undecrypted(error)),
+        None => Ok([vec![Layer::Age], inner.map_err(unwrap)?].concat()),
     }
 }
 

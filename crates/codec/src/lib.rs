@@ -22,6 +22,7 @@
 mod bandwidth;
 mod block;
 mod bridge;
+mod decrypted;
 mod frames;
 mod ordered;
 mod reseal;
@@ -29,6 +30,7 @@ mod seal;
 
 pub use bandwidth::{Bandwidth, BandwidthError};
 pub use block::{decode_block, encode_block};
+pub use decrypted::DecryptedFile;
 pub use frames::{FRAME_BYTES, FrameError};
 pub use ordered::workers;
 pub use reseal::{ResealRequest, prove_stored, reseal};

@@ -18,7 +18,7 @@ use advice::{Advice, Explain, FailureKind, advise};
 use age::armor::ArmoredReader;
 use age::stream::{StreamReader, StreamWriter};
 use age::{DecryptError, Decryptor, EncryptError, Encryptor, scrypt, x25519};
-use std::io::{self, BufRead, BufReader, Chain, Cursor, Read, Write};
+use std::io::{self, BufRead, BufReader, Chain, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::{fmt, str::FromStr};
 use userfile::{Zeroizing, name_of};
@@ -500,14 +500,21 @@ impl<R: Read> Opener<R> {
     pub(super) fn sealed(identities: &Identities, input: R) -> Result<Self, SealError> {
         let mut input = BufReader::with_capacity(64 << 10, CipherReader(input));
         let header = read_header(&mut input)?;
-        if identities.is_empty() {
-            return Err(SealError::NoIdentity);
-        }
-        let decryptor =
-            Decryptor::new_buffered(Cursor::new(header).chain(input)).map_err(opened)?;
-        let keys = identities.keys.iter().map(|key| key as &dyn age::Identity);
-        decryptor.decrypt(keys).map(|reader| Self::Sealed(Box::new(reader))).map_err(opened)
+        let reader = start_decrypting(identities, Cursor::new(header).chain(input))?;
+        Ok(Self::Sealed(Box::new(reader)))
     }
+}
+
+/// Decrypts the header, whose size [`read_header`] must have checked.
+pub(super) fn start_decrypting<R: BufRead>(
+    identities: &Identities,
+    input: R,
+) -> Result<StreamReader<R>, SealError> {
+    if identities.is_empty() {
+        return Err(SealError::NoIdentity);
+    }
+    let keys = identities.keys.iter().map(|key| key as &dyn age::Identity);
+    Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(keys)).map_err(opened)
 }
 
 impl<R: Read> Read for Opener<R> {
@@ -520,7 +527,7 @@ impl<R: Read> Read for Opener<R> {
 }
 
 /// All up to the MAC, but never more than [`HEADER_BYTES_MAX`]: the parser of `age` itself has no bound.
-fn read_header(input: &mut impl BufRead) -> Result<Vec<u8>, SealError> {
+pub(super) fn read_header(input: &mut impl BufRead) -> Result<Vec<u8>, SealError> {
     let mut header = Vec::new();
     let mut input = input.take(HEADER_BYTES_MAX);
     loop {
@@ -549,7 +556,7 @@ fn opened(error: DecryptError) -> SealError {
 }
 
 /// Marks the errors of an input, so that they are not taken for those of the decryption around it.
-pub(super) struct CipherReader<R>(R);
+pub(super) struct CipherReader<R>(pub(super) R);
 
 /// An error of the input itself.
 #[derive(Debug, thiserror::Error)]
@@ -562,6 +569,12 @@ impl<R: Read> Read for CipherReader<R> {
             io::ErrorKind::Interrupted => error,
             _ => io::Error::other(SourceError(error)),
         })
+    }
+}
+
+impl<R: Seek> Seek for CipherReader<R> {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.0.seek(position).map_err(|error| io::Error::other(SourceError(error)))
     }
 }
 

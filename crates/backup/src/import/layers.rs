@@ -6,7 +6,7 @@
 //!   5. 2a 4d 18    zstd, of pzstd
 //!   00 .1          LZW (see `lzw`)           1f 9d          Unix compress: refused
 //!   ustar, at 257  tar, with one database    and others     xz, bzip2, lz4, 7z: refused by name
-//!   age-encryption.org/v1                    age: taken off before these
+//!   age-encryption.org/v1                    age, also ASCII-armored: taken off before these
 //!
 //!   0  page header  16  ed0cdaed …           a database: meta page 0, or 1 at the size of a page
 //! ```
@@ -28,6 +28,7 @@ use std::{
 
 /// What each file of age's begins with.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/v1\n";
+const AGE_ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
 /// Layers one in the other, at most: a gzip of a gzip is an accident, more is an attack.
 const LAYERS_MAX: usize = 3;
@@ -195,7 +196,9 @@ fn kind_of(head: &[u8]) -> HeadKind {
         [0x78, flags, ..] if (0x7800 | u16::from(*flags)).is_multiple_of(31) => {
             HeadKind::Wrapped(Layer::Zlib)
         }
-        _ if head.starts_with(AGE_MAGIC) => HeadKind::Wrapped(Layer::Age),
+        _ if head.starts_with(AGE_MAGIC) || head.starts_with(AGE_ARMOR) => {
+            HeadKind::Wrapped(Layer::Age)
+        }
         _ if lzw::may_be(head) => HeadKind::Wrapped(Layer::Lzw),
         _ => HeadKind::Unknown,
     }
@@ -227,7 +230,7 @@ fn is_database(head: &[u8]) -> bool {
 /// Writes the snapshot in `input` to `output`, `bytes_max` at most. Returns what it was wrapped in, the
 /// outermost first.
 pub(super) fn unwrap(
-    mut input: File,
+    mut input: impl Read + Seek,
     output: &mut dyn Write,
     bytes_max: u64,
 ) -> Result<Vec<Layer>, LayerError> {
@@ -261,7 +264,7 @@ pub(crate) fn decompress(
 }
 
 /// Where in the archive its only file is.
-fn only_file(archive: &mut zip::ZipArchive<BufReader<File>>) -> Result<usize, LayerError> {
+fn only_file(archive: &mut zip::ZipArchive<impl Read + Seek>) -> Result<usize, LayerError> {
     let mut files = Vec::new();
     for place in 0..archive.len().min(ZIP_ENTRIES_MAX) {
         let entry = archive.by_index_raw(place).map_err(LayerError::Zip)?;

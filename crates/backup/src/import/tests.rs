@@ -212,6 +212,48 @@ fn what_age_has_encrypted_is_opened_with_the_identity_and_not_without() {
 }
 
 #[test]
+fn age_files_are_read_with_any_compression_or_none() {
+    let zip = "import zipfile as z; f = z.ZipFile('in', 'w'); f.write('s.db'); f.close()";
+    let zlib = "import zlib; open('in', 'wb').write(zlib.compress(open('s.db', 'rb').read()))";
+    let mut identities = Identities::none();
+    let key = age::x25519::Identity::generate();
+    identities.add(key.to_string().expose_secret(), "the test").unwrap();
+    for (command, inner) in [
+        ("cp s.db in", &[][..]),
+        ("gzip -c s.db > in", &[Layer::Gzip]),
+        ("cat s.db | zstd -q --long > in", &[Layer::Zstd]),
+        ("tar czf in s.db", &[Layer::Gzip, Layer::Tar]),
+        (&format!("python3 -c \"{zip}\""), &[Layer::Zip]),
+        (&format!("python3 -c \"{zlib}\""), &[Layer::Zlib]),
+    ] {
+        let folder = made_by(command);
+        let (content, path) =
+            (fs::read(folder.path().join("in")).unwrap(), folder.path().join("out"));
+        let binary = age::encrypt(&key.to_public(), &content).unwrap();
+        let armored = age::encrypt_and_armor(&key.to_public(), &content).unwrap();
+        for encrypted in [binary, armored.into_bytes()] {
+            fs::write(&path, encrypted).unwrap();
+            let read = |room| {
+                let mut output = Vec::new();
+                unwrap("it", File::open(&path).unwrap(), &mut output, room, &identities)
+                    .map(|layers| (layers, output == snapshot()))
+            };
+            assert!(is_wrapped(&path).unwrap());
+            let expected = ([&[Layer::Age], inner].concat(), true);
+            assert_eq!(read(ROOM).expect(command), expected, "{command}");
+            let error = read(1000).unwrap_err();
+            assert!(!error.is_damage(), "{command}: {error:?}");
+
+            let file = File::options().write(true).open(&path).unwrap();
+            file.set_len(file.metadata().unwrap().len() - 50).unwrap();
+            let error = read(ROOM).unwrap_err();
+            let is_age_damage = matches!(error, ImportError::Decrypt { .. }) && error.is_damage();
+            assert!(is_age_damage, "{command}: {error:?}");
+        }
+    }
+}
+
+#[test]
 fn a_folder_is_searched_and_a_data_directory_or_a_repository_is_refused() {
     let folder = made_by(
         "mkdir -p etcdbr/v2 member/snap; touch member/snap/db; mv s.db etcdbr/v2/Full-00000000-00000600-1763829864",
@@ -220,9 +262,12 @@ fn a_folder_is_searched_and_a_data_directory_or_a_repository_is_refused() {
     assert!(found.ends_with("etcdbr/v2/Full-00000000-00000600-1763829864") && left.is_empty());
     let error = find_backup_file(folder.path()).unwrap_err();
     assert!(matches!(error, ImportError::DataDir { .. }), "{error:?}");
-    let repository = made_by("touch lifeboat.json");
-    let error = find_backup_file(repository.path()).unwrap_err();
-    assert!(matches!(error, ImportError::Repository { .. }), "{error:?}");
+    for command in
+        ["touch lifeboat.json", "mkdir -p prod/snapshots/00000000000000012345-20261122T164424Z"]
+    {
+        let error = find_backup_file(made_by(command).path()).unwrap_err();
+        assert!(matches!(error, ImportError::Repository { .. }), "{error:?}");
+    }
 }
 
 #[test]

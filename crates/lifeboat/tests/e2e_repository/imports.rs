@@ -195,3 +195,26 @@ fn files_that_a_restore_needs_are_kept_encrypted_and_come_back() {
         assert_eq!(std::fs::read_to_string(ca).unwrap(), "ca\n");
     }
 }
+
+/// talos-backup writes such files.
+#[test]
+fn an_encrypted_snapshot_without_compression_is_read_by_every_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let (keys, plain) = (Keys::make_in(folder.path()), std::fs::read(snapshot()).unwrap());
+    let recipient: age::x25519::Recipient = keys.recipient.parse().unwrap();
+    let encrypted = age::encrypt(&recipient, &plain).unwrap();
+    std::fs::write(folder.path().join("prod.snap.age"), encrypted).unwrap();
+    for line in [
+        "snapshot status prod.snap.age",
+        "snapshot verify prod.snap.age",
+        "snapshot restore prod.snap.age --data-dir first",
+        "restore prod.snap.age --data-dir second",
+        "backup --repo repo --cluster prod --from-file prod.snap.age",
+        "log prod.snap.age",
+        "export exported.db --from prod.snap.age",
+    ] {
+        let mut command = lifeboat().command(line.split(' '));
+        observed(command.current_dir(folder.path()).env("LIFEBOAT_IDENTITY", &keys.identity)).ok();
+    }
+    assert_eq!(hash(&folder.path().join("exported.db")), hash(&snapshot()));
+}
