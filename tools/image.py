@@ -57,6 +57,9 @@ def libraries_of(files: list[str]) -> list[str]:
 
 def lifeboat(binary):
     yield entry("lifeboat", 0o755, read(binary))
+    # The spool and the daemon's state, writable by any user.
+    yield from (entry(name, 0o755) for name in (".local", ".local/state"))
+    yield from (entry(name, 0o1777) for name in ("tmp", ".local/state/lifeboat"))
     # The released binary is static and has none; the one that the tests build has.
     yield from (entry(library, 0o755, read(library)) for library in libraries_of([binary]))
     if os.path.exists(CERTIFICATES):

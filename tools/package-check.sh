@@ -97,16 +97,17 @@ check_image() {
   tar -C "$work/archive" -xf "$folder"/*-image-*.tar
   tar -C "$root" -xf "$work/archive/$(read_json manifest.json '[0]["Layers"][0]')"
   config=$(read_json manifest.json '[0]["Config"]')
-  run=(env TMPDIR=/volume chroot --userspec="$(read_json "$config" '["config"]["User"]')" "$root"
+  run=(env -i HOME=/ "$(command -v chroot)" --userspec="$(read_json "$config" '["config"]["User"]')" "$root"
     "$(read_json "$config" '["config"]["Entrypoint"][0]')")
   # A runtime adds these.
   mkdir "$root/proc"
   mount -t proc proc "$root/proc"
-  install -d -o 65532 "$root/volume"
   install -m 644 "$snapshot" "$root/snapshot.db"
   expect 'it has CA certificates' test -s "$root/etc/ssl/certs/ca-certificates.crt"
-  expect 'it makes a backup' "${run[@]}" backup --repo /volume/backups --cluster prod --from-file /snapshot.db
-  expect 'it restores that' "${run[@]}" restore --repo /volume/backups --data-dir /volume/etcd
+  expect 'it makes a backup without a volume' "${run[@]}" backup --repo /tmp/backups --cluster prod --from-file /snapshot.db
+  expect 'it verifies that' "${run[@]}" verify --repo /tmp/backups --all
+  expect 'it restores that' "${run[@]}" restore --repo /tmp/backups --data-dir /tmp/etcd
+  expect 'its state directory is writable' "${run[@]}" export --repo /tmp/backups /.local/state/lifeboat/probe.db
 }
 
 kind=all

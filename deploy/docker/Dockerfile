@@ -1,16 +1,19 @@
 # Contains the release binary, with no shell or libraries. Runs as a numeric user.
 #   tools/release.sh && docker build --tag lifeboat --file deploy/docker/Dockerfile dist
-#   docker run --read-only --tmpfs /tmp lifeboat --version
+#   docker run lifeboat --version
 #
-# The spool is in TMPDIR: mount a volume as large as the largest database. A local repository also needs a volume;
-# both must be writable by user 65532.
-FROM debian:bookworm-slim AS certificates
+# The spool is in /tmp and needs as much space as the largest database. With --read-only, mount a volume there or set
+# TMPDIR. A local repository needs a volume that user 65532 can write to.
+FROM debian:bookworm-slim AS files
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
+# The spool and the daemon's state, writable by any user. Without /etc/passwd, the runtime sets HOME to /.
+RUN mkdir -p /rootfs/tmp /rootfs/.local/state/lifeboat && chmod 1777 /rootfs/tmp /rootfs/.local/state/lifeboat
 
 FROM scratch
 ARG TARGETARCH=amd64
+COPY --from=files /rootfs/ /
 # CA certificates for public cloud storage. For a private CA, add ca=FILE to the repository URL.
-COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=files /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY lifeboat-*-linux-${TARGETARCH} /lifeboat
 USER 65532:65532
 ENTRYPOINT ["/lifeboat"]
