@@ -1,5 +1,9 @@
 //! Who holds a lease, and whether that process still lives.
 
+use rustix::{
+    io::Errno,
+    process::{Pid, test_kill_process},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -34,8 +38,9 @@ struct HolderProcess {
 impl Holder {
     /// This process, on this host.
     pub fn this_process() -> Self {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
-        let host = host.as_deref().map_or("this host", str::trim);
+        // A system call, because a sandbox may hide /proc/sys.
+        let host = hostname::get().unwrap_or_else(|_| "unknown host".into());
+        let host = host.to_string_lossy();
         let pid = std::process::id();
         Self { process: HolderProcess::read(pid), ..Self::named(&format!("{host}, process {pid}")) }
     }
@@ -60,11 +65,13 @@ impl Holder {
     }
 
     /// Whether its process ran on this machine, in this container, and does no more.
+    ///
+    /// Without the boot ID in /proc/sys the answer is always no, and the claim ends when it expires.
     pub(super) fn is_known_dead(&self) -> bool {
         let Some(theirs) = &self.process else { return false };
         let Some(ours) = HolderProcess::read(std::process::id()) else { return false };
         let here = (&ours.boot_id, &ours.pid_namespace) == (&theirs.boot_id, &theirs.pid_namespace);
-        here && HolderProcess::read(theirs.pid).as_ref() != Some(theirs)
+        here && theirs.has_ended(read_stat(theirs.pid).as_deref())
     }
 }
 
@@ -72,21 +79,38 @@ impl HolderProcess {
     fn read(pid: u32) -> Option<Self> {
         let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         let pid_namespace = std::fs::read_link("/proc/self/ns/pid").ok()?;
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name, in brackets, may hold anything; the start is the 20th field after it.
-        let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
-        // One that has ended and whose parent does not look stays in the list, as `Z`.
-        if matches!(fields.next()?, "Z" | "X") {
-            return None;
-        }
-        let started_ticks = fields.nth(18)?.parse().ok()?;
         Some(Self {
             boot_id: boot_id.trim().to_owned(),
             pid_namespace: pid_namespace.to_string_lossy().into_owned(),
             pid,
-            started_ticks,
+            started_ticks: parse_started_ticks(&read_stat(pid)?)?,
         })
     }
+
+    /// `stat` is the content of `/proc/PID/stat`, if that is readable.
+    fn has_ended(&self, stat: Option<&str>) -> bool {
+        if let Some(stat) = stat {
+            return parse_started_ticks(stat) != Some(self.started_ticks);
+        }
+        // `hidepid` and systemd's `ProtectProc=` also hide the running processes of other users.
+        let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
+        pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
+    }
+}
+
+fn read_stat(pid: u32) -> Option<String> {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()
+}
+
+/// Returns the start time of a process that has not ended.
+fn parse_started_ticks(stat: &str) -> Option<u64> {
+    // The name, in brackets, may hold anything; the start is the 20th field after it.
+    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
+    // One that has ended and whose parent does not look stays in the list, as `Z`.
+    if matches!(fields.next()?, "Z" | "X") {
+        return None;
+    }
+    fields.nth(18)?.parse().ok()
 }
 
 impl fmt::Display for Holder {
@@ -115,6 +139,11 @@ mod tests {
         }
         child.wait().unwrap();
         assert!(its.is_known_dead());
+    }
+
+    #[test]
+    fn a_running_process_that_proc_hides_is_not_dead() {
+        assert!(!HolderProcess::read(std::process::id()).unwrap().has_ended(None));
     }
 
     #[test]
