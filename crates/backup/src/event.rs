@@ -87,6 +87,8 @@ pub enum Event {
         /// Whether there was none, and it was made just now.
         is_new: bool,
     },
+    /// The repository had lost its marker, probably to a lifecycle rule.
+    MarkerMissing { repository: usize },
     /// The store cannot refuse to overwrite: only one writer at a time is safe there.
     MayOverwrite { repository: usize },
     /// The store was full, and what the policy does not keep was deleted.

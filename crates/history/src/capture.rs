@@ -27,6 +27,7 @@ use crate::{HistoryAccess, HistoryError};
 use advice::{Explain, FailureKind};
 use cluster::ClusterSamples;
 use etcd_live::one_line;
+use jiff::Timestamp;
 use recording::{Recording, RecordingEnd};
 use repository::{Repository, history::RevisionRange};
 use spool::SegmentSpool;
@@ -74,6 +75,7 @@ pub async fn capture(
             .cloned()
             .map(OnceCell::from)
             .unwrap_or_default(),
+        was_marker_missing: Cell::new(false),
         spooled: Notify::new(),
         troubles: RefCell::default(),
     };
@@ -100,6 +102,8 @@ struct Capture<'j> {
     spool: SegmentSpool,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,
+    /// Whether the marker was missing when the repository was last opened.
+    was_marker_missing: Cell<bool>,
     /// What was sampled during the current recording.
     cluster: RefCell<ClusterSamples>,
     /// Wakes the upload.
@@ -202,7 +206,23 @@ impl Capture<'_> {
     }
 
     async fn open_history(&self) -> Result<HistoryAccess, HistoryError> {
-        Ok(self.job.access(Repository::open(self.job.target.store.clone()).await?))
+        match self.repository_id.get() {
+            Some(_) => self.open_or_create_history(Timestamp::now()).await,
+            None => Ok(self.job.access(Repository::open(self.job.target.store.clone()).await?)),
+        }
+    }
+
+    /// Creates the repository only if none is known, and recreates a marker that has expired.
+    async fn open_or_create_history(&self, now: Timestamp) -> Result<HistoryAccess, HistoryError> {
+        let (store, known) = (self.job.target.store.clone(), self.repository_id.get());
+        let repository =
+            Repository::open_or_create_unless_known(store, now, known.map(String::as_str)).await?;
+        self.repository_id.get_or_init(|| repository.id().to_owned());
+        let was_missing = self.was_marker_missing.replace(repository.was_marker_missing());
+        if repository.was_marker_missing() && !was_missing {
+            (self.tell)(CaptureEvent::MarkerMissing);
+        }
+        Ok(self.job.access(repository))
     }
 
     async fn retry<T>(

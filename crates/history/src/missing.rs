@@ -32,6 +32,12 @@ impl HistoryAccess {
                 missing.push(gap);
             }
         }
+        if listing.unreadable.is_empty() {
+            // A lifecycle rule deletes old segments in any order, and no restore needs those that
+            // precede the oldest base.
+            let oldest = timeline.bases(listing).first().map(|base| base.manifest.etcd.revision);
+            missing.retain(|gap| oldest.is_some_and(|oldest| gap.last > oldest));
+        }
         Ok(RevisionRange::join(missing))
     }
 

@@ -1,6 +1,8 @@
 //! History that is made of the recorded watches of real servers: replayed, proved, damaged and pruned.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "offline/expiry.rs"]
+mod expiry;
 #[path = "offline/upkeep.rs"]
 mod upkeep;
 
@@ -472,11 +474,6 @@ async fn objects_that_were_deleted_by_hand_are_missed() {
         archive.verify().await,
         ["damaged revisions 451 to 600", "proved revisions 361 to 450"]
     );
-
-    std::fs::remove_file(archive.folder.path().join("prod/history/timelines/0001.json")).unwrap();
-    let error =
-        archive.access.verify(ProofOptions { again: false, record: false }).await.unwrap_err();
-    assert!(error.to_string().contains("0001.json is missing"), "{error}");
 }
 
 #[tokio::test]

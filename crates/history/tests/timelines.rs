@@ -361,3 +361,26 @@ async fn a_backup_of_a_copy_that_is_ahead_of_the_captured_cluster_is_not_taken_s
     assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);
     scene.expect(&time(47), (1, 105), "").await;
 }
+
+#[tokio::test]
+async fn deleted_descriptions_are_reconstructed_unless_backups_are_ambiguous() {
+    // A restore without a bump is rolled back, so both clusters have had revisions 103 to 108.
+    let scene = Scene::new().await;
+    let first = scene.begin("a", 0, 100, 50).await;
+    scene.record(first, 0..50, 100).await;
+    let second = scene.begin("b", 60, 103, 50).await;
+    scene.record(second, 60..110, 103).await;
+    scene.back_up("b", 100, 107, 50);
+    scene.record(first, 120..170, 105).await;
+    std::fs::remove_dir_all(scene.folder.path().join("prod/history/timelines")).unwrap();
+
+    let HistoryAccess { repository, cluster, .. } = &scene.access;
+    let catalog = repository.history(cluster).await.unwrap();
+    let found: Vec<_> = catalog.list_reconstructed().map(|it| (it.id, &*it.cluster_id)).collect();
+    assert_eq!((found, catalog.next_number), (vec![(second, "b"), (first, "a")], 3));
+
+    scene.back_up("c", 20, 102, 50);
+    let catalog = repository.history(cluster).await.unwrap();
+    assert!(catalog.timeline(first).is_none() && catalog.timeline(second).is_some());
+    assert!(catalog.unreadable[0].to_string().contains("0001.json is missing"));
+}

@@ -290,7 +290,8 @@ impl Copier<'_> {
         let CopyOptions { holder, terms, clock, .. } = self.options;
         let lease =
             WriterLease::acquire(self.to.store(), self.cluster, holder, *terms, clock.clone())
-                .await?;
+                .await?
+                .with_repository_id(self.to.id());
         let copied = self.copy_under(&lease, original, number, of).await;
         // Should it fail, the next writer waits until the lease ends, no more. A run that failed is closed here.
         let _ = lease.release(None).await;

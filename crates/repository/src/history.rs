@@ -23,6 +23,7 @@ mod segment_name;
 mod status;
 mod succession;
 mod timeline;
+mod undescribed;
 
 #[cfg(test)]
 mod tests;

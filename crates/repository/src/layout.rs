@@ -5,6 +5,10 @@ use crate::{BackupId, ClusterName};
 /// What makes a store a repository. No cluster can have this name.
 pub const MARKER: &str = "lifeboat.json";
 
+/// The warning of a writer that finds backups without the marker.
+pub const MARKER_MISSING: &str = "lifeboat.json was missing; continuing with the existing backups. \
+    If a lifecycle rule deleted it, that rule also deletes old backups, including pinned ones";
+
 /// The folder of all backups of a cluster.
 pub(crate) fn backups_folder(cluster: &ClusterName) -> String {
     format!("{cluster}/snapshots/")

@@ -174,6 +174,13 @@ impl WriterLease {
         Self { store, cluster, clock, ttl, claim: tokio::sync::Mutex::new(claim), fence }
     }
 
+    /// Records the repository's ID in all further claims.
+    #[must_use]
+    pub fn with_repository_id(mut self, id: &str) -> Self {
+        self.claim.get_mut().repository_id = Some(id.to_owned());
+        self
+    }
+
     /// The number of the newest claim: what a manifest says of its writer.
     pub fn fence(&self) -> u64 {
         self.fence.load(Ordering::Acquire)
@@ -444,6 +451,7 @@ async fn make_next_claim(
         run: None,
         last_scheduled,
         released: false,
+        repository_id: head.and_then(|h| h.repository_id.clone()),
     })
 }
 

@@ -16,6 +16,7 @@
 //! ```
 //!
 //! * Objects are created, never overwritten; see [`stores`].
+//! * Any object may expire. Readers need only backups and segments, and writers recreate the rest.
 //! * A directory without a manifest is not a backup.
 //! * Nothing depends on the time at which a store says that an object was changed.
 //!
@@ -36,6 +37,7 @@ pub mod prune;
 pub mod rekey;
 pub mod repository;
 pub mod retention;
+mod unmarked;
 
 pub use manifest::Manifest;
 pub use name::{BackupId, ClusterName, NameError};

@@ -277,6 +277,27 @@ impl Repository {
         self.list_backups(cluster, Vec::new(), &[], Some(window)).await
     }
 
+    /// Reads the manifests of the backups whose names match. Unreadable ones are omitted.
+    pub(crate) async fn read_matching_manifests(
+        &self,
+        cluster: &ClusterName,
+        matches: impl Fn(BackupId) -> bool,
+    ) -> Result<Vec<Manifest>, RepositoryError> {
+        let prefix = backups_folder(cluster);
+        let mut folders = into_folders(&prefix, self.store().list(&prefix).await?);
+        folders.retain(|id, _| matches(*id));
+        let reads: Vec<_> =
+            folders.into_iter().map(|(id, objects)| self.read_folder(id, objects, None)).collect();
+        let mut reads = stream::iter(reads).buffer_unordered(REQUESTS_PARALLEL);
+        let mut manifests = Vec::new();
+        while let Some(folder) = reads.next().await {
+            if let FolderContent::Backup(backup) = folder? {
+                manifests.push(backup.manifest);
+            }
+        }
+        Ok(manifests)
+    }
+
     async fn list_backups(
         &self,
         cluster: &ClusterName,
@@ -414,7 +435,10 @@ enum FolderContent {
 }
 
 /// Entries by the folder they lie in. What lies in no folder of a backup is not ours.
-fn into_folders(prefix: &str, entries: Vec<StoredObject>) -> BTreeMap<BackupId, Vec<StoredObject>> {
+pub(crate) fn into_folders(
+    prefix: &str,
+    entries: Vec<StoredObject>,
+) -> BTreeMap<BackupId, Vec<StoredObject>> {
     let mut folders = BTreeMap::<_, Vec<_>>::new();
     for entry in entries {
         let folder = entry.path.strip_prefix(prefix).and_then(|path| path.split_once('/'));

@@ -21,7 +21,7 @@ pub use error::PruneError;
 
 use crate::{
     BackupId, ClusterName,
-    history::{OldHistory, RevisionRange, plan_retention},
+    history::{HistoryCatalog, OldHistory, RevisionRange, plan_retention},
     lease::read_current_claim,
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
@@ -72,6 +72,7 @@ pub struct PrunePlan {
     options: PruneOptions,
     now: Timestamp,
     listing: Listing,
+    history: HistoryCatalog,
 }
 
 /// What happens to a backup.
@@ -224,6 +225,7 @@ impl PrunePlan {
             options,
             now,
             listing,
+            history,
         })
     }
 
@@ -260,6 +262,9 @@ impl PrunePlan {
         repository: &Repository,
         progress: impl Fn(PruneProgress),
     ) -> Result<PruneReport, PruneError> {
+        // A reconstructed description may rest on a backup that is about to be deleted. A full
+        // store must be pruned all the same.
+        let _ = repository.recreate_history_metadata(&self.listing.cluster, &self.history).await;
         if self.is_empty() {
             repository.update_index(&self.listing.cluster, &self.listing.backups, self.now).await;
             return Ok(PruneReport::default());

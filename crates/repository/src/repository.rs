@@ -6,6 +6,7 @@
 //! ```
 //!
 //! Both are created once and never changed. The random id tells one repository from another, also behind another URL.
+//! If either expires, the next writer recreates it.
 //!
 //! `cluster.json` names the cluster that the first backup was of. A cluster that was restored has a new id, so another
 //! id is told ([`ClusterRegistration::Differs`]), not refused. What a new id means for the order of revisions (timelines) is not
@@ -16,6 +17,7 @@ use crate::{
     layout::{MARKER, backups_folder},
     lease::LeaseError,
     manifest::ManifestError,
+    unmarked::find_unmarked,
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use futures::{StreamExt, TryStreamExt};
@@ -34,8 +36,17 @@ const SMALL_BYTES_MAX: u64 = 64 << 10;
 pub struct Repository {
     store: Store,
     marker: RepositoryMarker,
-    /// Whether it was made when it was opened.
-    is_new: bool,
+    state: MarkerState,
+}
+
+/// What was found when a repository was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MarkerState {
+    Stored,
+    /// There was no repository, so it was created.
+    New,
+    /// There were backups or history, but no marker.
+    Missing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,8 +113,11 @@ pub enum RepositoryError {
     /// A mark of that name is at another point.
     #[error("mark {name} already exists at revision {revision}")]
     MarkTaken { name: String, revision: units::Revision },
-    /// Segments are there without the object that says which cluster they are of.
-    #[error("cannot use the history in {folder}: its timelines/{number:04}.json is missing")]
+    /// A timeline has lost its description, and backups do not show which cluster it is of.
+    #[error(
+        "cannot use the history in {folder}: its timelines/{number:04}.json is missing, and \
+         backups of several cluster IDs match it"
+    )]
     TimelineMissing { folder: String, number: u32 },
     /// There is no such mark.
     #[error("{cluster} has no mark {name}")]
@@ -207,46 +221,79 @@ impl Explain for RepositoryError {
 }
 
 impl Repository {
-    /// Opens what is a repository already.
+    /// Opens an existing repository, with or without its marker. Writes nothing.
     pub async fn open(store: Store) -> Result<Self, RepositoryError> {
+        Self::find(store, Timestamp::now(), None).await
+    }
+
+    /// Without a marker, the ID is the one in the writer claims, or else `known`, or else new.
+    async fn find(
+        store: Store,
+        now: Timestamp,
+        known: Option<&str>,
+    ) -> Result<Self, RepositoryError> {
         match read_json(&store, MARKER).await {
-            Ok(marker) => Ok(Self { store, marker, is_new: false }),
-            Err(RepositoryError::Store(StoreError::NotFound { .. })) => {
-                store.check_place().await?;
-                Err(RepositoryError::NotARepository { url: store.url().to_owned() })
-            }
-            Err(error) => Err(error),
+            Ok(marker) => return Ok(Self { store, marker, state: MarkerState::Stored }),
+            Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
+            Err(error) => return Err(error),
         }
+        store.check_place().await?;
+        let Some(unmarked) = find_unmarked(&store).await? else {
+            return Err(RepositoryError::NotARepository { url: store.url().to_owned() });
+        };
+        let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(now));
+        let marker = RepositoryMarker { format: FORMAT, id, created: now };
+        Ok(Self { store, marker, state: MarkerState::Missing })
     }
 
     /// Opens a repository, and makes one if there is none. Of two who make it at once both open the same.
     pub async fn open_or_create(store: Store, now: Timestamp) -> Result<Self, RepositoryError> {
-        match Self::open(store.clone()).await {
-            Err(RepositoryError::NotARepository { .. }) => {}
-            opened => return opened,
-        }
-        let marker = RepositoryMarker { format: FORMAT, id: random_id(now), created: now };
-        match create_json(&store, MARKER, &marker).await {
-            Ok(()) => Ok(Self { is_new: true, ..Self::open(store).await? }),
-            Err(StoreError::Exists { .. }) => Self::open(store).await,
-            Err(error) => Err(error.into()),
-        }
+        Self::open_or_create_unless_known(store, now, None).await
     }
 
     /// The same, but if a repository was `known` to be there, none is made in its place: it is more likely out of sight, as
     /// its disk is not mounted, and backups would go where nobody looks for them.
+    ///
+    /// A repository that has lost only its marker gets it back.
     pub async fn open_or_create_unless_known(
         store: Store,
         now: Timestamp,
         known: Option<&str>,
     ) -> Result<Self, RepositoryError> {
-        let Some(id) = known else { return Self::open_or_create(store, now).await };
-        match Self::open(store).await {
-            Err(RepositoryError::NotARepository { url }) => {
-                Err(RepositoryError::Gone { url, id: id.to_owned() })
+        match (Self::find(store.clone(), now, known).await, known) {
+            (Ok(mut found), _) => {
+                found.marker = found.recreate_marker().await;
+                return Ok(found);
             }
-            opened => opened,
+            (Err(RepositoryError::NotARepository { url }), Some(id)) => {
+                return Err(RepositoryError::Gone { url, id: id.to_owned() });
+            }
+            (Err(RepositoryError::NotARepository { .. }), None) => {}
+            (Err(error), _) => return Err(error),
         }
+        let marker = RepositoryMarker { format: FORMAT, id: random_id(now), created: now };
+        match create_json(&store, MARKER, &marker).await {
+            Ok(()) => Ok(Self { state: MarkerState::New, ..Self::open(store).await? }),
+            Err(StoreError::Exists { .. }) => Self::open(store).await,
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Writes a missing marker, and returns the one in effect: another writer may have been first.
+    /// A failure is ignored, because a store that is full or read-only is still usable without it.
+    async fn recreate_marker(&self) -> RepositoryMarker {
+        if self.was_marker_missing()
+            && create_json(&self.store, MARKER, &self.marker).await.or_else(accept_existing).is_ok()
+            && let Ok(stored) = read_json(&self.store, MARKER).await
+        {
+            return stored;
+        }
+        self.marker.clone()
+    }
+
+    /// Returns true if it had backups or history, but no marker, when it was opened.
+    pub fn was_marker_missing(&self) -> bool {
+        self.state == MarkerState::Missing
     }
 
     /// The store that the repository is in.
@@ -256,7 +303,7 @@ impl Repository {
 
     /// Whether there was none before it was opened.
     pub fn is_new(&self) -> bool {
-        self.is_new
+        self.state == MarkerState::New
     }
 
     /// What tells it from any other.
@@ -264,7 +311,7 @@ impl Repository {
         &self.marker.id
     }
 
-    /// When it was made.
+    /// When its marker was created.
     pub fn created(&self) -> Timestamp {
         self.marker.created
     }

@@ -163,6 +163,7 @@ impl<'j> TargetRun<'_, 'j> {
         let repository = self.open().await?;
         refuse_to_expose(&self.job.cluster, target).await?;
         let lease = self.with_room(async || self.acquire().await).await?;
+        let lease = lease.with_repository_id(repository.id());
         if !target.store.is_create_only() {
             self.watcher.tell(Event::MayOverwrite { repository: index });
         }
@@ -187,6 +188,9 @@ impl<'j> TargetRun<'_, 'j> {
             id: repository.id().to_owned(),
             is_new: repository.is_new(),
         });
+        if repository.was_marker_missing() {
+            self.watcher.tell(Event::MarkerMissing { repository: self.index });
+        }
         Ok(repository)
     }
 

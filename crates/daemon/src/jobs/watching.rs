@@ -66,6 +66,9 @@ impl EventRecorder {
                 "earlier backups under this name have a different cluster ID: the cluster was \
                  restored, or two clusters share a name"
             ),
+            Event::MarkerMissing { repository } => tracing::warn!(
+                %cluster, repository = name(repository), "{}", repository::layout::MARKER_MISSING
+            ),
             Event::NameDoubted { repository, doubt } => tracing::warn!(
                 %cluster, repository = name(repository), help = in_settings(&doubt.advice()), "{doubt}"
             ),

@@ -46,6 +46,7 @@ pub enum CaptureEvent {
     StoppedUnproved(Revision),
     Hole(RevisionRange),
     Filled(RevisionRange),
+    MarkerMissing,
     AuthChanged,
     AuthCheckLimited,
     ClockStepped(jiff::SignedDuration),
@@ -87,6 +88,7 @@ pub enum CaptureActivity {
     OfflineBase,
     Fill,
     Merge,
+    Recreate,
 }
 
 impl CaptureEvent {
@@ -101,6 +103,7 @@ impl CaptureEvent {
             | Self::StoppedBehind(_)
             | Self::StoppedUnproved(_)
             | Self::Hole(_)
+            | Self::MarkerMissing
             | Self::AuthCheckLimited
             | Self::ClockStepped(_)
             | Self::NoCachedHashes { .. }
@@ -178,6 +181,7 @@ impl fmt::Display for CaptureEvent {
                     (step.abs() + jiff::SignedDuration::from_millis(500)).as_secs()
                 )
             ),
+            Self::MarkerMissing => f.write_str(repository::layout::MARKER_MISSING),
             Self::AuthChanged => write!(f, "users or roles have changed"),
             Self::UsingCachedHashes => write!(
                 f,
@@ -222,6 +226,7 @@ impl fmt::Display for CaptureActivity {
             Self::OfflineBase => "create a base backup from history",
             Self::Fill => "fill a gap",
             Self::Merge => "merge segments",
+            Self::Recreate => "recreate deleted history metadata",
         })
     }
 }

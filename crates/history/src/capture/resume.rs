@@ -10,7 +10,7 @@ use etcd_live::{Connection, Header, LiveError};
 use etcd_schema::ClusterId;
 use jiff::Timestamp;
 use repository::{
-    Manifest, Repository,
+    Manifest,
     history::{
         AuthState, BASE_SKEW_MAX, BlockIndex, HistoryCatalog, TimelineHistory, TimelineId,
         TimelineStart,
@@ -102,17 +102,17 @@ impl Capture<'_> {
         ended: Option<&(TimelineId, String)>,
     ) -> Result<BlockIndex, HistoryError> {
         let (cluster, target) = (&self.job.cluster, &self.job.target);
-        let known = self.repository_id.get().map(String::as_str);
-        let access = self.job.access(
-            Repository::open_or_create_unless_known(target.store.clone(), live.time, known).await?,
-        );
-        self.repository_id.get_or_init(|| access.repository.id().to_owned());
+        let access = self.open_or_create_history(live.time).await?;
         backup::refuse_to_expose(cluster, target).await.map_err(Box::new)?;
         loop {
             let (catalog, listing) = access.list().await?;
             let reason =
                 match (catalog.timeline_of_cluster(&live.header.cluster_id.to_string()), ended) {
                     (None, _) if catalog.timelines.is_empty() => "the first capture".to_owned(),
+                    (None, _) if !catalog.undescribed.is_empty() => {
+                        "the description and base backups of the previous timeline were deleted"
+                            .to_owned()
+                    }
                     (None, _) => format!("the cluster has the new id {}", live.header.cluster_id),
                     (Some(timeline), Some((id, reason))) if timeline.start.id == *id => {
                         reason.clone()

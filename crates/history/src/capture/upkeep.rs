@@ -12,7 +12,7 @@ use advice::{Explain, FailureKind};
 use backup::{Job, Source};
 use jiff::Timestamp;
 use repository::{
-    history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory},
+    history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStart},
     listing::Listing,
 };
 use std::{collections::BTreeSet, time::Duration};
@@ -105,7 +105,13 @@ impl Recording<'_> {
         known: Option<Listing>,
     ) -> Result<RepositorySurvey, HistoryError> {
         let access = self.capture.open_history().await?;
-        let catalog = access.repository.history(&access.cluster).await?;
+        let mut catalog = access.repository.history(&access.cluster).await?;
+        let recreated = self.recreate_metadata(&access, &catalog).await;
+        if self.capture.report(CaptureActivity::Recreate, recreated).is_some()
+            && catalog.undescribed.contains(&self.timeline)
+        {
+            catalog = access.repository.history(&access.cluster).await?;
+        }
         let listing = match known {
             Some(known) => access.repository.backups_again(known).await?,
             None => access.repository.backups(&access.cluster).await?,
@@ -114,6 +120,23 @@ impl Recording<'_> {
             &catalog, &listing,
         ))));
         Ok(RepositorySurvey { access, catalog, listing })
+    }
+
+    /// Recreates what a lifecycle rule has deleted. The recording knows its own timeline's cluster
+    /// even if no backup is left to show it.
+    async fn recreate_metadata(
+        &self,
+        HistoryAccess { repository, cluster, .. }: &HistoryAccess,
+        catalog: &HistoryCatalog,
+    ) -> Result<(), HistoryError> {
+        if catalog.undescribed.contains(&self.timeline)
+            && catalog.list_reconstructed().all(|start| start.id != self.timeline)
+            && *self.is_joined.borrow()
+        {
+            let start = TimelineStart::reconstructed(self.timeline, self.cluster_id.to_string());
+            repository.begin_timeline(cluster, &start).await?;
+        }
+        Ok(repository.recreate_history_metadata(cluster, catalog).await?)
     }
 
     fn find_base_need(&self, timeline: &TimelineHistory, listing: &Listing) -> Option<BaseNeed> {

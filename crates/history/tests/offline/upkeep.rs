@@ -25,7 +25,7 @@ impl Archive {
             .unwrap();
     }
 
-    async fn run_prune(&self, keep_last: u32) {
+    pub(super) async fn run_prune(&self, keep_last: u32) {
         let HistoryAccess { repository, cluster, .. } = &self.access;
         let policy = Policy { keep_last, ..Policy::default() };
         let plan =

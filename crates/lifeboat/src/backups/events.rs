@@ -76,6 +76,11 @@ impl PrinterState {
                 stderr_line!("WARNING: in {}: {doubt}", self.repositories[repository]);
                 stderr_line!("help: {}", in_flags(&doubt.advice()));
             }
+            Event::MarkerMissing { repository } => stderr_line!(
+                "warning: {}: {}",
+                self.repositories[repository],
+                repository::layout::MARKER_MISSING
+            ),
             Event::MayOverwrite { repository } => info_line!(
                 "note: {} does not support conditional writes: run only one writer at a time",
                 self.repositories[repository]

@@ -231,3 +231,43 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     let home = Repo::folder(std::path::Path::new("~/backups"));
     home.run(["list"]).code_is(2).stderr_has(&["~", "write the full path"]);
 }
+
+#[test]
+fn every_command_works_after_a_lifecycle_rule_has_deleted_the_older_objects() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, copy) = (folder.path().join("repo"), folder.path().join("copy"));
+    let repo = Repo::folder(&root);
+    repo.backup(&snapshot()).ok();
+    repo.verify_all();
+    let expiring = crate::files(&root);
+    // The pin outlasts its backup.
+    repo.run(["keep", "newest", "--as", "old"]).ok();
+    repo.backup(&snapshot()).ok();
+    for file in expiring {
+        let _ = fs::remove_file(file);
+    }
+
+    let left = crate::files(&root);
+    assert_eq!(repo.verify_all().len(), 1);
+    repo.run(["keep"]).ok();
+    repo.run(["restore", "--data-dir", text(&folder.path().join("data"))]).ok();
+    repo.run(["copy", "--all", "--to", text(&copy)]).ok();
+    assert_eq!(crate::files(&root), left, "a read-only command has written");
+
+    repo.backup(&snapshot()).ok().stderr_has(&["lifeboat.json was missing"]);
+    assert!(root.join("lifeboat.json").exists());
+    repo.run(["prune", "--keep-last", "1"]).ok();
+    assert_eq!(repo.verify_all().len(), 1);
+}
+
+#[test]
+fn a_claim_names_its_host_when_proc_sys_is_hidden() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = r#"mount -t tmpfs hidden /proc/sys
+        "$0" backup --repo repo --cluster prod --from-file "$1"
+        grep -rF "$(uname -n), process" repo/prod/writer"#;
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "bash", "-euc", script]);
+    command.arg(env!("CARGO_BIN_EXE_lifeboat")).arg(snapshot()).current_dir(folder.path());
+    observed(&mut command).ok();
+}

@@ -30,6 +30,8 @@ pub struct HistoryCatalog {
     pub marks: Vec<(PinName, Mark)>,
     /// Timelines and marks that cannot be read. Nothing is pruned while there is one.
     pub unreadable: Vec<RepositoryError>,
+    /// Timelines that have segments but no stored description.
+    pub undescribed: Vec<TimelineId>,
     /// The number that the next timeline gets.
     pub next_number: u32,
 }
@@ -293,15 +295,18 @@ impl Repository {
             .collect();
         let verdicts: Vec<_> = names.iter().filter_map(|(name, _)| Verdict::parse(name)).collect();
         segments.sort();
-        for id in segments
-            .iter()
-            .map(|segment| segment.name.timeline)
-            .filter(|id| taken.insert(id.number))
-        {
-            unreadable.push(RepositoryError::TimelineMissing {
-                folder: format!("{folder}{id}"),
-                number: id.number,
-            });
+        let mut undescribed = Vec::new();
+        for id in segments.iter().rev().map(|segment| segment.name.timeline) {
+            if taken.insert(id.number) {
+                undescribed.push(id);
+            }
+        }
+        for id in &undescribed {
+            match self.reconstruct_timeline(cluster, *id, &segments).await {
+                Ok(start) => starts.push(("", start)),
+                Err(error @ RepositoryError::TimelineMissing { .. }) => unreadable.push(error),
+                Err(error) => return Err(error),
+            }
         }
         let next_number = taken.last().map_or(1, |last| last.saturating_add(1));
         starts.sort_by_key(|(_, start)| start.id);
@@ -327,7 +332,13 @@ impl Repository {
         let mut timelines: Vec<_> = timelines.collect();
         sort_by_last_live(&mut timelines, Timestamp::now());
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
-        Ok(HistoryCatalog { timelines, marks: marks.collect(), unreadable, next_number })
+        Ok(HistoryCatalog {
+            timelines,
+            marks: marks.collect(),
+            unreadable,
+            undescribed,
+            next_number,
+        })
     }
 
     async fn read_all_json<'s, T: DeserializeOwned>(

@@ -4,7 +4,7 @@
 //! another digest. The only thing that is ever deleted there is a segment whose blocks were read back in a merged one.
 
 use super::{
-    HistoryCatalog, RevisionRange, SegmentName, TimelineHistory, Verdict,
+    HistoryCatalog, RevisionRange, SegmentName, TimelineHistory, TimelineId, Verdict,
     rewrite::{LISTINGS_MAX, RewriteError, reseal_blocks},
 };
 use crate::{
@@ -109,8 +109,14 @@ impl HistoryCopy<'_> {
     async fn begin_timelines(&self, originals: &HistoryCatalog) -> Result<(), RewriteError> {
         let there = self.to.history(self.cluster).await?;
         for TimelineHistory { start, .. } in &originals.timelines {
-            if there.timeline(start.id).is_none()
-                && self.to.begin_timeline(self.cluster, start).await? != *start
+            let is_described =
+                there.timeline(start.id).is_some() && !there.undescribed.contains(&start.id);
+            if is_described || !start.is_cluster_known() {
+                continue;
+            }
+            let is_other = |id: &TimelineId| id.number == start.id.number && *id != start.id;
+            if there.undescribed.iter().any(is_other)
+                || self.to.begin_timeline(self.cluster, start).await? != *start
             {
                 return Err(RewriteError::OtherHistory {
                     cluster: self.cluster.clone(),

@@ -1,6 +1,9 @@
 //! Timelines. A new one begins when the cluster has another id, or no longer has the past that was recorded.
 
-use super::segment_name::{format_time, parse_time};
+use super::{
+    HistoryCatalog,
+    segment_name::{format_time, parse_time},
+};
 use crate::{
     ClusterName, Repository, RepositoryError,
     layout::history_folder,
@@ -9,6 +12,7 @@ use crate::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use stores::StoreError;
 
 /// A Lifeboat that knows no history would prune the backups that history needs. It deletes nothing while there is a pin of a
 /// newer format, and says so. This is the name of such a pin.
@@ -24,7 +28,7 @@ pub struct TimelineId {
 }
 
 impl TimelineId {
-    pub(super) fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         let (number, began) = name.split_once('-')?;
         Some(Self { number: number.parse().ok()?, began: parse_time(began)? })
     }
@@ -71,7 +75,12 @@ impl Repository {
     ) -> Result<bool, RepositoryError> {
         match read_json::<TimelineStart>(self.store(), &timeline_path(cluster, id)).await {
             Ok(start) => Ok(start.id == id),
-            Err(RepositoryError::Store(error)) if !error.is_not_found() => Err(error.into()),
+            // The description may have expired before the segments.
+            Err(RepositoryError::Store(error)) if error.is_not_found() => {
+                let folder = format!("{}{id}/", history_folder(cluster));
+                Ok(!self.store().list(&folder).await?.is_empty())
+            }
+            Err(RepositoryError::Store(error)) => Err(error.into()),
             Err(_) => Ok(false),
         }
     }
@@ -82,14 +91,37 @@ impl Repository {
         cluster: &ClusterName,
         start: &TimelineStart,
     ) -> Result<TimelineStart, RepositoryError> {
-        let guard = serde_json::json!({"format": 2, "note": "This cluster has history, which needs its backups."});
         let path = timeline_path(cluster, start.id);
-        for (path, json) in [
-            (&format!("{cluster}/keep/{GUARD_PIN}.json"), guard),
-            (&path, serde_json::json!(start)),
-        ] {
-            create_json(self.store(), path, &json).await.or_else(accept_existing)?;
-        }
+        self.create_guard_pin(cluster).await?;
+        create_json(self.store(), &path, start).await.or_else(accept_existing)?;
         read_json(self.store(), &path).await
     }
+
+    /// Recreates the guard pin and the timeline descriptions if they have expired. Earlier releases
+    /// depend on both.
+    pub async fn recreate_history_metadata(
+        &self,
+        cluster: &ClusterName,
+        catalog: &HistoryCatalog,
+    ) -> Result<(), RepositoryError> {
+        if catalog.timelines.is_empty() {
+            return Ok(());
+        }
+        for start in catalog.list_reconstructed() {
+            self.begin_timeline(cluster, start).await?;
+        }
+        match self.store().size(&guard_pin_path(cluster)).await {
+            Err(error) if error.is_not_found() => Ok(self.create_guard_pin(cluster).await?),
+            size => Ok(size.map(drop)?),
+        }
+    }
+
+    async fn create_guard_pin(&self, cluster: &ClusterName) -> Result<(), StoreError> {
+        let guard = serde_json::json!({"format": 2, "note": "This cluster has history, which needs its backups."});
+        create_json(self.store(), &guard_pin_path(cluster), &guard).await.or_else(accept_existing)
+    }
+}
+
+fn guard_pin_path(cluster: &ClusterName) -> String {
+    format!("{cluster}/keep/{GUARD_PIN}.json")
 }

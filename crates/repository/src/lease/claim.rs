@@ -56,6 +56,10 @@ pub struct WriterClaim {
     /// Whether the holder has given it back.
     #[serde(default)]
     pub released: bool,
+    /// The repository's ID. Every backup writes a claim, so this copy outlasts the marker in a
+    /// bucket with a lifecycle rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository_id: Option<String>,
 }
 
 /// One attempt at a backup.

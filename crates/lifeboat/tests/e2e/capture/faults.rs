@@ -56,12 +56,14 @@ fn write_during(writers: &mut [Workload], fault: impl FnOnce()) {
     });
 }
 
-/// Makes the repository look as if its disk were not mounted.
+/// Makes the repository unusable, by an invalid marker.
 pub(super) fn take_store_away(cluster: &Cluster, meanwhile: impl FnOnce()) {
     let (marker, aside) =
         (cluster.folder().join("repo/lifeboat.json"), cluster.folder().join("marker"));
-    std::fs::rename(&marker, &aside).unwrap();
+    let content = std::fs::read(&marker).unwrap();
+    std::fs::write(&marker, "").unwrap();
     meanwhile();
+    std::fs::write(&aside, content).unwrap();
     std::fs::rename(aside, marker).unwrap();
 }
 

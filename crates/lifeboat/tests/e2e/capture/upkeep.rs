@@ -221,3 +221,41 @@ fn a_capture_that_leaves_revisions_in_the_spool_fails() {
     capture.wait_until_stored(&cluster, 2);
     capture.stop();
 }
+
+#[test]
+fn a_capture_continues_its_timeline_after_a_lifecycle_rule_deletes_the_metadata() {
+    let cluster = single(Etcd::V3_5).start();
+    let repo = cluster.folder().join("repo");
+    let expiring =
+        ["lifeboat.json", "prod/keep/lifeboat-history.json", "prod/history/timelines/0001.json"];
+    let expire = || expiring.iter().for_each(|path| std::fs::remove_file(repo.join(path)).unwrap());
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    capture.wait_until_stored(&cluster, 1);
+    let marker = || {
+        let marker = std::fs::read(repo.join("lifeboat.json")).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&marker).unwrap()["id"].clone()
+    };
+    let id = marker();
+    expire();
+    cluster.put("while", "running");
+    capture.wait_until_stored(&cluster, 2);
+    capture.wait_for_line("lifeboat.json was missing");
+    capture.stop();
+    run(&cluster, "prune").ok();
+
+    expire();
+    cluster.put("while", "stopped");
+    run(&cluster, "verify --all").ok();
+    assert!(!repo.join("lifeboat.json").exists());
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    capture.wait_until_stored(&cluster, 3);
+    let is_recreated = || expiring.iter().all(|path| repo.join(path).exists()).then_some(());
+    until("the recreated objects", is_recreated, || capture.read_log());
+    capture.stop();
+    let status = read_status(&cluster);
+    assert_eq!((status["timelines"].as_array().unwrap().len(), marker()), (1, id), "{status}");
+    assert_eq!(
+        replay(&cluster, "latest").0.hash_kv(None).unwrap().hash,
+        cluster.common_hashkv(0).hash
+    );
+}
