@@ -99,6 +99,7 @@ pub(crate) enum Command {
     Rekey(backups::RekeyArgs),
     #[command(subcommand)]
     Recover(RecoverCommand),
+    Status(crate::status::StatusArgs),
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Config(serve::ConfigCommand),
@@ -140,6 +141,7 @@ const OFFLINE_COMMANDS: &[&str] = &[
     "recover commit",
     "recover status",
     "recover adopt",
+    "status",
     "serve",
     "config",
     "completions",
@@ -291,6 +293,7 @@ impl Cli {
             Command::Copy(args) => args.run(&context),
             Command::Rekey(args) => args.run(&context),
             Command::Recover(command) => command.run(&context),
+            Command::Status(args) => args.run(&context),
             Command::Serve(args) => args.run(),
             Command::Config(command) => command.run(&context),
             Command::Completions(args) => args.run(Self::build_commands()),

@@ -10,10 +10,11 @@ use clap::{
 };
 
 /// The commands that the overview describes, by task. All others are listed by name.
-const TASKS: [(&str, &[&str]); 4] = [
-    ("Back up", &["backup", "history", "serve", "config"]),
+const TASKS: [(&str, &[&str]); 5] = [
+    ("Set up and monitor", &["status", "serve", "config"]),
+    ("Back up", &["backup", "history"]),
     ("Restore", &["restore", "recover", "repair", "log", "export"]),
-    ("Manage backups", &["list", "show", "verify", "prune", "keep", "copy", "rekey"]),
+    ("Manage backups", &["list", "show", "verify", "prune"]),
     ("Kubernetes", &["operator", "crds"]),
 ];
 

@@ -53,6 +53,7 @@ mod report;
 mod restore_args;
 mod serve;
 mod source_args;
+mod status;
 mod stderr;
 #[cfg(feature = "operator")]
 mod volume;

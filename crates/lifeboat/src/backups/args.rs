@@ -250,7 +250,7 @@ pub(crate) fn place(repo: &str) -> Result<ChosenRepository, Failure> {
 }
 
 /// Says that a store is waited for.
-fn report_waiting() -> WhileWaiting {
+pub(crate) fn report_waiting() -> WhileWaiting {
     WhileWaiting::tell(|waiting| stderr_line!("{waiting}"))
 }
 

@@ -11,6 +11,7 @@ mod history;
 mod life;
 mod pair;
 mod secrets;
+mod status;
 mod stop;
 mod told;
 mod ways;

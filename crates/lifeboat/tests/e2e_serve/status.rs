@@ -1,0 +1,55 @@
+//! `lifeboat status`, of what a daemon has stored.
+
+use serde_json::json;
+use testbed::{Cluster, Etcd, Security, until};
+
+use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+
+#[test]
+fn status_follows_a_cluster_from_no_backup_to_protected_stale_and_damaged() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    let settings = Settings::new(&format!(
+        "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], schedule: {{cron: '{}'}},
+   history: {{segment-age: 1s}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+        cluster.client_url(0),
+        minutes_ago(60)
+    ));
+    let (file, disk) = (settings.file(), settings.path("disk"));
+    let status =
+        |more: &[&str]| lifeboat().run([&["status", "--config", text(&file)], more].concat());
+    let run = status(&["-q"]).code_is(1).stderr_has(&["not protected: c"]);
+    assert!(run.stdout.starts_with("NOT PROTECTED: c\n"), "{}", run.stdout);
+    assert!(run.stdout.contains("no_backup") && run.stdout.contains("help: "), "{}", run.stdout);
+    assert!(!disk.exists());
+
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 1");
+    cluster.put("key", "value");
+    let revision = cluster.revision();
+    let is_recorded = || {
+        let point = &status(&["--json"]).ok().json()["clusters"][0]["restorable_until"];
+        (point["source"] == "history" && point["revision"] == revision).then_some(())
+    };
+    until("the write in history", is_recorded, || daemon.said());
+    daemon.stop();
+    let quiet = status(&["-q"]).ok();
+    assert_eq!(quiet.stdout + &quiet.stderr, "");
+    assert!(status(&["-w", "table"]).ok().stdout.contains("RESTORABLE UNTIL"));
+
+    lifeboat().run(["verify", "--repo", text(&disk)]).ok();
+    let report = lifeboat().run(["status", "--json", "--repo", text(&disk)]).ok().json();
+    let line = &report["clusters"][0];
+    assert_eq!((&report["protected"], &line["attention"]), (&json!(true), &json!([])));
+    assert!(line["last_verification"].is_string(), "{report}");
+
+    let stale = status(&["--json", "--stale-after", "0s"]).code_is(1).json();
+    assert_eq!(stale["clusters"][0]["attention"][0]["kind"], "backup_stale");
+    let last = line["last_backup"]["name"].as_str().unwrap();
+    std::fs::remove_file(disk.join(format!("c/snapshots/{last}/db.zst"))).unwrap();
+    assert!(status(&[]).code_is(3).stdout.contains("db.zst is missing"));
+}

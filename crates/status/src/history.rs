@@ -1,0 +1,127 @@
+//! Findings about history.
+
+use crate::{
+    Finding, FindingKind, Severity,
+    expectations::{Expectations, ExpectedHistory},
+};
+use advice::{Explain, advise};
+use jiff::{SignedDuration, Timestamp};
+use repository::history::{HistoryCatalog, HistoryStatus, Hole, TimelineHistory};
+use units::ago;
+
+/// How long a gap is reported after history has resumed.
+const GAP_RECENT: SignedDuration = SignedDuration::from_hours(24);
+
+/// How long damage is reported after history has resumed. It is found only by a later verification.
+const DAMAGE_RECENT: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// After this long, history that no configuration requires is assumed to be turned off on purpose.
+const STOPPED_RECENT: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// Checks the history of a cluster that the repository has had `since` that time.
+pub(crate) fn check(
+    catalog: &HistoryCatalog,
+    recorded: &HistoryStatus,
+    since: Timestamp,
+    expected: &Expectations,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some(error) = catalog.unreadable.first() {
+        let message = error.to_string();
+        findings.push(Finding::warning(FindingKind::HistoryDamaged, message, error.advice()));
+    }
+    let current = catalog.timelines.iter().rfind(|timeline| !timeline.segments.is_empty());
+    let Some(current) = current else {
+        if expected.history == ExpectedHistory::Enabled
+            && now.duration_since(since) > expected.history_lag
+        {
+            findings.push(report_behind("history is enabled, but none is recorded".to_owned()));
+        }
+        return findings;
+    };
+    let open = recorded.timelines.last().and_then(|timeline| timeline.holes.last());
+    let open = open.filter(|hole| hole.before.is_none());
+    let stopped_for = now.duration_since(current.last_live());
+    let severity = match (expected.history, stopped_for <= STOPPED_RECENT) {
+        (ExpectedHistory::Enabled, _) | (ExpectedHistory::Unknown, true) => Severity::Problem,
+        (ExpectedHistory::Unknown, false) | (ExpectedHistory::Disabled, true) => Severity::Warning,
+        (ExpectedHistory::Disabled, false) => return findings,
+    };
+    let of_end = check_end(current, recorded, open, expected.history_lag, now);
+    findings.extend(of_end.map(|finding| Finding { severity, ..finding }));
+
+    for (is_damage, period) in [(true, DAMAGE_RECENT), (false, GAP_RECENT)] {
+        let end = |hole: &Hole| hole.before.unwrap_or(hole.after).time;
+        let past = recorded.holes().filter(|hole| hole.is_damage == is_damage);
+        let latest = past.filter(|hole| Some(*hole) != open).max_by_key(|hole| end(hole));
+        let recent = latest.filter(|hole| now.duration_since(end(hole)) <= period);
+        findings.extend(recent.map(report_past_hole));
+    }
+    findings
+}
+
+/// Checks that history can be restored up to the present.
+fn check_end(
+    current: &TimelineHistory,
+    recorded: &HistoryStatus,
+    open: Option<&Hole>,
+    lag: SignedDuration,
+    now: Timestamp,
+) -> Option<Finding> {
+    let is_recent = |time| now.duration_since(time) <= lag;
+    let new_base = advise!("run `lifeboat backup` to create a base, and check the capture's log");
+    if let Some(hole) = open.filter(|hole| hole.is_damage) {
+        let message = format!("history is damaged after {}", hole.after);
+        return Some(Finding::problem(FindingKind::HistoryDamaged, message, new_base));
+    }
+    if recorded.latest.is_some_and(|latest| is_recent(latest.time)) {
+        return None;
+    }
+    if !is_recent(current.last_live()) {
+        let last = ago(current.last_live(), now);
+        return Some(report_behind(format!("history was last recorded {last}")));
+    }
+    // The capture is running. On a new timeline or after a gap, it needs time to create a base.
+    let segments = current.runs().pop().into_iter().flat_map(|run| current.segments_along(run));
+    if segments.map(|segment| segment.name.from).min().is_some_and(is_recent) {
+        return None;
+    }
+    Some(match open {
+        Some(hole) => {
+            let message = format!("history has a gap after {}, and no later base", hole.after);
+            Finding::problem(FindingKind::HistoryGap, message, new_base)
+        }
+        None => {
+            let message = "history cannot be restored: it has no valid base backup";
+            Finding::problem(FindingKind::HistoryNoBase, message, new_base)
+        }
+    })
+}
+
+fn report_behind(message: String) -> Finding {
+    let help = advise!(
+        "check that etcd and `lifeboat serve` (or `lifeboat history capture`) are running, and \
+         read the capture's log"
+    );
+    Finding::problem(FindingKind::HistoryBehind, message, help)
+}
+
+fn report_past_hole(hole: &Hole) -> Finding {
+    let range = match hole.before {
+        Some(before) => format!("between {} and {before}", hole.after),
+        None => format!("after {} on an earlier timeline", hole.after),
+    };
+    match hole.is_damage {
+        true => Finding::warning(
+            FindingKind::HistoryDamaged,
+            format!("history is damaged {range}"),
+            advise!("check the store; `lifeboat history status` shows what can be restored"),
+        ),
+        false => Finding::warning(
+            FindingKind::HistoryGap,
+            format!("history has a gap {range}"),
+            advise!("`lifeboat history fill DATA_DIR` can fill it from a member's WAL"),
+        ),
+    }
+}

@@ -1,0 +1,110 @@
+//! Judges one cluster in one repository.
+
+use crate::{
+    ClusterStatus, Finding, FindingKind, LastBackup, PointSource, RestorablePoint, backups,
+    expectations::Expectations, history,
+};
+use advice::advise;
+use jiff::{SignedDuration, Timestamp};
+use repository::{
+    checks::CheckRecord,
+    history::{HistoryCatalog, HistoryStatus, find_latest},
+    listing::{ListedBackup, Listing, Target},
+};
+use settings::Schedule;
+use units::ago;
+
+/// How long a scheduled verification may take.
+const VERIFICATION_GRACE: SignedDuration = SignedDuration::from_hours(1);
+
+/// What a repository has of a cluster.
+#[derive(Debug)]
+pub(crate) struct ClusterFacts {
+    pub(crate) listing: Listing,
+    pub(crate) catalog: HistoryCatalog,
+    pub(crate) checks: Vec<CheckRecord>,
+}
+
+pub(crate) fn judge(
+    facts: &ClusterFacts,
+    repository: &str,
+    expected: &Expectations,
+    now: Timestamp,
+) -> ClusterStatus {
+    let ClusterFacts { listing, catalog, checks } = facts;
+    let recorded = HistoryStatus::new(catalog, listing);
+    let last = backups::find_last(listing, now);
+    let clean = checks.iter().filter(|check| check.damaged.is_empty());
+    let last_verification =
+        clean.filter(|check| !check.verified.is_empty()).map(|check| check.at).max();
+
+    // A capture without a schedule creates no further backups while nothing is written.
+    let is_idle = |last: &ListedBackup| {
+        expected.accepts_idle
+            && recorded.latest.is_some_and(|latest| {
+                latest.revision == last.manifest.etcd.revision
+                    && now.duration_since(latest.time) <= expected.history_lag
+            })
+    };
+    let mut attention = backups::check(listing, last, now);
+    if let Some(last) = last {
+        if !is_idle(last) {
+            attention.extend(backups::check_age(last, expected.stale_after, now));
+        }
+        let since = find_start(facts).unwrap_or(now);
+        attention.extend(history::check(catalog, &recorded, since, expected, now));
+        if let Some(schedule) = &expected.verify {
+            attention.extend(check_verification(schedule, last_verification, since, now));
+        }
+    }
+    ClusterStatus {
+        restorable_until: find_latest_point(facts, now),
+        last_backup: last.map(|last| LastBackup {
+            name: last.id(),
+            finished: last.manifest.finished,
+            revision: last.manifest.etcd.revision,
+        }),
+        last_verification,
+        ..ClusterStatus::new(Some(listing.cluster.clone()), repository, attention)
+    }
+}
+
+/// The earliest time at which the repository is known to have had the cluster.
+fn find_start(facts: &ClusterFacts) -> Option<Timestamp> {
+    let backups = facts.listing.backups.iter().map(|backup| backup.manifest.finished);
+    backups.chain(facts.catalog.timelines.iter().map(|timeline| timeline.start.id.began)).min()
+}
+
+/// The end of usable history, or the latest usable backup if that is later.
+fn find_latest_point(facts: &ClusterFacts, now: Timestamp) -> Option<RestorablePoint> {
+    let backup = facts.listing.find(&Target::Newest, now).ok().map(|found| RestorablePoint {
+        time: found.backup.manifest.started,
+        revision: found.backup.manifest.etcd.revision,
+        source: PointSource::Backup,
+    });
+    let stretches = facts.catalog.stretches(&facts.listing);
+    let history = find_latest(&stretches).map(|stretch| RestorablePoint {
+        time: stretch.until(),
+        revision: stretch.revisions.last,
+        source: PointSource::History,
+    });
+    backup.into_iter().chain(history).max_by_key(|point| point.time)
+}
+
+/// Reports two missed verifications. One is tolerated, as the daemon does not catch up on them.
+fn check_verification(
+    schedule: &Schedule,
+    last: Option<Timestamp>,
+    since: Timestamp,
+    now: Timestamp,
+) -> Option<Finding> {
+    let second_slot = schedule.after(schedule.after(last.unwrap_or(since))?)?;
+    (now.duration_since(second_slot) > VERIFICATION_GRACE).then(|| {
+        let message = match last {
+            Some(last) => format!("the last clean verification was {}", ago(last, now)),
+            None => "no scheduled verification has succeeded".to_owned(),
+        };
+        let help = advise!("run `lifeboat verify`, and check the log of `lifeboat serve`");
+        Finding::problem(FindingKind::VerificationOverdue, message, help)
+    })
+}

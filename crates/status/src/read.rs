@@ -1,0 +1,217 @@
+//! Reads the repositories, and decides which clusters are judged in each.
+
+use crate::{
+    ClusterStatus, Finding, FindingKind, Severity, StatusReport, UnconfiguredCluster,
+    backups::report_no_backup,
+    expectations::Expectations,
+    judge::{ClusterFacts, judge},
+};
+use advice::{Explain, FailureKind, advise};
+use etcd_live::one_line;
+use futures::{StreamExt, future::join_all, stream};
+use jiff::Timestamp;
+use repository::{ClusterName, Repository, RepositoryError, lease::read_current_claim};
+use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
+use std::time::Duration;
+use stores::{Store, WhileWaiting};
+use tokio::sync::Semaphore;
+
+/// How many repositories are read at once. An unreachable one holds its place until it times out.
+const REPOSITORIES_PARALLEL: usize = 16;
+
+/// How many clusters are read at once, in all repositories. Each makes parallel requests itself.
+const CLUSTERS_PARALLEL: usize = 8;
+
+/// A repository to report on.
+#[derive(Debug)]
+pub struct StatusSource {
+    name: String,
+    store: Result<Store, Finding>,
+    /// The clusters that are configured to back up to it.
+    configured: Vec<ClusterSettings>,
+}
+
+/// What the user chose.
+#[derive(Clone, Debug, Default)]
+pub struct StatusOptions {
+    /// The clusters to report on. If empty: the configured ones or, if there are none, all.
+    pub clusters: Vec<ClusterName>,
+    /// Overrides the age at which a backup is stale.
+    pub stale_after: Option<Duration>,
+}
+
+impl StatusSource {
+    /// A repository that no configuration describes.
+    pub fn unconfigured(store: Store) -> Self {
+        Self { name: store.url().to_owned(), store: Ok(store), configured: Vec::new() }
+    }
+
+    /// A repository of the configuration. Its private keys are not read.
+    pub fn configured(
+        settings: &Settings,
+        repository: &RepositorySettings,
+        while_waiting: WhileWaiting,
+    ) -> Self {
+        let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
+        let store = RepositoryAccess::open(&keyless, while_waiting).map_err(|error| Finding {
+            failure: FailureKind::Settings,
+            ..Finding::problem(
+                FindingKind::RepositoryError,
+                one_line(&error),
+                advise!("correct the repository's settings; `lifeboat config check` tests them"),
+            )
+        });
+        let uses_it = |cluster: &&ClusterSettings| cluster.repositories.contains(&repository.name);
+        Self {
+            name: repository.name.clone(),
+            store: store.map(|access| access.store),
+            configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
+        }
+    }
+
+    /// Opens the repository and lists its clusters.
+    async fn open(&self) -> Result<(Repository, Vec<ClusterName>), Finding> {
+        let repository = Repository::open(self.store.clone()?).await.map_err(report_error)?;
+        let clusters = repository.clusters().await.map_err(report_error)?;
+        Ok((repository, clusters))
+    }
+}
+
+/// Reports on the clusters in these repositories. A failure of one does not affect the others.
+pub async fn read_status(sources: Vec<StatusSource>, options: &StatusOptions) -> StatusReport {
+    let configured = sources.iter().flat_map(|source| &source.configured);
+    let reader = StatusReader {
+        options,
+        configured: configured.map(|cluster| cluster.name.clone()).collect(),
+        permits: Semaphore::new(CLUSTERS_PARALLEL),
+    };
+    let reads: Vec<_> = sources.into_iter().map(|source| reader.read_source(source)).collect();
+    let mut results = stream::iter(reads).buffer_unordered(REPOSITORIES_PARALLEL);
+    let (mut clusters, mut unconfigured) = (Vec::new(), Vec::new());
+    while let Some((judged, skipped)) = results.next().await {
+        clusters.extend(judged);
+        unconfigured.extend(skipped);
+    }
+    clusters.sort_by_cached_key(|status| (status.cluster.clone(), status.repository.clone()));
+    unconfigured.sort_by_cached_key(|other| (other.cluster.clone(), other.repository.clone()));
+    let protected = !clusters.is_empty() && clusters.iter().all(|status| status.protected);
+    StatusReport { checked_at: Timestamp::now(), protected, clusters, unconfigured }
+}
+
+struct StatusReader<'a> {
+    options: &'a StatusOptions,
+    /// The clusters that are configured for any of the repositories.
+    configured: Vec<ClusterName>,
+    permits: Semaphore,
+}
+
+impl StatusReader<'_> {
+    async fn read_source(
+        &self,
+        source: StatusSource,
+    ) -> (Vec<ClusterStatus>, Vec<UnconfiguredCluster>) {
+        let is_filtered = !self.options.clusters.is_empty();
+        let is_discovering = !is_filtered && self.configured.is_empty();
+        let mut names = self.select_clusters(&source);
+        if is_filtered && names.is_empty() {
+            return (Vec::new(), Vec::new());
+        }
+        let entry = |cluster, finding| ClusterStatus::new(cluster, &source.name, vec![finding]);
+        let (repository, mut stored) = match source.open().await {
+            Ok(opened) => opened,
+            Err(finding) if !names.is_empty() => {
+                let entries = names.into_iter().map(|name| entry(Some(name), finding.clone()));
+                return (entries.collect(), Vec::new());
+            }
+            Err(finding) if is_discovering => return (vec![entry(None, finding)], Vec::new()),
+            // No cluster depends on this repository.
+            Err(finding) if finding.kind == FindingKind::NoBackup => return Default::default(),
+            Err(finding) => {
+                let warning = Finding { severity: Severity::Warning, ..finding };
+                return (vec![entry(None, warning)], Vec::new());
+            }
+        };
+        if is_discovering {
+            names = std::mem::take(&mut stored);
+        }
+        let reads =
+            names.iter().map(|name| self.read_cluster(&source, &repository, name, is_discovering));
+        let reads: Vec<_> = reads.collect();
+        let mut judged: Vec<_> = join_all(reads).await.into_iter().flatten().collect();
+        if is_discovering && judged.is_empty() {
+            judged.push(entry(None, report_no_backup("the repository has no backups")));
+        }
+        stored.retain(|name| !is_filtered && !self.configured.contains(name));
+        let skip = |cluster| UnconfiguredCluster { cluster, repository: source.name.clone() };
+        (judged, stored.into_iter().map(skip).collect())
+    }
+
+    /// The clusters that the repository must have. A selected cluster that is not configured is
+    /// expected in every repository.
+    fn select_clusters(&self, source: &StatusSource) -> Vec<ClusterName> {
+        let selected = &self.options.clusters;
+        let own = source.configured.iter().map(|cluster| &cluster.name);
+        let own = own.filter(|name| selected.is_empty() || selected.contains(name));
+        let others = selected.iter().filter(|name| !self.configured.contains(name));
+        let mut names: Vec<_> = own.chain(others).cloned().collect();
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Judges one cluster. Returns nothing for a discovered directory that Lifeboat never wrote to.
+    async fn read_cluster(
+        &self,
+        source: &StatusSource,
+        repository: &Repository,
+        name: &ClusterName,
+        is_discovered: bool,
+    ) -> Option<ClusterStatus> {
+        let _permit = self.permits.acquire().await;
+        let facts = match read_facts(repository, name).await {
+            Ok(facts) => facts,
+            Err(error) => {
+                let attention = vec![report_error(error)];
+                return Some(ClusterStatus::new(Some(name.clone()), &source.name, attention));
+            }
+        };
+        if is_discovered
+            && facts.listing.backups.is_empty()
+            && facts.listing.unreadable.is_empty()
+            && facts.listing.orphans.is_empty()
+            && facts.catalog.timelines.is_empty()
+            && matches!(read_current_claim(repository.store(), name).await, Ok(None))
+        {
+            return None;
+        }
+        let (now, stale_after) = (Timestamp::now(), self.options.stale_after);
+        let expected = match source.configured.iter().find(|cluster| cluster.name == *name) {
+            Some(cluster) => Expectations::configured(cluster, &source.name, stale_after, now),
+            None => Expectations::unconfigured(stale_after),
+        };
+        Some(judge(&facts, &source.name, &expected, now))
+    }
+}
+
+pub(crate) async fn read_facts(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Result<ClusterFacts, RepositoryError> {
+    // History is listed last, so that a slow listing of backups does not make it look behind.
+    let listing = repository.backups_by_index(cluster).await?;
+    let (checks, catalog) =
+        futures::try_join!(repository.read_checks(cluster), repository.history(cluster))?;
+    Ok(ClusterFacts { listing, catalog, checks })
+}
+
+fn report_error(error: RepositoryError) -> Finding {
+    match error {
+        RepositoryError::NotARepository { url } => {
+            report_no_backup(&format!("there is no repository at {url}"))
+        }
+        _ => Finding {
+            failure: error.kind(),
+            ..Finding::problem(FindingKind::RepositoryError, one_line(&error), error.advice())
+        },
+    }
+}

@@ -1,0 +1,217 @@
+//! The report, as the command line and other front ends receive it.
+
+use advice::{Advice, FailureKind};
+use jiff::Timestamp;
+use repository::{BackupId, ClusterName};
+use serde::{Serialize, Serializer};
+use units::Revision;
+
+/// The protection of all clusters.
+#[derive(Clone, Debug, Serialize)]
+pub struct StatusReport {
+    /// When the report was completed.
+    pub checked_at: Timestamp,
+    /// Whether there is at least one entry, and none has a problem.
+    pub protected: bool,
+    /// One entry per cluster and repository, sorted by cluster.
+    pub clusters: Vec<ClusterStatus>,
+    /// Clusters that a repository has but the configuration does not name. They are not judged.
+    pub unconfigured: Vec<UnconfiguredCluster>,
+}
+
+/// The protection of one cluster in one repository.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClusterStatus {
+    /// The cluster, or none if the entry is about a repository with no known clusters.
+    pub cluster: Option<ClusterName>,
+    /// The repository's name in the configuration, or else its URL.
+    pub repository: String,
+    /// Whether no finding is a problem.
+    pub protected: bool,
+    /// The latest point that can be restored.
+    pub restorable_until: Option<RestorablePoint>,
+    /// The backup that finished last, whatever its state.
+    pub last_backup: Option<LastBackup>,
+    /// When stored backups were last read back without finding damage.
+    pub last_verification: Option<Timestamp>,
+    /// When a restore was last rehearsed. Repositories do not record drills yet.
+    pub last_drill: Option<Timestamp>,
+    /// What needs attention, problems first.
+    pub attention: Vec<Finding>,
+}
+
+/// A cluster that was not judged.
+#[derive(Clone, Debug, Serialize)]
+pub struct UnconfiguredCluster {
+    /// Its name.
+    pub cluster: ClusterName,
+    /// The repository that has it.
+    pub repository: String,
+}
+
+/// A point that can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct RestorablePoint {
+    /// The time of the data.
+    pub time: Timestamp,
+    /// Its revision.
+    pub revision: Revision,
+    /// What provides it.
+    pub source: PointSource,
+}
+
+/// What provides a point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PointSource {
+    /// A backup alone.
+    Backup,
+    /// History, replayed on a backup.
+    History,
+}
+
+/// The backup that finished last.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct LastBackup {
+    /// Its name.
+    pub name: BackupId,
+    /// When it finished.
+    pub finished: Timestamp,
+    /// Its revision.
+    pub revision: Revision,
+}
+
+/// Something that needs attention.
+#[derive(Clone, Debug, Serialize)]
+pub struct Finding {
+    /// What it is about.
+    pub kind: FindingKind,
+    /// Whether the cluster is still protected.
+    pub severity: Severity,
+    /// What is wrong.
+    pub message: String,
+    /// What to do about it.
+    #[serde(serialize_with = "serialize_advice")]
+    pub help: Advice,
+    /// The class of failure, from which an exit code follows.
+    #[serde(skip)]
+    pub failure: FailureKind,
+}
+
+/// How serious a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// The cluster is not protected as it should be.
+    Problem,
+    /// The current state of the cluster is still protected.
+    Warning,
+}
+
+/// What a finding is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FindingKind {
+    /// The repository is unreachable, denies access or cannot be parsed.
+    RepositoryError,
+    /// There is no backup.
+    NoBackup,
+    /// The last backup is too old.
+    BackupStale,
+    /// A backup is damaged, incomplete or unreadable.
+    BackupDamaged,
+    /// The last backup was stored without verification, so restores skip it.
+    BackupUnverified,
+    /// The last backup has a lower revision than an earlier one.
+    RevisionFell,
+    /// The last backup has fewer than half of the keys of an earlier one.
+    KeyLoss,
+    /// Scheduled verifications did not succeed.
+    VerificationOverdue,
+    /// History is not being recorded.
+    HistoryBehind,
+    /// History is recorded, but there is no backup to replay it on.
+    HistoryNoBase,
+    /// History lacks revisions.
+    HistoryGap,
+    /// History is damaged or unreadable.
+    HistoryDamaged,
+}
+
+impl FindingKind {
+    /// The name in JSON and tables.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RepositoryError => "repository_error",
+            Self::NoBackup => "no_backup",
+            Self::BackupStale => "backup_stale",
+            Self::BackupDamaged => "backup_damaged",
+            Self::BackupUnverified => "backup_unverified",
+            Self::RevisionFell => "revision_fell",
+            Self::KeyLoss => "key_loss",
+            Self::VerificationOverdue => "verification_overdue",
+            Self::HistoryBehind => "history_behind",
+            Self::HistoryNoBase => "history_no_base",
+            Self::HistoryGap => "history_gap",
+            Self::HistoryDamaged => "history_damaged",
+        }
+    }
+}
+
+impl Serialize for FindingKind {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.name())
+    }
+}
+
+fn serialize_advice<S: Serializer>(advice: &Advice, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&advice.text(|_| None))
+}
+
+impl Finding {
+    pub(crate) fn problem(kind: FindingKind, message: impl Into<String>, help: Advice) -> Self {
+        let failure = match kind {
+            FindingKind::BackupDamaged | FindingKind::HistoryDamaged => FailureKind::Damaged,
+            _ => FailureKind::Failed,
+        };
+        Self { kind, severity: Severity::Problem, message: message.into(), help, failure }
+    }
+
+    pub(crate) fn warning(kind: FindingKind, message: impl Into<String>, help: Advice) -> Self {
+        Self { severity: Severity::Warning, ..Self::problem(kind, message, help) }
+    }
+}
+
+impl ClusterStatus {
+    /// An entry that has only findings.
+    pub(crate) fn new(
+        cluster: Option<ClusterName>,
+        repository: &str,
+        mut attention: Vec<Finding>,
+    ) -> Self {
+        attention.sort_by_key(|finding| finding.severity);
+        Self {
+            cluster,
+            repository: repository.to_owned(),
+            protected: attention.iter().all(|finding| finding.severity == Severity::Warning),
+            restorable_until: None,
+            last_backup: None,
+            last_verification: None,
+            last_drill: None,
+            attention,
+        }
+    }
+}
+
+impl StatusReport {
+    /// The class of the most serious problem: damage, then an unreachable store, then any other.
+    pub fn failure(&self) -> Option<FailureKind> {
+        let findings = self.clusters.iter().flat_map(|status| &status.attention);
+        let problems = findings.filter(|finding| finding.severity == Severity::Problem);
+        let worst = problems.map(|problem| problem.failure).min_by_key(|kind| match kind {
+            FailureKind::Damaged => 0,
+            FailureKind::StoreUnreachable => 1,
+            _ => 2,
+        });
+        (!self.protected).then(|| worst.unwrap_or(FailureKind::Failed))
+    }
+}

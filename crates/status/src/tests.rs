@@ -1,0 +1,358 @@
+//! The judgement at fixed times, of repositories in temporary directories. Times are in minutes
+//! before noon.
+
+use crate::{expectations::Expectations, judge::judge, read::read_facts, *};
+use advice::FailureKind;
+use jiff::{SignedDuration, Timestamp};
+use repository::{
+    BackupId, Repository,
+    checks::CheckRecord,
+    history::{TimelineId, TimelineStart},
+};
+use serde_json::json;
+use settings::Settings;
+use stores::{Store, WhileWaiting};
+
+const HOUR: i64 = 60;
+const DAY: i64 = 24 * HOUR;
+const OK: [&str; 0] = [];
+const HISTORY: Option<&str> = Some("history: {}");
+const PLAIN: Option<&str> = Some("");
+
+fn before(minutes: i64) -> Timestamp {
+    "2024-05-15T12:00:00Z".parse::<Timestamp>().unwrap() - SignedDuration::from_mins(minutes)
+}
+
+/// A repository with the cluster `prod`.
+struct Stored {
+    root: tempfile::TempDir,
+    repository: Repository,
+    cluster_id: &'static str,
+    keys: u64,
+}
+
+impl Stored {
+    async fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::local(root.path());
+        let repository = Repository::open_or_create(store, before(DAY)).await.unwrap();
+        Self { root, repository, cluster_id: "aa", keys: 100 }
+    }
+
+    fn write(&self, path: &str, content: &str) {
+        let path = self.root.path().join("prod").join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
+    }
+
+    fn backup(&self, revision: u64, age: i64) -> BackupId {
+        let (id, at) = (BackupId::new(revision, before(age)), before(age));
+        let manifest = json!({
+            "format": 1, "id": id, "cluster": "prod", "fence": 1, "tool": "a test",
+            "source": {"kind": "live", "endpoint": "e", "member_id": "1", "member_name": "m"},
+            "started": at, "finished": at,
+            "etcd": {
+                "cluster_id": self.cluster_id, "revision": revision, "compact_revision": 0,
+                "hash": 1, "total_key": self.keys, "live_keys": self.keys,
+                "hash_kv": {"hash": 1, "compact_revision": 0},
+            },
+            "db": {"bytes": 1, "sha256": "00"},
+            "object": {"name": "db.zst", "bytes": 1, "sha256": "00"},
+            "compression": {"format": "zstd", "level": 1, "frame_bytes": 1},
+            "verification": {"at": at, "digest": true, "tree": true, "hash_kv": true},
+        });
+        self.write(&format!("snapshots/{id}/db.zst"), "x");
+        self.write(&format!("snapshots/{id}/manifest.json"), &manifest.to_string());
+        id
+    }
+
+    fn timeline(&self, number: u32, age: i64) -> TimelineId {
+        let start = TimelineStart::new(number, before(age), self.cluster_id.into(), "test".into());
+        self.write(&format!("history/timelines/{number:04}.json"), &json!(start).to_string());
+        start.id
+    }
+
+    fn segment(&self, timeline: TimelineId, [after, last]: [u64; 2], ages: [i64; 2]) {
+        let [from, until] = ages.map(|age| before(age).strftime("%Y%m%dT%H%M%S%.6fZ"));
+        let name = format!("{:020}-{last:020}-{from}-{until}-{:016x}.log", after + 1, 0);
+        self.write(&format!("history/{timeline}/{name}"), "x");
+    }
+
+    async fn verified(&self, id: BackupId, age: i64) {
+        let record = CheckRecord::new(before(age), None, vec![id], Vec::new());
+        self.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
+    }
+
+    /// Judges `prod` with an hourly schedule and these further settings, or without settings.
+    async fn status(&self, more: Option<&str>) -> ClusterStatus {
+        let expected = more.map_or(Expectations::unconfigured(None), |more| {
+            let yaml = format!("clusters: [{}]\nrepositories: []", cluster("prod", "disk", more));
+            let cluster = &Settings::parse(&yaml).unwrap().clusters[0];
+            Expectations::configured(cluster, "disk", None, before(0))
+        });
+        let facts = read_facts(&self.repository, &"prod".parse().unwrap()).await.unwrap();
+        judge(&facts, "disk", &expected, before(0))
+    }
+
+    async fn findings(&self, more: Option<&str>) -> Vec<String> {
+        names(&self.status(more).await)
+    }
+}
+
+fn cluster(name: &str, repositories: &str, more: &str) -> String {
+    format!(
+        "{{name: {name}, endpoints: [], repositories: [{repositories}], \
+         schedule: {{cron: '0 * * * *'}}, {more}}}"
+    )
+}
+
+/// The kinds of the findings, with warnings in parentheses.
+fn names(status: &ClusterStatus) -> Vec<String> {
+    let name = |finding: &Finding| match finding.severity {
+        Severity::Problem => finding.kind.name().to_owned(),
+        Severity::Warning => format!("({})", finding.kind.name()),
+    };
+    let names: Vec<_> = status.attention.iter().map(name).collect();
+    assert_eq!(status.protected, names.iter().all(|name| name.starts_with('(')));
+    names
+}
+
+#[tokio::test]
+async fn a_new_setup_is_protected_from_its_first_backup() {
+    let all = Some("history: {}, verify: {cron: '@daily'}");
+    let stored = Stored::new().await;
+    assert_eq!(stored.findings(all).await, ["no_backup"]);
+    stored.backup(10, 1);
+    assert_eq!(stored.findings(all).await, OK);
+    stored.segment(stored.timeline(1, 0), [10, 10], [0, 0]);
+    assert_eq!(stored.findings(all).await, OK, "the base is still being created");
+    stored.backup(10, 0);
+    let status = json!(stored.status(all).await);
+    assert_eq!(status["attention"], json!([]));
+    assert_eq!(status["restorable_until"]["source"], "history");
+    assert_eq!(status.get("last_drill"), Some(&json!(null)));
+}
+
+#[tokio::test]
+async fn a_backup_is_stale_after_two_intervals_or_the_configured_time() {
+    for (age, more, is_stale) in [
+        (2 * HOUR, PLAIN, false),
+        (2 * HOUR + 1, PLAIN, true),
+        (5 * HOUR, Some("stale-after: 5h"), false),
+        (31, Some("stale-after: 30m"), true),
+        (26 * HOUR, None, false),
+        (26 * HOUR + 1, None, true),
+    ] {
+        let stored = Stored::new().await;
+        stored.backup(10, age);
+        assert_eq!(stored.findings(more).await == ["backup_stale"], is_stale, "{age} {more:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_from_the_future_does_not_hide_staleness() {
+    let stored = Stored::new().await;
+    stored.backup(10, -30 * DAY);
+    assert_eq!(stored.findings(PLAIN).await, ["backup_stale"]);
+    stored.backup(20, DAY);
+    assert_eq!(stored.findings(PLAIN).await, ["backup_stale"]);
+    stored.backup(30, 1);
+    assert_eq!(stored.findings(PLAIN).await, OK);
+}
+
+#[tokio::test]
+async fn damage_is_a_problem_until_there_is_a_later_backup() {
+    for object in ["damaged.json", "db.zst", "manifest.json"] {
+        let stored = Stored::new().await;
+        stored.backup(10, HOUR);
+        stored.write(&format!("snapshots/{}/{object}", stored.backup(20, 5)), "rubbish");
+        let status = stored.status(PLAIN).await;
+        assert_eq!(names(&status), ["backup_damaged"], "{object}");
+        assert_eq!(status.attention[0].failure, FailureKind::Damaged);
+        assert_eq!(status.restorable_until.unwrap().time, before(HOUR));
+        stored.backup(30, 1);
+        assert_eq!(stored.findings(PLAIN).await, ["(backup_damaged)"], "{object}");
+    }
+}
+
+#[tokio::test]
+async fn lost_keys_are_a_warning_and_a_fallen_revision_is_a_problem() {
+    let mut stored = Stored::new().await;
+    stored.backup(100, 3 * DAY);
+    stored.keys = 49;
+    stored.backup(200, 30);
+    assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
+    stored.backup(210, 20);
+    assert_eq!(stored.findings(PLAIN).await, OK, "the loss may be days old");
+    stored.keys = 0;
+    let reset = stored.backup(1, 10);
+    assert_eq!(stored.findings(PLAIN).await, ["revision_fell"]);
+    let prod = "prod".parse().unwrap();
+    stored.repository.note_began_anew(&prod, reset, None, before(5)).await.unwrap();
+    assert_eq!(stored.findings(PLAIN).await, OK);
+}
+
+#[tokio::test]
+async fn verification_is_overdue_after_two_missed_runs() {
+    let verify = Some("verify: {cron: '0 3 * * *'}");
+    let stored = Stored::new().await;
+    stored.backup(30, 1);
+    stored.backup(20, DAY);
+    assert_eq!(stored.findings(verify).await, OK);
+    stored.backup(10, 3 * DAY);
+    assert_eq!(stored.findings(verify).await, ["verification_overdue"]);
+    assert_eq!(stored.findings(PLAIN).await, OK);
+    let pruned = BackupId::new(5, before(4 * DAY));
+    stored.verified(pruned, 2 * DAY).await;
+    assert_eq!(stored.findings(verify).await, ["verification_overdue"]);
+    stored.verified(pruned, DAY).await;
+    assert_eq!(stored.findings(verify).await, OK);
+    assert_eq!(stored.status(verify).await.last_verification, Some(before(DAY)));
+}
+
+#[tokio::test]
+async fn stopped_history_is_judged_by_whether_it_is_expected() {
+    let (problem, warning) = (&["history_behind"][..], &["(history_behind)"][..]);
+    for (stopped, enabled, unknown, disabled) in [
+        (2, &OK[..], &OK[..], &OK[..]),
+        (3, problem, &OK[..], &OK[..]),
+        (8, problem, problem, warning),
+        (8 * DAY, problem, warning, &OK[..]),
+    ] {
+        let stored = Stored::new().await;
+        stored.backup(10, 9 * DAY);
+        stored.segment(stored.timeline(1, 9 * DAY), [10, 20], [9 * DAY, stopped]);
+        stored.backup(30, 1);
+        assert_eq!(stored.findings(HISTORY).await, enabled, "{stopped}");
+        assert_eq!(stored.findings(None).await, unknown, "{stopped}");
+        assert_eq!(stored.findings(PLAIN).await, disabled, "{stopped}");
+        let point = stored.status(None).await.restorable_until.unwrap();
+        assert_eq!((point.time, point.source), (before(1), PointSource::Backup));
+    }
+}
+
+#[tokio::test]
+async fn history_must_start_and_get_a_base() {
+    let stored = Stored::new().await;
+    stored.backup(10, 30);
+    assert_eq!(stored.findings(HISTORY).await, ["history_behind"]);
+    assert_eq!(stored.findings(Some("history: {repository: other}")).await, OK);
+    stored.segment(stored.timeline(1, 20), [15, 20], [20, 0]);
+    assert_eq!(stored.findings(HISTORY).await, ["history_no_base"]);
+}
+
+#[tokio::test]
+async fn an_idle_cluster_with_only_a_capture_is_protected() {
+    let stored = Stored::new().await;
+    stored.backup(10, 3 * DAY);
+    stored.segment(stored.timeline(1, 3 * DAY), [10, 10], [3 * DAY, 0]);
+    assert_eq!(stored.findings(None).await, OK);
+    assert_eq!(stored.status(None).await.restorable_until.unwrap().time, before(0));
+    assert_eq!(stored.findings(HISTORY).await, ["backup_stale"], "the schedule was missed");
+    let facts = read_facts(&stored.repository, &"prod".parse().unwrap()).await.unwrap();
+    let limit = Expectations::unconfigured(Some(std::time::Duration::from_hours(48)));
+    assert_eq!(names(&judge(&facts, "disk", &limit, before(0))), ["backup_stale"]);
+}
+
+#[tokio::test]
+async fn a_gap_is_a_problem_only_until_a_base_covers_it() {
+    for (resumed, open, covered) in [
+        (1, &OK[..], &["(history_gap)"][..]),
+        (HOUR, &["history_gap"][..], &["(history_gap)"][..]),
+        (2 * DAY, &["history_gap"][..], &OK[..]),
+    ] {
+        let history = Some("history: {}, stale-after: 9d");
+        let stored = Stored::new().await;
+        let timeline = stored.timeline(1, 4 * DAY);
+        stored.backup(10, 4 * DAY);
+        stored.segment(timeline, [10, 20], [4 * DAY, 3 * DAY]);
+        stored.segment(timeline, [30, 40], [resumed, 0]);
+        assert_eq!(stored.findings(history).await, open, "{resumed}");
+        stored.backup(30, resumed);
+        assert_eq!(stored.findings(history).await, covered, "{resumed}");
+    }
+}
+
+#[tokio::test]
+async fn damaged_history_is_a_problem_only_until_a_base_covers_it() {
+    let stored = Stored::new().await;
+    let timeline = stored.timeline(1, HOUR);
+    stored.backup(10, HOUR);
+    for (revisions, ages) in [([10, 20], [HOUR, 40]), ([20, 30], [40, 20]), ([30, 40], [20, 0])] {
+        stored.segment(timeline, revisions, ages);
+    }
+    stored.write(&format!("history/{timeline}/{:020}-{:020}.damaged", 21, 30), "{}");
+    assert_eq!(stored.findings(HISTORY).await, ["history_damaged"]);
+    stored.backup(35, 10);
+    assert_eq!(stored.findings(HISTORY).await, ["(history_damaged)"]);
+}
+
+#[tokio::test]
+async fn a_restored_cluster_is_protected_on_its_new_timeline() {
+    const BUMPED: u64 = 1_000_000_015;
+    let mut stored = Stored::new().await;
+    stored.backup(10, HOUR);
+    stored.segment(stored.timeline(1, HOUR), [10, 20], [HOUR, 30]);
+    (stored.cluster_id, stored.keys) = ("bb", 20);
+    stored.segment(stored.timeline(2, 1), [BUMPED, BUMPED + 5], [1, 0]);
+    assert_eq!(stored.findings(HISTORY).await, OK, "the base is still being created");
+    stored.backup(BUMPED, 1);
+    assert_eq!(stored.findings(HISTORY).await, OK);
+    let point = stored.status(HISTORY).await.restorable_until.unwrap();
+    assert_eq!(point.revision.to_string(), (BUMPED + 5).to_string());
+}
+
+fn lines(report: &StatusReport) -> Vec<String> {
+    let line = |status: &ClusterStatus| {
+        let cluster = status.cluster.as_ref().map_or("-", |name| name.as_str());
+        format!("{cluster} {}", names(status).join(" ")).trim_end().to_owned()
+    };
+    report.clusters.iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn a_configuration_selects_the_clusters_and_one_failure_hides_no_other() {
+    let stored = Stored::new().await;
+    stored.backup(10, 1);
+    stored.write("../retired/cluster.json", "{}");
+    let root = stored.root.path().display();
+    let yaml = format!(
+        "clusters: [{}, {}]
+repositories:
+- {{name: disk, url: {root}, identities: [{root}/.absent]}}
+- {{name: empty, url: {root}/.absent}}
+- {{name: unused, url: {root}/.absent}}
+- {{name: wrong, url: 'ftp:///x'}}",
+        cluster("new", "disk", ""),
+        cluster("prod", "disk, empty, wrong", "stale-after: 36500d"),
+    );
+    let settings = Settings::parse(&yaml).unwrap();
+    let read = async |clusters: &[&str]| {
+        let source = |each| StatusSource::configured(&settings, each, WhileWaiting::default());
+        let clusters = clusters.iter().map(|name| name.parse().unwrap()).collect();
+        let options = StatusOptions { clusters, stale_after: None };
+        read_status(settings.repositories.iter().map(source).collect(), &options).await
+    };
+    let report = read(&[]).await;
+    let expected = ["new no_backup", "prod", "prod no_backup", "prod repository_error"];
+    assert_eq!(lines(&report), expected);
+    assert_eq!(json!(report.unconfigured), json!([{"cluster": "retired", "repository": "disk"}]));
+    assert_eq!(report.failure(), Some(FailureKind::Failed));
+    assert_eq!(lines(&read(&["new"]).await), ["new no_backup"]);
+}
+
+#[tokio::test]
+async fn a_repository_without_backups_is_not_protected() {
+    let stored = Stored::new().await;
+    stored.write("../photos/summer.jpg", "x");
+    let read = async |store| {
+        read_status(vec![StatusSource::unconfigured(store)], &StatusOptions::default()).await
+    };
+    for path in [stored.root.path().to_owned(), stored.root.path().join(".absent")] {
+        let report = read(Store::local(&path)).await;
+        assert_eq!(lines(&report), ["- no_backup"]);
+        assert!(!report.protected);
+    }
+    stored.backup(10, 1);
+    assert_eq!(lines(&read(Store::local(stored.root.path())).await), ["prod backup_stale"]);
+}
