@@ -3,13 +3,14 @@
 use crate::{
     backups::{RepositoryArgs, load_settings, read_cluster_setting, report_waiting, setting},
     context::CommandContext,
+    default_config,
     output::{self, Format, escape_to_one_line},
     quiet::is_quiet,
     report::{Failure, in_flags},
 };
 use jiff::Timestamp;
 use repository::ClusterName;
-use settings::Span;
+use settings::{ENVIRONMENT_FILE, Span};
 use status::{
     ClusterStatus, Finding, FindingKind, Severity, StatusOptions, StatusReport, StatusSource,
     read_status,
@@ -75,7 +76,12 @@ impl StatusArgs {
         }
         report.failure().map_or(Ok(()), |kind| {
             let error = format!("not protected: {}", list_unprotected(&report)).into();
-            Err(Failure { exit: kind.into(), error, help: None })
+            let lacks_credentials = default_config::are_credentials_unreadable()
+                && report.clusters.iter().any(is_unreadable);
+            let help = lacks_credentials.then(|| {
+                format!("use sudo: the store credentials in {ENVIRONMENT_FILE} are not readable")
+            });
+            Err(Failure { exit: kind.into(), error, help })
         })
     }
 
@@ -93,6 +99,10 @@ impl StatusArgs {
         }
         Ok(vec![StatusSource::unconfigured(self.repository.place()?.store)])
     }
+}
+
+fn is_unreadable(status: &ClusterStatus) -> bool {
+    status.attention.iter().any(|finding| finding.kind == FindingKind::RepositoryError)
 }
 
 fn summarize(report: &StatusReport) -> String {
@@ -119,8 +129,7 @@ fn list_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
 
 fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
     let row = |status: &ClusterStatus| {
-        let is_unknown = |finding: &Finding| finding.kind == FindingKind::RepositoryError;
-        let absent = if status.attention.iter().any(is_unknown) { "unknown" } else { "none" };
+        let absent = if is_unreadable(status) { "unknown" } else { "none" };
         let age = |time: Option<Timestamp>| {
             time.map_or(absent.to_owned(), |time| units::ago(time, report.checked_at))
         };
