@@ -40,8 +40,8 @@ fn connection_failure(error: kube::Error, address: &str) -> Failure {
 pub fn process_identity() -> String {
     let pod = std::env::var("POD_NAME").ok().filter(|name| !name.is_empty());
     pod.unwrap_or_else(|| {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
-        let host = host.as_deref().map_or("operator", str::trim).to_owned();
+        let host = hostname::get().ok().and_then(|name| name.into_string().ok());
+        let host = host.unwrap_or_else(|| "operator".to_owned());
         match std::env::var_os("KUBERNETES_SERVICE_HOST") {
             // In a pod, the host name is the pod's name.
             Some(_) => host,

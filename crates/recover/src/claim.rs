@@ -136,8 +136,8 @@ impl RunHolder {
         let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         // Under sudo, the person is the one who called it.
         let user = set("SUDO_USER").or_else(|| set("USER")).or_else(|| set("LOGNAME"));
-        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-        let machine = machine.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
+        let machine = hostname::get().ok().and_then(|name| name.into_string().ok());
+        let machine = machine.filter(|name| !name.is_empty());
         Self {
             user: user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw())),
             machine: machine.unwrap_or_else(|| "a machine without a name".to_owned()),
