@@ -27,6 +27,7 @@ use crate::error::{LiveError, Peer, Refusal, Request};
 use crate::options::ConnectOptions;
 use crate::reply::{Alarm, AlarmKind, Members, Status};
 use crate::snapshot_stream::SnapshotStream;
+use crate::tls::TlsRenewal;
 
 /// The key that a health check reads; etcdctl's too. It need not exist.
 const HEALTH_KEY: &str = "health";
@@ -40,7 +41,18 @@ pub struct Connector {
 impl Connector {
     /// Reads the certificates that the options name. Nothing is connected yet.
     pub fn new(options: ConnectOptions) -> Result<Self, LiveError> {
-        Ok(Self { dialer: Arc::new(Dialer::new(options)?) })
+        Ok(Self { dialer: Arc::new(Dialer::new(options, None)?) })
+    }
+
+    /// Like [`new`](Self::new), but reads the certificates again for each connection, including
+    /// reconnections. While they are unusable, `renewal` provides the last usable ones.
+    pub fn renewing(options: ConnectOptions, renewal: &TlsRenewal) -> Result<Self, LiveError> {
+        Ok(Self { dialer: Arc::new(Dialer::new(options, Some(renewal.clone()))?) })
+    }
+
+    /// The options that it was created with.
+    pub fn options(&self) -> &ConnectOptions {
+        self.dialer.options()
     }
 
     /// Connects to one endpoint and logs in, if there is a user.

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream, lookup_host};
@@ -26,7 +27,7 @@ use tower::Service;
 
 use crate::endpoint::{Endpoint, Scheme, Target};
 use crate::options::{ConnectOptions, KEEPALIVE_TIME_MIN};
-use crate::tls::{Encrypted, FaultSlot, TlsFault, TlsSetupError, client_config};
+use crate::tls::{Encrypted, FaultSlot, TlsFault, TlsRenewal, TlsSetupError, client_config};
 
 /// HTTP/2 flow control windows: what the server may send before it must wait for us.
 ///
@@ -104,16 +105,20 @@ pub(crate) fn seconds(duration: Duration) -> impl fmt::Display {
     format!("{} s", duration.as_secs_f64())
 }
 
-/// Everything needed to reach endpoints. Certificates are read once, before the first connection.
+/// Everything needed to reach endpoints. Without a `renewal`, certificates are read only once.
 pub(crate) struct Dialer {
     options: ConnectOptions,
-    tls: OnceLock<TlsConnector>,
+    tls: OnceLock<Arc<ClientConfig>>,
+    renewal: Option<TlsRenewal>,
 }
 
 impl Dialer {
     /// Reads the certificates that the options name.
-    pub(crate) fn new(options: ConnectOptions) -> Result<Self, TlsSetupError> {
-        let dialer = Self { options, tls: OnceLock::new() };
+    pub(crate) fn new(
+        options: ConnectOptions,
+        renewal: Option<TlsRenewal>,
+    ) -> Result<Self, TlsSetupError> {
+        let dialer = Self { options, tls: OnceLock::new(), renewal };
         if dialer.options.tls.names_a_file() {
             dialer.tls()?;
         }
@@ -127,18 +132,19 @@ impl Dialer {
     /// Connects. The channel reconnects by itself when the connection is lost later.
     /// TLS faults that show up later are left in `faults`.
     pub(crate) async fn dial(
-        &self,
+        self: &Arc<Self>,
         endpoint: &Endpoint,
         faults: FaultSlot,
     ) -> Result<Channel, Arc<DialError>> {
         let after = self.options.dial_timeout;
         let connector = self.connector(endpoint, faults)?;
-        let connecting = tonic::transport::Endpoint::from(endpoint.uri(connector.tls.is_some()))
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(self.options.keepalive_time.max(KEEPALIVE_TIME_MIN))
-            .keep_alive_timeout(self.options.keepalive_timeout)
-            .keep_alive_while_idle(false);
+        let connecting =
+            tonic::transport::Endpoint::from(endpoint.uri(connector.server_name.is_some()))
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .http2_keep_alive_interval(self.options.keepalive_time.max(KEEPALIVE_TIME_MIN))
+                .keep_alive_timeout(self.options.keepalive_timeout)
+                .keep_alive_while_idle(false);
         match timeout(after, connecting.connect_with_connector(connector)).await {
             Err(_) => Err(Arc::new(DialError::TimedOut { after })),
             Ok(Ok(channel)) => Ok(channel),
@@ -150,37 +156,39 @@ impl Dialer {
 
     /// Opens a socket for one HTTP/1 request. The caller bounds the wait.
     pub(crate) async fn dial_http1(
-        &self,
+        self: &Arc<Self>,
         endpoint: &Endpoint,
     ) -> Result<Box<dyn Socket>, DialError> {
-        let mut connector = self.connector(endpoint, FaultSlot::default())?;
-        if let Some((tls, _)) = &mut connector.tls {
-            let mut config = rustls::ClientConfig::clone(tls.config());
-            config.alpn_protocols.clear();
-            *tls = TlsConnector::from(Arc::new(config));
-        }
-        Ok(connector.connect().await?.into_inner())
+        let connector = self.connector(endpoint, FaultSlot::default())?;
+        Ok(Connector { is_http1: true, ..connector }.connect().await?.into_inner())
     }
 
-    fn connector(&self, endpoint: &Endpoint, faults: FaultSlot) -> Result<Connector, DialError> {
-        let tls = match endpoint.target() {
+    fn connector(
+        self: &Arc<Self>,
+        endpoint: &Endpoint,
+        faults: FaultSlot,
+    ) -> Result<Connector, DialError> {
+        let server_name = match endpoint.target() {
             Target::Tcp { host, .. } if speaks_tls(endpoint, &self.options) => {
                 let name = self.options.tls.server_name.as_ref().unwrap_or(host);
                 let name = ServerName::try_from(name.clone())
                     .map_err(|_| DialError::ServerName { host: name.clone() })?;
-                Some((self.tls()?, name))
+                Some(name)
             }
             _ => None,
         };
-        let shows_certificate = self.options.tls.identity.is_some();
-        Ok(Connector { target: endpoint.target().clone(), tls, shows_certificate, faults })
+        let (dialer, target) = (Arc::clone(self), endpoint.target().clone());
+        Ok(Connector { dialer, target, server_name, is_http1: false, faults })
     }
 
-    fn tls(&self) -> Result<TlsConnector, TlsSetupError> {
+    fn tls(&self) -> Result<Arc<ClientConfig>, TlsSetupError> {
+        if let Some(renewal) = &self.renewal {
+            return renewal.client_config(&self.options.tls).map(Arc::new);
+        }
         if let Some(built) = self.tls.get() {
             return Ok(built.clone());
         }
-        let built = TlsConnector::from(Arc::new(client_config(&self.options.tls)?));
+        let built = Arc::new(client_config(&self.options.tls)?);
         Ok(self.tls.get_or_init(|| built).clone())
     }
 }
@@ -196,9 +204,11 @@ fn speaks_tls(endpoint: &Endpoint, options: &ConnectOptions) -> bool {
 /// What a channel calls for each connection that it makes.
 #[derive(Clone)]
 struct Connector {
+    dialer: Arc<Dialer>,
     target: Target,
-    tls: Option<(TlsConnector, ServerName<'static>)>,
-    shows_certificate: bool,
+    /// None without TLS.
+    server_name: Option<ServerName<'static>>,
+    is_http1: bool,
     faults: FaultSlot,
 }
 
@@ -208,16 +218,21 @@ impl Connector {
             Target::Tcp { host, port } => Box::new(connect_tcp(host, *port).await?),
             Target::Unix(path) => Box::new(connect_unix(path).await?),
         };
-        let Some((connector, name)) = self.tls else {
+        let Some(name) = self.server_name else {
             return Ok(TokioIo::new(socket));
         };
+        let mut config = self.dialer.tls()?;
+        if self.is_http1 {
+            Arc::make_mut(&mut config).alpn_protocols.clear();
+        }
+        let shows_certificate = self.dialer.options.tls.identity.is_some();
         self.faults.set(None);
-        match connector.connect(name, socket).await {
+        match TlsConnector::from(config).connect(name, socket).await {
             Ok(stream) => {
-                let encrypted = Encrypted::new(stream, self.faults, self.shows_certificate);
+                let encrypted = Encrypted::new(stream, self.faults, shows_certificate);
                 Ok(TokioIo::new(Box::new(encrypted)))
             }
-            Err(error) => Err(match TlsFault::of(&error, self.shows_certificate) {
+            Err(error) => Err(match TlsFault::of(&error, shows_certificate) {
                 Some(fault) => DialError::Tls(fault),
                 None => DialError::Handshake(error),
             }),

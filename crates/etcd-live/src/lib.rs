@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! "https://m1:2379"      ConnectOptions
-//!        │ parse               │ certificates are read once
+//!        │ parse               │ certificates are read
 //!        ▼                     ▼
 //!    Endpoint ─────────▶ Connector ──connect──▶ Connection ──▶ status, members, hash_kv, health
 //!        └───────────────── choose ──▶ Choice ─────┘  │
@@ -60,5 +60,5 @@ pub use error::{LiveError, Lost, PassedOverAll, Refusal, Request, one_line};
 pub use options::{ConnectOptions, Credentials, Identity, TlsOptions};
 pub use reply::{Alarm, AlarmKind, Downgrade, HashKv, Header, Member, Members, Status};
 pub use snapshot_stream::{DIGEST_LEN, SnapshotPart, SnapshotStream, StreamFault};
-pub use tls::{TlsFault, TlsSetupError};
+pub use tls::{LastUsable, TlsFault, TlsRenewal, TlsSetupError};
 pub use watch::{WatchBatch, WatchStream, WatchedChange, find_release_with_sound_watch};

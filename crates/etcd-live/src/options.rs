@@ -44,7 +44,7 @@ pub struct TlsOptions {
 }
 
 /// A client certificate: two PEM files.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
     /// The certificate chain.
     pub cert: PathBuf,

@@ -7,6 +7,7 @@
 
 mod config;
 mod curves;
+mod renewal;
 
 use advice::{Advice, advise};
 use std::io;
@@ -21,6 +22,7 @@ use tokio_rustls::client::TlsStream;
 pub use config::TlsSetupError;
 pub(crate) use config::client_config;
 use config::{is_authority_as_server, is_version_1};
+pub use renewal::{LastUsable, TlsRenewal};
 
 /// What went wrong between two sides that did reach each other.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

@@ -113,6 +113,14 @@ fn read_credential_files(settings: &RepositorySettings) -> io::Result<Option<Cre
 pub fn connect_to_cluster(
     cluster: &ClusterSettings,
 ) -> Result<(Connector, Vec<Endpoint>), AccessError> {
+    let (options, endpoints) = connect_options(cluster)?;
+    Ok((Connector::new(options)?, endpoints))
+}
+
+/// Returns a cluster's connection options and members. Reads the password, but no certificate.
+pub fn connect_options(
+    cluster: &ClusterSettings,
+) -> Result<(ConnectOptions, Vec<Endpoint>), AccessError> {
     let credentials = match (&cluster.user, &cluster.password_file) {
         (Some(user), Some(file)) => {
             Some(Credentials { user: user.clone(), password: Secret::read(file)? })
@@ -133,7 +141,7 @@ pub fn connect_to_cluster(
     };
     let endpoints = cluster.endpoints.iter().map(|text| text.parse::<Endpoint>());
     let endpoints = endpoints.collect::<Result<_, _>>()?;
-    Ok((Connector::new(options)?, endpoints))
+    Ok((options, endpoints))
 }
 
 /// The folder for temporary files: what `LIFEBOAT_SPOOL_DIR` says, else the settings, else the system's.

@@ -27,8 +27,8 @@ mod short_form;
 mod summary;
 
 pub use access::{
-    AccessError, RepositoryAccess, backup_options, connect_to_cluster, read_identities,
-    spool_folder,
+    AccessError, RepositoryAccess, backup_options, connect_options, connect_to_cluster,
+    read_identities, spool_folder,
 };
 pub use check::{Problem, RequiredFiles};
 pub use help::in_settings;
@@ -153,7 +153,7 @@ pub struct ClusterSettings {
 }
 
 /// TLS and mTLS certificates for connecting to etcd.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ClientTls {
     /// CA certificates, PEM. Default: the system CAs.
@@ -191,7 +191,7 @@ pub struct Timetable {
 }
 
 /// Continuous backup, for point-in-time recovery (PITR) to any revision or second.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct HistorySettings {
     /// Repository that stores the history. Default: the cluster's first.
@@ -244,7 +244,7 @@ pub enum HashMismatch {
 }
 
 /// A storage location for backups.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RepositorySettings {
     /// Name used by clusters and commands.
@@ -352,7 +352,7 @@ pub struct Hook {
 pub enum HookEvent {
     /// A backup was stored in a repository.
     Success,
-    /// A backup failed in a repository, and will not be retried before the next one is due.
+    /// A backup failed in a repository, and its attempts are used up.
     Failure,
     /// There was no successful backup for too long, or history is behind.
     Stale,

@@ -65,28 +65,43 @@ impl TlsSetupError {
 
 /// Reads the files and builds the configuration of all TLS connections.
 pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, TlsSetupError> {
-    let provider = Arc::new(CryptoProvider {
+    let verifier = read_verifier(options)?;
+    Ok(build_config(verifier, options.identity.as_ref().map(read_identity).transpose()?))
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(CryptoProvider {
         signature_verification_algorithms: *SIGNATURE_ALGORITHMS,
         ..ring::default_provider()
-    });
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    })
+}
+
+pub(super) fn read_verifier(
+    options: &TlsOptions,
+) -> Result<Arc<dyn ServerCertVerifier>, TlsSetupError> {
+    if options.skip_verify {
+        return Ok(Arc::new(AnyServer));
+    }
+    Ok(Arc::new(TrustedServer::new(options.ca.as_deref(), provider())?))
+}
+
+pub(super) fn build_config(
+    verifier: Arc<dyn ServerCertVerifier>,
+    identity: Option<Arc<CertifiedKey>>,
+) -> ClientConfig {
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .expect("ring supports TLS 1.2 and 1.3");
-    let builder = if options.skip_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer))
-    } else {
-        let verifier = TrustedServer::new(options.ca.as_deref(), Arc::clone(&provider))?;
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
-    };
-    let mut config = match &options.identity {
+        .expect("ring supports TLS 1.2 and 1.3")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some(identity) => {
-            let identity = read_identity(identity, &provider)?;
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
     };
     config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
-    Ok(config)
+    config
 }
 
 /// Trusts what the given authorities signed, and the given certificates themselves.
@@ -265,15 +280,12 @@ impl ServerCertVerifier for AnyServer {
 
 /// The client's certificate is sent as it is: only the server judges it. rustls itself would refuse one of X.509
 /// version 1, which `openssl x509 -req` makes and etcd takes.
-fn read_identity(
-    identity: &Identity,
-    provider: &CryptoProvider,
-) -> Result<CertifiedKey, TlsSetupError> {
+pub(super) fn read_identity(identity: &Identity) -> Result<Arc<CertifiedKey>, TlsSetupError> {
     let Identity { cert, key } = identity;
     let chain = read_certificates(cert)?;
     let der = read_private_key(key)?;
     // The library's error says no more, and its words are not ours to vouch for.
-    let private = provider
+    let private = provider()
         .key_provider
         .load_private_key(der.clone_key())
         .ok()
@@ -288,5 +300,5 @@ fn read_identity(
     if !belongs {
         return Err(TlsSetupError::Mismatch { cert: cert.clone(), key: key.clone() });
     }
-    Ok(CertifiedKey::new(chain, private))
+    Ok(Arc::new(CertifiedKey::new(chain, private)))
 }
