@@ -5,7 +5,7 @@
 
 use crate::{
     event::Watcher,
-    verify::{VerifyError, verify_backup},
+    verify::{VerifyError, verify_backup, verify_stored},
 };
 use codec::Identities;
 use jiff::Timestamp;
@@ -75,6 +75,8 @@ pub struct CheckRun<'a> {
     pub spool_dir: &'a Path,
     /// Whether only sizes are compared: nothing is read back, and nothing noted.
     pub quick: bool,
+    /// Whether encrypted backups are checked by their stored checksums if there are no identities.
+    pub allow_keyless: bool,
     /// Whether what is found is noted in the repository.
     pub record: bool,
 }
@@ -97,6 +99,8 @@ pub enum CheckVerdict {
 pub struct CheckResults {
     /// Backups that are what their manifests say.
     pub sound: Vec<BackupId>,
+    /// Encrypted backups that passed the weaker check without a key.
+    pub checksummed: Vec<BackupId>,
     /// Backups that are not.
     pub damaged: Vec<BackupId>,
     /// Backups of which it could not be found out.
@@ -124,6 +128,7 @@ impl CheckRun<'_> {
                     tell(backup, verdict);
                     continue;
                 }
+                CheckVerdict::Sound if self.is_keyless(backup) => &mut checked.checksummed,
                 CheckVerdict::Sound => &mut checked.sound,
                 CheckVerdict::Damaged(findings) => {
                     let noted = self.note_damage(backup, begun, findings).await;
@@ -138,6 +143,10 @@ impl CheckRun<'_> {
         let recorded = self.record_results(&checked, share, begun).await;
         checked.unrecorded.extend(recorded.err());
         checked
+    }
+
+    fn is_keyless(&self, backup: &ListedBackup) -> bool {
+        self.allow_keyless && self.identities.is_empty() && backup.manifest.encryption.is_some()
     }
 
     async fn check_backup(&self, backup: &ListedBackup, watcher: &Watcher) -> CheckVerdict {
@@ -160,8 +169,12 @@ impl CheckRun<'_> {
             return CheckVerdict::Sound;
         }
         let store = self.repository.store();
-        match verify_backup(store, &backup.manifest, self.identities, self.spool_dir, watcher).await
-        {
+        let problems = if self.is_keyless(backup) {
+            verify_stored(store, &backup.manifest).await
+        } else {
+            verify_backup(store, &backup.manifest, self.identities, self.spool_dir, watcher).await
+        };
+        match problems {
             Ok(problems) if problems.is_empty() => CheckVerdict::Sound,
             Ok(problems) => {
                 CheckVerdict::Damaged(problems.iter().map(ToString::to_string).collect())
@@ -189,13 +202,14 @@ impl CheckRun<'_> {
         share: Option<CheckShare>,
         begun: Timestamp,
     ) -> Result<(), RepositoryError> {
-        let CheckResults { sound, damaged, unknown, .. } = checked;
+        let CheckResults { sound, checksummed, damaged, unknown, .. } = checked;
         let share = share.filter(|_| unknown.is_empty());
-        if self.quick || !self.record || (share.is_none() && sound.is_empty() && damaged.is_empty())
-        {
+        let is_empty = sound.is_empty() && checksummed.is_empty() && damaged.is_empty();
+        if self.quick || !self.record || (share.is_none() && is_empty) {
             return Ok(());
         }
-        let check = CheckRecord::new(begun, share, sound.clone(), damaged.clone());
+        let mut check = CheckRecord::new(begun, share, sound.clone(), damaged.clone());
+        check.checksummed.clone_from(checksummed);
         self.repository.record_check(self.cluster, &check).await
     }
 }

@@ -98,6 +98,22 @@ pub async fn verify_backup(
     Ok(problems)
 }
 
+/// Reads a backup's objects back without decrypting them, and compares their sizes and checksums
+/// with the manifest.
+pub(crate) async fn verify_stored(
+    store: &Store,
+    manifest: &Manifest,
+) -> Result<Vec<BackupProblem>, VerifyError> {
+    let mut objects = vec![(manifest.db_path(), manifest.expected_db())];
+    objects.extend(manifest.include_path().zip(manifest.expected_include()));
+    let mut problems = Vec::new();
+    for (path, expected) in objects {
+        let read = codec::prove_stored(store, &path, &expected.stored).await;
+        problems.extend(object_problem(read)?.1);
+    }
+    Ok(problems)
+}
+
 async fn verify_db(
     store: &Store,
     manifest: &Manifest,

@@ -1,17 +1,26 @@
 //! What is known of every cluster in every repository: for metrics, for `/status`, and to see what is stale.
 
+mod errors;
+mod requests;
+
 use crate::{
     capture::CaptureSummary,
-    jobs::{Failure, MadeBackup, NewestBackup, PruneResult, StoreSurvey, VerificationResult},
+    jobs::{
+        Failure, FailureReason, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
+        VerificationResult,
+    },
     metrics::{ClusterLabels, Failed, Metrics, PlaceLabels},
 };
+use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
 use repository::{ClusterName, listing::FallenRevision};
+use requests::Requests;
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
 };
+use tokio::sync::watch;
 use units::Revision;
 
 /// The board. One for the life of the process: counters survive a reload.
@@ -20,6 +29,7 @@ pub struct StatusBoard {
     /// The metrics that Prometheus scrapes.
     pub metrics: Metrics,
     places: Mutex<BTreeMap<PlaceLabels, PlaceStatus>>,
+    requested: watch::Sender<()>,
 }
 
 /// One cluster in one repository, as `/status` shows it.
@@ -45,6 +55,12 @@ pub struct PlaceStatus {
     pub revision_fell: Option<String>,
     /// Whether a backup is being made.
     pub running: bool,
+    /// How many backups this process has created here.
+    pub backups_made: u64,
+    /// How many of this process's verifications found everything intact.
+    pub verifications_made: u64,
+    /// The latest failure of a backup, verification or listing that has not succeeded since.
+    error: OpenErrors,
     /// The state of the history, where it is captured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<CaptureSummary>,
@@ -54,6 +70,17 @@ pub struct PlaceStatus {
     /// The newest slot for which backups were read back, whatever came of it.
     #[serde(skip)]
     verification_slot: Option<Timestamp>,
+    /// When the daemon first expected backups here. A reload does not reset it.
+    #[serde(skip)]
+    expected_since: Option<Timestamp>,
+    /// Whether the store responded to the last backup or listing.
+    #[serde(skip)]
+    is_store_reachable: Option<bool>,
+    /// Whether the store rejected the last backup. A successful listing does not disprove that.
+    #[serde(skip)]
+    is_store_rejecting: bool,
+    #[serde(skip)]
+    requests: Requests,
 }
 
 /// A place, and what is known of it.
@@ -72,6 +99,14 @@ fn metric_labels(cluster: &ClusterName, repository: &str) -> PlaceLabels {
 fn failure_labels(place: &PlaceLabels, failure: &Failure) -> Failed {
     let PlaceLabels { cluster, repository } = place.clone();
     Failed { cluster, repository, reason: failure.reason }
+}
+
+fn describe_damage(found: &VerificationResult) -> Option<String> {
+    let damage = match found.damaged.first() {
+        Some(id) => format!("backup {id} is damaged"),
+        None => found.damaged_history.first()?.replace(char::is_control, " "),
+    };
+    Some(format!("{damage}; check the storage backend, and run `lifeboat verify --all`"))
 }
 
 fn seconds(at: Timestamp) -> f64 {
@@ -97,7 +132,10 @@ impl StatusBoard {
         if let Some(newest) = &survey.newest {
             self.record_newest(&place, newest);
         }
-        self.record_store_contact(&place, true);
+        self.update(&place, |state| {
+            state.is_store_reachable = Some(true);
+            state.error.record(Work::Survey, None);
+        });
     }
 
     fn record_newest(&self, place: &PlaceLabels, newest: &NewestBackup) {
@@ -113,9 +151,31 @@ impl StatusBoard {
         state.revision = Some(newest.revision);
     }
 
-    fn record_store_contact(&self, place: &PlaceLabels, up: bool) {
-        self.metrics.store_up.get_or_create(place).set(i64::from(up));
-        self.places().entry(place.clone()).or_default().store_up = Some(up);
+    fn update<T>(&self, place: &PlaceLabels, change: impl FnOnce(&mut PlaceStatus) -> T) -> T {
+        let mut places = self.places();
+        let state = places.entry(place.clone()).or_default();
+        let result = change(state);
+        self.show_store_up(place, state);
+        result
+    }
+
+    fn show_store_up(&self, place: &PlaceLabels, state: &mut PlaceStatus) {
+        let is_capture_failing = state.history.as_ref().is_some_and(|it| it.is_store_failing);
+        let is_failing = state.is_store_rejecting || is_capture_failing;
+        state.store_up = if is_failing { Some(false) } else { state.is_store_reachable };
+        if let Some(up) = state.store_up {
+            self.metrics.store_up.get_or_create(place).set(i64::from(up));
+        }
+    }
+
+    /// The backup that was due exists, whichever daemon created it.
+    pub fn record_slot_done(&self, cluster: &ClusterName, repository: &str) {
+        self.update(&metric_labels(cluster, repository), |state| {
+            (state.is_store_reachable, state.is_store_rejecting) = (Some(true), false);
+            state.failing = None;
+            state.error.record(Work::Backup, None);
+            state.error.record(Work::Survey, None);
+        });
     }
 
     /// A backup was made.
@@ -124,11 +184,11 @@ impl StatusBoard {
         let MadeBackup { id, revision, finished, bytes, stored_bytes, .. } = *made;
         self.record_newest(&place, &NewestBackup { id, revision, finished, bytes, stored_bytes });
         self.metrics.duration.get_or_create(&place).set(made.took.as_secs_f64());
+        self.record_slot_done(cluster, repository);
         let cluster = ClusterLabels { cluster: cluster.to_string() };
         let differing = made.differing_members.len() as u64;
         self.metrics.differing.get_or_create(&cluster).set(gauge(differing));
-        self.record_store_contact(&place, true);
-        self.places().entry(place.clone()).or_default().failing = None;
+        self.update(&place, |state| state.backups_made += 1);
         // Counted when all is said: whoever sees the count may look at the rest.
         self.metrics.backups.get_or_create(&place).inc();
     }
@@ -136,11 +196,17 @@ impl StatusBoard {
     /// Records that an attempt at a backup has failed.
     pub fn record_failure(&self, cluster: &ClusterName, repository: &str, failure: &Failure) {
         let place = metric_labels(cluster, repository);
-        if failure.reason.is_of_store() {
-            self.record_store_contact(&place, false);
-        }
-        let failing = Some(failure.reason.name());
-        self.places().entry(place.clone()).or_default().failing = failing;
+        self.update(&place, |state| {
+            match failure.reason {
+                FailureReason::StoreUnreachable => state.is_store_reachable = Some(false),
+                reason if reason.is_of_store() => state.is_store_rejecting = true,
+                _ => {}
+            }
+            state.failing = Some(failure.reason.name());
+            if failure.reason != FailureReason::Stopped {
+                state.error.record(Work::Backup, Some(failure.with_hint()));
+            }
+        });
         self.metrics.failures.get_or_create(&failure_labels(&place, failure)).inc();
     }
 
@@ -163,10 +229,38 @@ impl StatusBoard {
         let mut places = self.places();
         let state = places.entry(place.clone()).or_default();
         state.damaged += damaged;
-        // To have read nothing proves nothing.
-        if damaged == 0 && found.damaged_history.is_empty() && found.sound > 0 {
+        if let Some(damage) = describe_damage(found) {
+            state.error.record(Work::Verification, Some(damage));
+        } else if found.sound > 0 {
+            // To have read nothing proves nothing.
             self.metrics.last_verification.get_or_create(&place).set(seconds(at));
             state.verified = Some(at);
+            state.verifications_made += 1;
+            state.error.record(Work::Verification, None);
+        }
+    }
+
+    /// Whether any successful verification is known.
+    pub fn is_verified(&self, cluster: &ClusterName, repository: &str) -> bool {
+        let places = self.places();
+        places.get(&metric_labels(cluster, repository)).is_some_and(|it| it.verified.is_some())
+    }
+
+    /// Shows how often backups are verified, if at all, and whether that is done without a key.
+    pub fn set_verification(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        interval: Option<SignedDuration>,
+        is_keyless: bool,
+    ) {
+        let (place, metrics) = (metric_labels(cluster, repository), &self.metrics);
+        metrics.checksums_only.get_or_create(&place).set(i64::from(is_keyless));
+        match interval {
+            Some(it) => {
+                _ = metrics.verification_interval.get_or_create(&place).set(it.as_secs_f64());
+            }
+            None => _ = metrics.verification_interval.remove(&place),
         }
     }
 
@@ -206,8 +300,9 @@ impl StatusBoard {
         repository: &str,
         failure: &Failure,
     ) {
-        let failed = failure_labels(&metric_labels(cluster, repository), failure);
-        self.metrics.verification_failures.get_or_create(&failed).inc();
+        let place = metric_labels(cluster, repository);
+        self.update(&place, |it| it.error.record(Work::Verification, Some(failure.with_hint())));
+        self.metrics.verification_failures.get_or_create(&failure_labels(&place, failure)).inc();
     }
 
     /// Records what pruning has deleted.
@@ -230,9 +325,24 @@ impl StatusBoard {
         self.metrics.prune_failures.get_or_create(&failed).inc();
     }
 
-    /// The store did not answer a survey.
-    pub fn record_survey_failure(&self, cluster: &ClusterName, repository: &str) {
-        self.record_store_contact(&metric_labels(cluster, repository), false);
+    /// The store did not answer a survey. Returns whether the last survey had not failed that way.
+    pub fn record_survey_failure(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        failure: &Failure,
+    ) -> bool {
+        self.update(&metric_labels(cluster, repository), |state| {
+            state.is_store_reachable = Some(false);
+            state.error.record(Work::Survey, Some(failure.with_hint()))
+        })
+    }
+
+    /// Whether the store failed to respond to the last backup or listing.
+    pub fn is_store_unreachable(&self, cluster: &ClusterName, repository: &str) -> bool {
+        let places = self.places();
+        let state = places.get(&metric_labels(cluster, repository));
+        state.is_some_and(|state| state.is_store_reachable == Some(false))
     }
 
     /// When the next backup starts.
@@ -302,6 +412,7 @@ impl StatusBoard {
         let place = metric_labels(cluster, repository);
         let mut places = self.places();
         let state = places.entry(place.clone()).or_default();
+        let since = *state.expected_since.get_or_insert(since);
         let stale = now.duration_since(state.last_success.unwrap_or(since)) > after;
         let before = std::mem::replace(&mut state.stale, stale);
         self.metrics.stale.get_or_create(&place).set(i64::from(stale));
@@ -319,7 +430,13 @@ impl StatusBoard {
         self.metrics.history.show_capture(&place, summary.as_ref());
         // A capture that is stopping must not bring back a place that new settings have dropped.
         if let Some(state) = self.places().get_mut(&place) {
+            let bases = |summary: &Option<CaptureSummary>| summary.as_ref().map(|it| it.bases_made);
+            if bases(&summary).unwrap_or(0) > bases(&state.history).unwrap_or(0) {
+                state.requests.is_survey_due = true;
+                self.requested.send_replace(());
+            }
             state.history = summary;
+            self.show_store_up(&place, state);
         }
     }
 
@@ -402,5 +519,35 @@ mod tests {
         };
         assert_eq!(verified(0), None);
         assert_eq!(verified(1), Some(Timestamp::UNIX_EPOCH));
+    }
+
+    #[test]
+    fn only_a_success_of_the_same_kind_clears_a_failure() {
+        let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
+        let failure = |reason, error: &str| Failure {
+            reason,
+            error: error.to_owned(),
+            advice: advice::advise!("fix it"),
+            retryable: true,
+        };
+        let status = || serde_json::to_value(&board.status_lines()[0]).unwrap();
+        board.record_failure(&prod, "disk", &failure(FailureReason::StoreFull, "disk\nfull"));
+        board.record_survey_failure(&prod, "disk", &failure(FailureReason::Store, "no listing"));
+        assert_eq!(status()["error"], "no listing; fix it");
+        board.record_survey(&prod, "disk", &StoreSurvey::default());
+        assert_eq!(status()["error"], "disk full; fix it");
+        assert_eq!(status()["store_up"], false);
+        board.record_slot_done(&prod, "disk");
+        assert!(status()["error"].is_null() && status()["failing"].is_null());
+        assert_eq!(status()["store_up"], true);
+    }
+
+    #[test]
+    fn a_reload_does_not_postpone_staleness_where_no_backup_ever_succeeded() {
+        let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
+        let hour = |hour: i64| Timestamp::from_second(hour * 3600).unwrap();
+        let after = SignedDuration::from_hours(48);
+        assert!(!board.record_staleness(&prod, "disk", (hour(1), hour(0)), after));
+        assert!(board.record_staleness(&prod, "disk", (hour(49), hour(48)), after));
     }
 }

@@ -13,7 +13,10 @@ use advice::Advice;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use repository::{BackupId, ClusterName, listing::FallenRevision};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 use units::Revision;
 
 /// Why [`DaemonJobs`] cannot be made of the settings.
@@ -38,13 +41,18 @@ pub trait DaemonJobs: Send + Sync + 'static {
         progress: Arc<BackupProgress>,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
-    /// Reads back the next share of the backups in a repository.
+    /// Reads backups back from a repository.
     fn verify<'a>(
         &'a self,
         cluster: &'a ClusterName,
         repository: &'a str,
-        of: u32,
+        scope: VerifyScope,
     ) -> BoxFuture<'a, Result<VerificationResult, Failure>>;
+
+    /// Whether a member of the cluster can be asked for a snapshot. Much cheaper than a backup.
+    fn is_cluster_up<'a>(&'a self, _cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
+        Box::pin(async { true })
+    }
 
     /// Deletes what need not be kept.
     fn prune<'a>(
@@ -54,11 +62,12 @@ pub trait DaemonJobs: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<PruneResult, Failure>>;
 
     /// Records the cluster's history until `stop` is ready, if the settings ask for that. Unlike the others, it tries again by
-    /// itself.
+    /// itself. It takes no base backup while `is_backup_pending` is set.
     fn capture<'a>(
         self: Arc<Self>,
         _cluster: &'a ClusterName,
         _listener: CaptureListener,
+        _is_backup_pending: Arc<AtomicBool>,
         _stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async {})
@@ -77,9 +86,18 @@ pub enum CaptureUpdate {
     /// The repository was made for it, as there was none.
     NewRepository,
     /// Its state has changed.
-    State(CaptureSummary),
+    State(Box<CaptureSummary>),
     /// It has stopped.
     Ended,
+}
+
+/// What a verification reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerifyScope {
+    /// The next of that many shares of the backups, and new history.
+    Share(u32),
+    /// One backup.
+    Backup(BackupId),
 }
 
 /// A backup that is wanted.
@@ -89,7 +107,7 @@ pub struct BackupOrder<'a> {
     pub cluster: &'a ClusterName,
     /// The names of the repositories that get the backup.
     pub repositories: &'a [String],
-    /// For which slot. None when the store's newest slot lies in the future, because some clock was wrong.
+    /// For which slot. None on request, or if a wrong clock has marked a future slot as done.
     pub scheduled_for: Option<Timestamp>,
 }
 
@@ -164,6 +182,8 @@ pub struct NewestBackup {
 pub struct VerificationResult {
     /// Backups that are sound.
     pub sound: u64,
+    /// Whether some were checked by their stored checksums only, because there is no key.
+    pub is_checksums_only: bool,
     /// Backups that are not.
     pub damaged: Vec<BackupId>,
     /// What is wrong with each range of history that is damaged.

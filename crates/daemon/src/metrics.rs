@@ -78,6 +78,8 @@ pub struct Metrics {
     pub(crate) damaged_history: Family<PlaceLabels, Counter>,
     pub(crate) history: HistoryMetrics<PlaceLabels>,
     pub(crate) last_verification: Family<PlaceLabels, Seconds>,
+    pub(crate) verification_interval: Family<PlaceLabels, Seconds>,
+    pub(crate) checksums_only: Family<PlaceLabels, Gauge>,
     pub(crate) verification_failures: Family<Failed, Counter>,
     pub(crate) pruned: Family<PlaceLabels, Counter>,
     pub(crate) last_prune: Family<PlaceLabels, Seconds>,
@@ -145,6 +147,16 @@ impl Metrics {
                 &mut r,
                 "verification_last_success_timestamp",
                 "Time of the last verification that found no damage",
+            ),
+            verification_interval: in_seconds(
+                &mut r,
+                "verification_interval",
+                "Interval of the verification schedule; absent if there is none",
+            ),
+            checksums_only: plain(
+                &mut r,
+                "verification_checksums_only",
+                "1 if backups are encrypted and the daemon has no key to verify their contents",
             ),
             verification_failures: plain(
                 &mut r,
@@ -234,6 +246,7 @@ impl Metrics {
             &self.age,
             &self.duration,
             &self.last_verification,
+            &self.verification_interval,
             &self.last_prune,
         ] {
             seconds.remove(place);
@@ -250,6 +263,7 @@ impl Metrics {
             &self.create_only,
             &self.min_backups,
             &self.revision_fell,
+            &self.checksums_only,
         ] {
             gauge.remove(place);
         }

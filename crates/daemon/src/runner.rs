@@ -3,10 +3,12 @@
 //! * Backups of one cluster into one repository never overlap. Those that are due together share a snapshot; from there on
 //!   each repository has its own way, through its pruning to its next turn (`turns`), and waits for no other.
 //! * A slot is tried until the repository has it, attempts are used up, or the next slot is due: whichever is first.
+//!   If etcd or the store was down, it is tried again when that is back (`outages`).
 //! * Waiting is done in pieces of `WAKE`, so a clock that jumps is noticed soon.
 //! * Told to stop, a runner finishes the attempt at hand and starts no other. Told to give way to new settings, it does not
 //!   finish what only waits for a store that does not answer: the next runner of the cluster begins when this one has ended.
 
+mod outages;
 mod surveys;
 mod turns;
 mod verify;
@@ -15,20 +17,30 @@ use crate::{
     board::StatusBoard,
     hooks::{HookMessage, Hooks},
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, CaptureUpdate, DaemonJobs, Failure,
-        FailureReason, MadeBackup, TargetEnd,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
+        TargetEnd,
     },
 };
 use advice::advise;
 use futures::{
     FutureExt,
-    future::{BoxFuture, Either, join, join_all, join4, select},
+    future::{BoxFuture, Either, join_all, join4, select},
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
+use outages::Dependency;
 use repository::{ClusterName, lease::Clock, listing::FallenRevision};
 use settings::{HookEvent, Schedule, in_settings};
-use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::sync::{Semaphore, watch};
 use turns::{RepositoryTurns, RetryLimits};
 
@@ -37,6 +49,23 @@ const WAKE: Duration = Duration::from_secs(30);
 
 /// How far in the future a slot may be that is done: clocks of two daemons differ by less.
 const SLOT_AHEAD_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+/// How long the first backup waits for the history capture to start.
+const CAPTURE_PATIENCE: Duration = Duration::from_secs(15);
+
+/// Lets a runner's backups serve as the bases of the cluster's history capture.
+///
+/// A base must start after its timeline. So the first backup waits for the capture to start, and the
+/// capture takes no base while a backup is pending.
+#[derive(Clone, Debug)]
+pub struct CaptureLink {
+    /// The repository that stores the history.
+    pub repository: String,
+    /// Becomes true when the capture has started, or has failed to.
+    pub has_tried: watch::Receiver<bool>,
+    /// Set by the runner.
+    pub is_backup_pending: Arc<AtomicBool>,
+}
 
 /// What is to be done for a cluster.
 #[derive(Clone, Debug)]
@@ -94,6 +123,7 @@ pub struct ClusterRunner {
     shared: Arc<RunnerContext>,
     directive: watch::Receiver<RunnerDirective>,
     started: Timestamp,
+    capture: Option<CaptureLink>,
 }
 
 impl ClusterRunner {
@@ -103,28 +133,27 @@ impl ClusterRunner {
         shared: Arc<RunnerContext>,
         directive: watch::Receiver<RunnerDirective>,
     ) -> Self {
-        Self { started: shared.clock.now(), plan, shared, directive }
+        Self { started: shared.clock.now(), plan, shared, directive, capture: None }
+    }
+
+    /// Coordinates its backups with a history capture.
+    #[must_use]
+    pub fn with_capture(self, capture: Option<CaptureLink>) -> Self {
+        Self { capture, ..self }
     }
 
     /// Runs until it is told to stop.
     pub async fn run(self) {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
-        let scheduled = join4(self.run_backups(), self.run_verifications(), surveys, self.watch());
-        // The capture ends last. The next runner waits for a backup that is under way, and history must not pause that long.
-        let scheduled = scheduled.map(drop).boxed().shared();
-        join(scheduled.clone(), self.run_capture(scheduled.boxed())).await;
+        join4(self.run_backups(), self.run_verifications(), surveys, self.watch()).await;
     }
 
-    async fn run_capture(&self, stop: BoxFuture<'_, ()>) {
-        let (cluster, board) = (self.plan.cluster.clone(), self.shared.board.clone());
-        let listener = move |repository: &str, update| match update {
-            CaptureUpdate::NewRepository => board.record_new_repository(&cluster, repository),
-            CaptureUpdate::State(summary) => {
-                board.record_capture(&cluster, repository, Some(summary));
-            }
-            CaptureUpdate::Ended => board.record_capture(&cluster, repository, None),
+    async fn wait_for_capture(&self) {
+        let Some(mut has_tried) = self.capture.as_ref().map(|it| it.has_tried.clone()) else {
+            return;
         };
-        self.shared.jobs.clone().capture(&self.plan.cluster, Arc::new(listener), stop).await;
+        let tried = has_tried.wait_for(|has_tried| *has_tried).map(drop);
+        select(pin!(tried), pin!(self.sleep(CAPTURE_PATIENCE))).await;
     }
 
     async fn run_backups(&self) {
@@ -136,7 +165,9 @@ impl ClusterRunner {
             first_wait: *first_wait,
             longest_wait: *longest_wait,
         };
-        let clock = &self.shared.clock;
+        let (board, clock) = (&self.shared.board, &self.shared.clock);
+        self.wait_for_capture().await;
+        let (mut requests, mut probes) = (board.watch_requests(), BTreeSet::new());
         let mut turns = RepositoryTurns::new(
             cluster.as_str(),
             schedule,
@@ -153,12 +184,18 @@ impl ClusterRunner {
         loop {
             let mut wait = None;
             if !self.is_stopped() {
+                for (index, repository) in repositories.iter().enumerate() {
+                    turns.record_request(index, board.backup_request(cluster, repository));
+                }
                 let agenda = turns.decide(clock.now(), clock.monotonic());
+                if let Some(CaptureLink { repository, is_backup_pending, .. }) = &self.capture {
+                    is_backup_pending.store(!turns.is_idle(repository), Ordering::Release);
+                }
                 for (repository, slot, failure) in &agenda.given_up {
                     self.give_up(repository, *slot, failure.as_ref());
                 }
                 if let Some(next) = agenda.next {
-                    self.shared.board.set_next_run(cluster, next);
+                    board.set_next_run(cluster, next);
                 }
                 for (scheduled_for, together) in agenda.start {
                     self.start_backup(&turns, scheduled_for, &together, &under_way);
@@ -170,7 +207,7 @@ impl ClusterRunner {
             // Told to stop, what has begun is waited for, and nothing else.
             let wake = async {
                 match wait {
-                    Some(wait) => self.sleep(wait).await,
+                    Some(wait) => self.sleep_until_request(wait.min(WAKE), &mut requests).await,
                     None => std::future::pending().await,
                 }
             };
@@ -180,9 +217,23 @@ impl ClusterRunner {
                     None => std::future::pending().await,
                 }
             };
-            if let Either::Left((step, _)) = select(pin!(step), pin!(wake)).await {
-                self.advance(&mut turns, step);
+            let step = match select(pin!(step), pin!(wake)).await {
+                Either::Left((step, _)) => step,
+                Either::Right(_) => continue,
+            };
+            match &step {
+                RunnerStep::Failed(index, failure) => {
+                    let dependency = Dependency::of(failure);
+                    if let Some(it) = dependency.filter(|it| probes.insert((*index, *it))) {
+                        under_way.push(self.await_recovery(*index, it).boxed());
+                    }
+                }
+                RunnerStep::Probed { index, dependency, .. } => {
+                    probes.remove(&(*index, *dependency));
+                }
+                _ => {}
             }
+            self.advance(&mut turns, step);
         }
     }
 
@@ -276,6 +327,7 @@ impl ClusterRunner {
             }
             Ok(BackupOutcome::AlreadyDone) => {
                 tracing::info!(%cluster, repository, "another daemon already created this backup");
+                board.record_slot_done(cluster, repository);
                 RunnerStep::Done(index)
             }
             Err(failure) => {
@@ -297,7 +349,8 @@ impl ClusterRunner {
                 let is_last = !again || self.is_stopped();
                 self.log_failure(turns.repository(index), slot, &failure, is_last);
             }
-            RunnerStep::NotBegun | RunnerStep::Over => {}
+            RunnerStep::Probed { index, has_recovered: true, .. } => turns.record_recovery(index),
+            RunnerStep::Probed { .. } | RunnerStep::NotBegun | RunnerStep::Over => {}
         }
     }
 
@@ -305,7 +358,7 @@ impl ClusterRunner {
     fn give_up(&self, repository: &str, slot: Timestamp, failure: Option<&Failure>) {
         tracing::warn!(cluster = %self.plan.cluster, %slot, repository, "giving up on this backup: the next one is due");
         if let Some(failure) = failure {
-            self.send_failure_event(repository, slot, failure);
+            self.send_failure_event(repository, Some(slot), failure);
         }
     }
 
@@ -323,8 +376,9 @@ impl ClusterRunner {
                 Some(survey)
             }
             Err(failure) => {
-                board.record_survey_failure(cluster, repository);
-                tracing::warn!(%cluster, repository, error = failure.error, "cannot list the backups in the store");
+                if board.record_survey_failure(cluster, repository, &failure) {
+                    tracing::warn!(%cluster, repository, error = failure.error, "cannot list the backups in the store");
+                }
                 None
             }
         }
@@ -345,7 +399,11 @@ impl ClusterRunner {
 
     async fn succeeded(&self, repository: &str, slot: Option<Timestamp>, made: &MadeBackup) {
         let cluster = &self.plan.cluster;
+        let was_requested = self.shared.board.close_backup_request(cluster, repository);
         self.shared.board.record_backup(cluster, repository, made);
+        if was_requested || self.lacks_verification(repository) {
+            self.shared.board.request_verification(cluster, repository, made.id);
+        }
         tracing::info!(
             %cluster, repository, backup = %made.id, revision = made.revision.0, bytes = made.bytes,
             stored_bytes = made.stored_bytes, seconds = made.took.as_secs_f64(), "backup done"
@@ -369,6 +427,7 @@ impl ClusterRunner {
         if self.plan.prune {
             self.prune(repository).await;
         }
+        self.shared.board.request_survey(cluster, repository);
     }
 
     /// Says once that the revision fell: the cluster may have lost its data, and hooks that wait for damage hear of it.
@@ -406,25 +465,32 @@ impl ClusterRunner {
         }
     }
 
-    fn log_failure(&self, repository: &str, slot: Timestamp, failure: &Failure, last: bool) {
+    fn log_failure(
+        &self,
+        repository: &str,
+        slot: Option<Timestamp>,
+        failure: &Failure,
+        last: bool,
+    ) {
+        let due = slot.map(tracing::field::display);
         let (cluster, reason, error) = (&self.plan.cluster, failure.reason.name(), &failure.error);
         if failure.reason == FailureReason::Stopped {
             // Whoever stops the daemon or changes its settings knows; the next runner catches up.
-            tracing::info!(%cluster, repository, %slot, error, "backup abandoned");
+            tracing::info!(%cluster, repository, slot = due, error, "backup abandoned");
             return;
         }
         if !last {
-            tracing::warn!(%cluster, repository, %slot, reason, error, "backup failed; will retry");
+            tracing::warn!(%cluster, repository, slot = due, reason, error, "backup failed; will retry");
             return;
         }
-        tracing::error!(%cluster, repository, %slot, reason, error, help = in_settings(&failure.advice), "backup failed");
+        tracing::error!(%cluster, repository, slot = due, reason, error, help = in_settings(&failure.advice), "backup failed");
         self.send_failure_event(repository, slot, failure);
     }
 
-    fn send_failure_event(&self, repository: &str, slot: Timestamp, failure: &Failure) {
+    fn send_failure_event(&self, repository: &str, slot: Option<Timestamp>, failure: &Failure) {
         let event = HookMessage {
             repository: Some(repository.to_owned()),
-            scheduled_for: Some(slot),
+            scheduled_for: slot,
             reason: Some(failure.reason.name()),
             error: Some(failure.error.clone()),
             ..HookMessage::new(
@@ -443,6 +509,11 @@ impl ClusterRunner {
     /// Sleeps, but not longer than until the clock should be looked at again.
     async fn sleep(&self, wait: Duration) {
         self.sleep_whole(wait.min(WAKE)).await;
+    }
+
+    /// Sleeps, but wakes when work is requested of any cluster.
+    async fn sleep_until_request(&self, wait: Duration, requests: &mut watch::Receiver<()>) {
+        select(pin!(self.sleep_whole(wait)), pin!(requests.changed())).await;
     }
 
     async fn sleep_whole(&self, wait: Duration) {
@@ -485,6 +556,8 @@ enum RunnerStep {
     OutOfSchedule(usize),
     /// A repository has no backup.
     Failed(usize, Failure),
+    /// A dependency that may have caused a failure is available, or the runner is stopping.
+    Probed { index: usize, dependency: Dependency, has_recovered: bool },
     /// The daemon was stopped before.
     NotBegun,
     /// An attempt is over everywhere.

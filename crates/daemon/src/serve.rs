@@ -1,5 +1,7 @@
 //! The daemon as a whole: read settings, start everything, read them again when told, stop when told.
 
+mod captures;
+
 use crate::{
     board::StatusBoard,
     hooks::Hooks,
@@ -9,7 +11,12 @@ use crate::{
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use advice::{Advice, Explain, FailureKind, advise};
-use etcd_live::one_line;
+use captures::Captures;
+use etcd_live::{TlsRenewal, one_line};
+use futures::{
+    FutureExt,
+    future::{join, join_all},
+};
 use repository::{
     ClusterName,
     lease::{Clock, SystemClock},
@@ -91,6 +98,8 @@ impl Explain for ServeError {
 pub enum DaemonSignal {
     /// Read the settings again.
     Reload,
+    /// Back up every cluster now, and verify the new backups.
+    BackUp,
     /// Finish, or abandon what takes too long.
     Stop,
 }
@@ -99,12 +108,13 @@ pub enum DaemonSignal {
 pub struct Signals(mpsc::Receiver<DaemonSignal>);
 
 impl Signals {
-    /// SIGHUP reloads; SIGTERM and SIGINT stop.
+    /// SIGHUP reloads; SIGUSR1 backs up; SIGTERM and SIGINT stop.
     pub fn of_process() -> Result<Self, ServeError> {
         use tokio::signal::unix::{SignalKind, signal};
         let (sender, signals) = Self::channel();
         for (kind, means) in [
             (SignalKind::hangup(), DaemonSignal::Reload),
+            (SignalKind::user_defined1(), DaemonSignal::BackUp),
             (SignalKind::terminate(), DaemonSignal::Stop),
             (SignalKind::interrupt(), DaemonSignal::Stop),
         ] {
@@ -148,8 +158,9 @@ pub type MakeJobs =
 
 /// Runs the daemon until it is told to stop. All that `lifeboat serve` calls.
 pub async fn serve(path: &Path, signals: Signals) -> Result<(), ServeError> {
-    let live = |settings: &Settings, clock| -> Result<Arc<dyn DaemonJobs>, JobsError> {
-        Ok(Arc::new(LiveJobs::new(settings, clock)?))
+    let certificates = TlsRenewal::new(|text| tracing::warn!("etcd TLS: {text}"));
+    let live = move |settings: &Settings, clock| -> Result<Arc<dyn DaemonJobs>, JobsError> {
+        Ok(Arc::new(LiveJobs::new(settings, clock, certificates.clone())?))
     };
     serve_with(path, signals, &live).await
 }
@@ -165,8 +176,15 @@ pub async fn serve_with(
     settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
     let mut daemon = Daemon::start(settings, make).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), clusters = daemon.runners.len(), "started");
-    while signals.next().await == DaemonSignal::Reload {
-        daemon.reload(path, make);
+    loop {
+        match signals.next().await {
+            DaemonSignal::Reload => daemon.reload(path, make),
+            DaemonSignal::BackUp => {
+                tracing::info!("backup of every cluster requested");
+                daemon.board.request_backups();
+            }
+            DaemonSignal::Stop => break,
+        }
     }
     daemon.stop(&mut signals).await;
     tracing::info!("stopped");
@@ -178,6 +196,7 @@ struct Daemon {
     board: Arc<StatusBoard>,
     clock: Arc<dyn Clock>,
     runners: BTreeMap<ClusterName, RunningCluster>,
+    captures: Captures,
     /// Runners of settings that were replaced, for clusters that are named no more.
     leaving: Vec<JoinHandle<()>>,
     aborts: Vec<AbortHandle>,
@@ -210,6 +229,7 @@ impl Daemon {
             board,
             clock,
             runners: BTreeMap::new(),
+            captures: Captures::default(),
             leaving: Vec::new(),
             aborts: Vec::new(),
             hooks: Vec::new(),
@@ -241,7 +261,8 @@ impl Daemon {
             backups: Semaphore::new(self.settings.parallel_backups),
             verifications: Semaphore::new(1),
         });
-        self.show_places();
+        self.show_places(&plans);
+        self.captures.apply(&self.settings, &shared.jobs, &self.board);
         let mut before = std::mem::take(&mut self.runners);
         for running in before.values() {
             running.directive.send_replace(RunnerDirective::GiveWay);
@@ -250,7 +271,8 @@ impl Daemon {
             let cluster = plan.cluster.clone();
             let earlier = before.remove(&cluster);
             let (directive, told) = watch::channel(RunnerDirective::Run);
-            let runner = ClusterRunner::new(plan, shared.clone(), told);
+            let runner = ClusterRunner::new(plan, shared.clone(), told)
+                .with_capture(self.captures.link(&cluster));
             let task = tokio::spawn(async move {
                 if let Some(earlier) = earlier {
                     let _ = earlier.task.await;
@@ -263,10 +285,15 @@ impl Daemon {
         self.leaving.extend(before.into_values().map(|running| running.task));
     }
 
-    fn show_places(&self) {
-        for cluster in &self.settings.clusters {
+    fn show_places(&self, plans: &[ClusterPlan]) {
+        for (cluster, plan) in self.settings.clusters.iter().zip(plans) {
+            let interval = plan.verify.as_ref().and_then(|(it, _)| it.period(self.clock.now()));
             for name in &cluster.repositories {
                 self.board.add_place(&cluster.name, name);
+                let is_keyless = self.settings.repository(name).is_some_and(|repository| {
+                    !repository.recipients.is_empty() && repository.identities.is_empty()
+                });
+                self.board.set_verification(&cluster.name, name, interval, is_keyless);
                 let Some(policy) = self.settings.retention(cluster, name) else { continue };
                 // One is kept even where none is asked for.
                 self.board.set_min_backups(&cluster.name, name, policy.min_backups.max(1));
@@ -342,7 +369,7 @@ impl Daemon {
             running.directive.send_replace(RunnerDirective::Stop);
         }
         let tasks = self.runners.into_values().map(|running| running.task).chain(self.leaving);
-        let mut ended = futures::future::join_all(tasks);
+        let runners = join_all(tasks).map(drop).shared();
         let grace = self.settings.stop_grace.0;
         let running = self.board.list_running();
         if !running.is_empty() {
@@ -352,19 +379,24 @@ impl Daemon {
                 "stopping after the running backups finish"
             );
         }
+        // Captures end last, so that history does not pause while a backup finishes.
+        let ended = async {
+            runners.clone().await;
+            self.captures.stop().await;
+        };
         let in_time = tokio::select! {
-            ended = tokio::time::timeout(grace, &mut ended) => ended.is_ok(),
+            ended = tokio::time::timeout(grace, ended) => ended.is_ok(),
             () = signals.stop() => false,
         };
         if !in_time {
             tracing::warn!("jobs that are still running are abandoned");
             self.jobs.iter().for_each(|jobs| jobs.interrupt());
-            let _ = tokio::time::timeout(CLEANUP_GRACE, ended).await;
+            let _ = tokio::time::timeout(CLEANUP_GRACE, join(runners, self.captures.stop())).await;
         }
         for task in &self.aborts {
             task.abort();
         }
-        let hooks = futures::future::join_all(std::mem::take(&mut self.hooks));
+        let hooks = join_all(std::mem::take(&mut self.hooks));
         if tokio::time::timeout(HOOKS_GRACE, hooks).await.is_err() {
             tracing::warn!("a hook was still running");
         }

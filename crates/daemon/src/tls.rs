@@ -1,8 +1,16 @@
 //! TLS, by rustls and ring alone: for calling webhooks, and for being called.
 
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use etcd_live::LastUsable;
+use rustls::{
+    ClientConfig, RootCertStore, ServerConfig,
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
 use settings::ServerTls;
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+};
 use userfile::{
     name_of,
     pem::{PemError, read_certificates, read_private_key},
@@ -32,17 +40,41 @@ pub(crate) fn client_config() -> ClientConfig {
         .with_no_client_auth()
 }
 
-/// A server with that certificate.
+/// A server with that certificate, which is read again for each connection.
 pub(crate) fn server_config(tls: &ServerTls) -> Result<Arc<ServerConfig>, TlsError> {
-    let chain = read_certificates(&tls.cert)?;
-    let key = read_private_key(&tls.key)?;
+    let certificate = ServerCertificate { files: tls.clone(), last: Mutex::default() };
+    certificate.read()?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring does the default versions")
         .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|_| TlsError::Pair { cert: tls.cert.clone(), key: tls.key.clone() })?;
+        .with_cert_resolver(Arc::new(certificate));
     Ok(Arc::new(config))
+}
+
+#[derive(Debug)]
+struct ServerCertificate {
+    files: ServerTls,
+    last: Mutex<LastUsable<Arc<CertifiedKey>>>,
+}
+
+impl ServerCertificate {
+    fn read(&self) -> Result<Arc<CertifiedKey>, TlsError> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.update(read_pair(&self.files), |text| tracing::warn!("http.tls: {text}"))
+    }
+}
+
+impl ResolvesServerCert for ServerCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.read().ok()
+    }
+}
+
+fn read_pair(ServerTls { cert, key }: &ServerTls) -> Result<Arc<CertifiedKey>, TlsError> {
+    CertifiedKey::from_der(read_certificates(cert)?, read_private_key(key)?, &provider())
+        .map(Arc::new)
+        .map_err(|_| TlsError::Pair { cert: cert.clone(), key: key.clone() })
 }
 
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {

@@ -8,7 +8,7 @@ use daemon::{
     hooks::Hooks,
     jobs::{
         BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, PruneResult, StoreSurvey,
-        VerificationResult,
+        VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -87,7 +87,7 @@ impl DaemonJobs for Counting {
         &'a self,
         _: &'a ClusterName,
         _: &'a str,
-        _: u32,
+        _: VerifyScope,
     ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
         async {
             self.begun.fetch_add(1, Ordering::Relaxed);

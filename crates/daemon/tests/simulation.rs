@@ -15,7 +15,7 @@ use daemon::{
     hooks::Hooks,
     jobs::{
         BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
-        PruneResult, StoreSurvey, VerificationResult,
+        PruneResult, StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -219,7 +219,7 @@ impl DaemonJobs for Simulated {
         &'a self,
         _: &'a ClusterName,
         _: &'a str,
-        _: u32,
+        _: VerifyScope,
     ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
         async { Ok(VerificationResult::default()) }.boxed()
     }

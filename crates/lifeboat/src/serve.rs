@@ -18,7 +18,8 @@ use std::path::PathBuf;
 ///
 /// `lifeboat config example` prints an annotated config file. SIGHUP reloads the
 /// file, and keeps the current settings if it is invalid. SIGTERM finishes or
-/// cleanly aborts running work.
+/// cleanly aborts running work. SIGUSR1 backs up every cluster now and verifies
+/// the new backups.
 ///
 /// Example:
 ///   lifeboat serve --config /etc/lifeboat/lifeboat.yaml

@@ -124,6 +124,9 @@ pub struct CheckRecord {
     pub share: Option<CheckShare>,
     /// Backups that were read back whole and proved.
     pub verified: Vec<BackupId>,
+    /// Encrypted backups whose stored sizes and checksums are correct. They were not decrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checksummed: Vec<BackupId>,
     /// Backups that were found damaged.
     #[serde(default)]
     pub damaged: Vec<BackupId>,
@@ -137,7 +140,7 @@ impl CheckRecord {
         verified: Vec<BackupId>,
         damaged: Vec<BackupId>,
     ) -> Self {
-        Self { format: FORMAT, at, share, verified, damaged }
+        Self { format: FORMAT, at, share, verified, checksummed: Vec::new(), damaged }
     }
 
     /// Where it belongs among others: a share, or the named ones.

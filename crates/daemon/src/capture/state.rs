@@ -4,7 +4,11 @@ use history::capture::{CaptureActivity, CaptureEvent};
 use jiff::Timestamp;
 use repository::history::{DatedRevision, HistoryStatus, RevisionRange, TimelineId};
 use serde::Serialize;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use units::Revision;
 
 /// By how much more than the age of a segment history may be behind. The alert rules allow the same.
 const LAG_ALLOWED: Duration = Duration::from_mins(2);
@@ -17,6 +21,17 @@ pub struct CaptureSummary {
     pub recorded: Option<RecordedHistory>,
     /// How much waits for the store.
     pub spool_bytes: u64,
+    /// The failure that currently keeps history from being recorded or restored, with its hint.
+    pub error: Option<String>,
+    /// Whether the capture has found its timeline, so that a new backup can serve as a base.
+    #[serde(skip)]
+    pub has_started: bool,
+    /// Whether the last upload or listing failed.
+    #[serde(skip)]
+    pub is_store_failing: bool,
+    /// How many base backups the capture has taken.
+    #[serde(skip)]
+    pub bases_made: u64,
     /// How long changes are meant to wait at most.
     #[serde(skip)]
     pub segment_age: Duration,
@@ -46,6 +61,8 @@ pub struct RecordedHistory {
     pub damaged_ranges: u64,
     /// How many revisions no verification had proved at the last listing.
     pub unproved_revisions: u64,
+    /// The latest verified revision at the last listing.
+    pub verified_revision: Option<Revision>,
 }
 
 impl CaptureSummary {
@@ -85,6 +102,10 @@ pub(super) struct CaptureState {
     spool_bytes: u64,
     start_failure: Option<String>,
     troubles: BTreeMap<CaptureActivity, String>,
+    /// The endpoints whose watch has not failed since it was opened.
+    watched: BTreeSet<String>,
+    has_started: bool,
+    bases_made: u64,
 }
 
 impl CaptureState {
@@ -94,7 +115,15 @@ impl CaptureState {
 
     pub(super) fn record_event(&mut self, event: CaptureEvent, text: String) {
         match event {
-            CaptureEvent::Watching { .. } => self.start_failure = None,
+            CaptureEvent::TimelineBegan(_) | CaptureEvent::Resumed { .. } => {
+                self.has_started = true;
+            }
+            CaptureEvent::Watching { endpoint, .. } => {
+                (self.has_started, self.start_failure) = (true, None);
+                self.troubles.remove(&CaptureActivity::Watch(endpoint.to_string()));
+                self.watched.insert(endpoint.to_string());
+            }
+            CaptureEvent::BaseMade { .. } => self.bases_made += 1,
             CaptureEvent::Spooled { spool_bytes } | CaptureEvent::SpoolFull { spool_bytes } => {
                 self.spool_bytes = spool_bytes;
             }
@@ -103,7 +132,12 @@ impl CaptureState {
                 self.record_segment(segment.timeline, segment.revisions, segment.until);
             }
             CaptureEvent::Surveyed(status) => self.record_survey(Some(*status)),
-            CaptureEvent::Failed { activity, .. } => _ = self.troubles.insert(activity, text),
+            CaptureEvent::Failed { activity, .. } => {
+                if let CaptureActivity::Watch(endpoint) = &activity {
+                    self.watched.remove(endpoint);
+                }
+                self.troubles.insert(activity, text);
+            }
             CaptureEvent::Recovered(activity) => _ = self.troubles.remove(&activity),
             _ => {}
         }
@@ -131,6 +165,23 @@ impl CaptureState {
 
     pub(super) fn forget_troubles(&mut self) {
         self.troubles.clear();
+        self.watched.clear();
+    }
+
+    fn find_error(&self) -> Option<&String> {
+        let is_blocking = |activity: &CaptureActivity| match activity {
+            CaptureActivity::Watch(_) => self.watched.is_empty(),
+            // Another backup may have become the base since.
+            CaptureActivity::Base => !self.is_extending_history(),
+            CaptureActivity::Resume
+            | CaptureActivity::AskRevision
+            | CaptureActivity::Spool
+            | CaptureActivity::Upload
+            | CaptureActivity::List => true,
+            _ => false,
+        };
+        let trouble = self.troubles.iter().find(|(activity, _)| is_blocking(activity));
+        self.start_failure.as_ref().or(trouble.map(|(_, text)| text))
     }
 
     /// Whether the segments that are being stored can be restored: a base and sound history lead to them.
@@ -150,6 +201,12 @@ impl CaptureState {
         self.has_asked_store.then(|| CaptureSummary {
             recorded: self.listed.as_ref().map(|listed| self.count_history(listed)),
             spool_bytes: self.spool_bytes,
+            error: self.find_error().cloned(),
+            has_started: self.has_started,
+            is_store_failing: [CaptureActivity::Upload, CaptureActivity::List]
+                .iter()
+                .any(|activity| self.troubles.contains_key(activity)),
+            bases_made: self.bases_made,
             segment_age: self.segment_age,
             since: self.since,
             start_failure: self.start_failure.clone(),
@@ -169,7 +226,12 @@ impl CaptureState {
         let (timeline, latest) =
             ends.next_back().into_iter().chain(stored).max_by_key(|(_, end)| end.time).unzip();
         let stretches = listed.timelines.iter().flat_map(|timeline| &timeline.stretches);
+        let verified = stretches.clone().flat_map(|stretch| {
+            RevisionRange { after: stretch.from.revision, last: stretch.until.revision }
+                .subtract(&stretch.unproved)
+        });
         RecordedHistory {
+            verified_revision: verified.map(|range| range.last).next_back(),
             earliest: listed.earliest,
             latest,
             timeline,
@@ -187,7 +249,6 @@ impl CaptureState {
 mod tests {
     use super::*;
     use repository::history::{Hole, StretchStatus, TimelineStatus};
-    use units::Revision;
 
     const TIMELINE: TimelineId = TimelineId { number: 1, began: Timestamp::UNIX_EPOCH };
 

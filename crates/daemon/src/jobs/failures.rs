@@ -4,6 +4,7 @@ use super::{Failure, FailureReason};
 use advice::{Advice, Explain, FailureKind};
 use backup::TargetError;
 use etcd_live::one_line;
+use settings::in_settings;
 
 impl<E: Explain + 'static> From<&E> for Failure {
     fn from(error: &E) -> Self {
@@ -27,11 +28,23 @@ impl Failure {
         Self { retryable: failure.retryable && !is_lasting, ..failure }
     }
 
-    /// A setting that cannot be used.
-    pub(super) fn of_setting(error: &(dyn std::error::Error + 'static)) -> Self {
-        let reason = FailureReason::Settings;
-        Self { reason, error: one_line(error), advice: Advice::NONE, retryable: true }
+    /// The error and its hint, on one line.
+    pub(crate) fn with_hint(&self) -> String {
+        join_hint(&self.error, &self.advice)
     }
+
+    /// A setting that cannot be used.
+    pub(super) fn of_setting(error: &(dyn std::error::Error + 'static), advice: Advice) -> Self {
+        Self { reason: FailureReason::Settings, error: one_line(error), advice, retryable: true }
+    }
+}
+
+pub(super) fn join_hint(error: &str, advice: &Advice) -> String {
+    let text = match in_settings(advice) {
+        help if help.is_empty() => error.to_owned(),
+        help => format!("{error}; {help}"),
+    };
+    text.replace(char::is_control, " ")
 }
 
 impl From<FailureKind> for FailureReason {

@@ -5,22 +5,22 @@ mod history;
 use super::{
     BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Failure,
     FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd,
-    VerificationResult,
+    VerificationResult, VerifyScope,
     watching::{EventRecorder, WatchedFacts},
 };
 use crate::{capture::BASE_PATIENCE, known::KnownRepositories};
-use advice::advise;
+use advice::{Explain, advise};
 use backup::{
     BackupError, TargetError, TargetResult, Watcher,
     check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups},
 };
-use etcd_live::one_line;
+use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{
     FutureExt,
     future::{BoxFuture, select},
 };
 use repository::{
-    ClusterName, Manifest, Repository, RepositoryError,
+    BackupId, ClusterName, Manifest, Repository, RepositoryError,
     lease::{self, Clock, Holder, LeaseError, Terms},
     listing::ListedBackup,
     prune::{PruneError, PruneOptions, PrunePlan},
@@ -33,7 +33,7 @@ use std::{
     ops::Deref,
     path::PathBuf,
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 use stores::WhileWaiting;
@@ -51,6 +51,7 @@ pub struct LiveJobs {
     holder: Holder,
     clock: Arc<dyn Clock>,
     interrupt: watch::Sender<bool>,
+    certificates: TlsRenewal,
 }
 
 /// A repository, and whether its store was found to refuse a second creation.
@@ -77,7 +78,13 @@ fn waiting_for(repository: &str) -> WhileWaiting {
 
 impl LiveJobs {
     /// Reads the keys and credentials that the settings name. Reaches nothing yet.
-    pub fn new(settings: &Settings, clock: Arc<dyn Clock>) -> Result<Self, JobsError> {
+    ///
+    /// `certificates` outlives the settings, so that a reload keeps the last usable certificates.
+    pub fn new(
+        settings: &Settings,
+        clock: Arc<dyn Clock>,
+        certificates: TlsRenewal,
+    ) -> Result<Self, JobsError> {
         let mut places = BTreeMap::new();
         for repository in &settings.repositories {
             let access = RepositoryAccess::open(repository, waiting_for(&repository.name))?;
@@ -90,7 +97,7 @@ impl LiveJobs {
                 OpenedRepository { access, address, overwrite_warning },
             );
         }
-        Ok(Self {
+        let jobs = Self {
             clusters: settings.clusters.iter().map(|c| (c.name.clone(), c.clone())).collect(),
             places,
             spool: settings::spool_folder(Some(settings)),
@@ -98,7 +105,28 @@ impl LiveJobs {
             holder: Holder::this_process(),
             clock,
             interrupt: watch::channel(false).0,
-        })
+            certificates,
+        };
+        // Loads the certificates while they are usable. The first backup reports it if they are not.
+        for cluster in &settings.clusters {
+            let _ = jobs.connect(cluster);
+        }
+        Ok(jobs)
+    }
+
+    fn connect(&self, cluster: &ClusterSettings) -> Result<(Connector, Vec<Endpoint>), Failure> {
+        let (options, endpoints) = settings::connect_options(cluster).map_err(|error| {
+            Failure::of_setting(&error, advise!("correct the cluster's connection settings"))
+        })?;
+        let connector = Connector::renewing(options, &self.certificates)
+            .map_err(|error| Failure::of_setting(&error, error.advice()))?;
+        Ok((connector, endpoints))
+    }
+
+    async fn is_cluster_up(&self, cluster: &ClusterName) -> bool {
+        let connected = self.cluster(cluster).and_then(|cluster| self.connect(cluster));
+        let Ok((connector, endpoints)) = connected else { return false };
+        etcd_live::choose(&connector, &endpoints).await.is_ok()
     }
 
     fn cluster(&self, cluster: &ClusterName) -> Result<&ClusterSettings, Failure> {
@@ -139,7 +167,7 @@ impl LiveJobs {
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
         let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
         let sound = checks.iter().filter(|check| {
-            check.share.is_some() && check.damaged.is_empty() && !check.verified.is_empty()
+            check.damaged.is_empty() && check.verified.len() + check.checksummed.len() > 0
         });
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
@@ -188,8 +216,7 @@ impl LiveJobs {
     fn job(&self, order: BackupOrder<'_>) -> Result<backup::Job, Failure> {
         let cluster = self.cluster(order.cluster)?;
         let target = |name: &String| Ok(self.place(name)?.to_target(name));
-        let (connector, endpoints) =
-            settings::connect_to_cluster(cluster).map_err(|error| Failure::of_setting(&error))?;
+        let (connector, endpoints) = self.connect(cluster)?;
         let patience = if cluster.history.is_some() { BASE_PATIENCE } else { PATIENCE };
         Ok(backup::Job {
             cluster: order.cluster.clone(),
@@ -232,10 +259,9 @@ impl LiveJobs {
         &self,
         cluster: &ClusterName,
         name: &str,
-        of: u32,
+        scope: VerifyScope,
     ) -> Result<VerificationResult, Failure> {
         let place = self.place(name)?;
-        let of = NonZeroU32::new(of).unwrap_or(NonZeroU32::MIN);
         let failed = |error: RepositoryError| Failure::from(&error);
         // The first backup will make it one; until then nothing is there to be wrong.
         let Some(repository) = self.open(name).await? else {
@@ -249,10 +275,23 @@ impl LiveJobs {
             identities: &place.identities,
             spool_dir: &self.spool,
             quick: false,
+            allow_keyless: true,
             record: true,
         };
-        let SelectedBackups { share, backups } =
-            CheckSelection::Share(of).of(&repository, &listing).await.map_err(failed)?;
+        let SelectedBackups { share, backups } = match scope {
+            VerifyScope::Share(of) => {
+                let of = NonZeroU32::new(of).unwrap_or(NonZeroU32::MIN);
+                CheckSelection::Share(of).of(&repository, &listing).await.map_err(failed)?
+            }
+            VerifyScope::Backup(id) => {
+                SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
+            }
+        };
+        // This comes first, because it needs the time of the previous verification.
+        let history = match scope {
+            VerifyScope::Share(_) => self.verify_history(repository.clone(), cluster, name).await,
+            VerifyScope::Backup(_) => Ok(Vec::new()),
+        };
         let mut unknown = None;
         let tell = |backup: &ListedBackup, verdict: CheckVerdict| match verdict {
             CheckVerdict::Sound | CheckVerdict::Gone => {}
@@ -266,17 +305,21 @@ impl LiveJobs {
         for error in &checked.unrecorded {
             tracing::warn!(%cluster, repository = name, error = one_line(error), "cannot record a verification result");
         }
-        let damaged_history =
-            self.verify_history(repository, cluster, name).await.unwrap_or_else(|failure| {
-                unknown.get_or_insert(failure);
-                Vec::new()
-            });
+        let sound = (checked.sound.len() + checked.checksummed.len()) as u64;
+        if let (VerifyScope::Backup(id), 0) = (scope, sound) {
+            unknown.get_or_insert_with(|| missing_backup(id));
+        }
+        let damaged_history = history.unwrap_or_else(|failure| {
+            unknown.get_or_insert(failure);
+            Vec::new()
+        });
         match unknown {
             Some(failure) if checked.damaged.is_empty() && damaged_history.is_empty() => {
                 Err(failure)
             }
             _ => Ok(VerificationResult {
-                sound: checked.sound.len() as u64,
+                sound,
+                is_checksums_only: !checked.checksummed.is_empty(),
                 damaged: checked.damaged,
                 damaged_history,
             }),
@@ -324,9 +367,13 @@ impl DaemonJobs for LiveJobs {
         &'a self,
         cluster: &'a ClusterName,
         repository: &'a str,
-        of: u32,
+        scope: VerifyScope,
     ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
-        self.verify(cluster, repository, of).boxed()
+        self.verify(cluster, repository, scope).boxed()
+    }
+
+    fn is_cluster_up<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
+        self.is_cluster_up(cluster).boxed()
     }
 
     fn prune<'a>(
@@ -341,9 +388,10 @@ impl DaemonJobs for LiveJobs {
         self: Arc<Self>,
         cluster: &'a ClusterName,
         listener: CaptureListener,
+        is_backup_pending: Arc<AtomicBool>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {
-        self.capture_history(cluster, listener, stop).boxed()
+        self.capture_history(cluster, listener, is_backup_pending, stop).boxed()
     }
 
     fn interrupt(&self) {
@@ -448,6 +496,15 @@ fn describe_newest(backup: &ListedBackup) -> NewestBackup {
 fn stored_bytes(manifest: &Manifest) -> u64 {
     let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
     manifest.object.stored.bytes + include
+}
+
+fn missing_backup(id: BackupId) -> Failure {
+    Failure {
+        reason: FailureReason::Verification,
+        error: format!("backup {id} was not found in the repository"),
+        advice: advise!("check the retention policy, and whether anything else deletes backups"),
+        retryable: false,
+    }
 }
 
 fn unknown_name(name: &str) -> Failure {

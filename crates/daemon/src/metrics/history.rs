@@ -12,7 +12,7 @@ use std::{fmt::Debug, hash::Hash};
 /// Reads the value of a gauge, which has no series while that is unknown.
 type ReadValue = fn(&CaptureSummary) -> Option<i64>;
 
-const GAUGES: [(&str, &str, ReadValue); 9] = [
+const GAUGES: [(&str, &str, ReadValue); 10] = [
     (
         "history_recoverable_until_timestamp_seconds",
         "Latest time restorable from history; 0 if unknown",
@@ -35,6 +35,9 @@ const GAUGES: [(&str, &str, ReadValue); 9] = [
     }),
     ("history_unproved_revisions", "Revisions not yet verified", |of| {
         of.recorded?.unproved_revisions.try_into().ok()
+    }),
+    ("history_verified_revision", "Latest verified revision of history; 0 if none", |of| {
+        Some(of.recorded?.verified_revision.map_or(0, |revision| revision.0))
     }),
     ("history_spool_bytes", "Size of spooled history waiting for upload", |of| {
         of.spool_bytes.try_into().ok()

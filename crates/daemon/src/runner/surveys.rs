@@ -9,13 +9,32 @@ use std::time::Duration;
 /// The time between two surveys of a store: a survey is a listing.
 const SURVEY_EVERY: Duration = Duration::from_secs(900);
 
+/// The same while the store is unreachable, so that its alert ends soon after the outage.
+const RETRY_EVERY: Duration = Duration::from_secs(60);
+
 impl ClusterRunner {
-    /// Asks a store now and then what it has.
+    /// Asks a store what it has: now and then, and after each backup.
     pub(super) async fn run_surveys(&self, repository: &str) {
+        let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
+        let (mut requests, mut last) = (board.watch_requests(), clock.monotonic());
+        let mut has_requested_verification = false;
         while !self.is_stopped() {
-            self.sleep_whole(SURVEY_EVERY).await;
-            if !self.is_stopped() {
-                let _ = self.unless_stopped(self.survey(repository)).await;
+            let is_unreachable = board.is_store_unreachable(cluster, repository);
+            let every = if is_unreachable { RETRY_EVERY } else { SURVEY_EVERY };
+            let left = (last + every).saturating_sub(clock.monotonic());
+            if !board.take_survey_request(cluster, repository) && !left.is_zero() {
+                self.sleep_until_request(left.min(RETRY_EVERY), &mut requests).await;
+                continue;
+            }
+            let survey = self.unless_stopped(self.survey(repository)).await.flatten();
+            last = clock.monotonic();
+            // The next backup may be far off, or be created by another daemon.
+            if let Some(newest) = survey.and_then(|survey| survey.newest)
+                && left.is_zero()
+                && self.lacks_verification(repository)
+                && !std::mem::replace(&mut has_requested_verification, true)
+            {
+                board.request_verification(cluster, repository, newest.id);
             }
         }
     }

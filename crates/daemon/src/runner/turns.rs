@@ -10,6 +10,9 @@
 //!
 //! Those that are due at the same time share one snapshot. One that is busy for long, as its store does not answer, misses
 //! slots; the others do not.
+//!
+//! A request (SIGUSR1) is served by the next backup that this daemon creates, scheduled or not. When
+//! an outage ends, the backup that it prevented gets a new set of attempts.
 
 use crate::jobs::Failure;
 use jiff::Timestamp;
@@ -29,6 +32,12 @@ struct RepositoryTurn {
     /// The newest slot that needs no more thought; not known until the store has told.
     done: Option<Option<Timestamp>>,
     tried: Option<TriedSlot>,
+    /// The backup whose attempts are used up, until the next one is tried.
+    missed: Option<TriedSlot>,
+    /// The number of the open request for a backup.
+    request: Option<u64>,
+    /// The request whose attempts are used up.
+    failed_request: Option<u64>,
     state: TurnState,
 }
 
@@ -43,7 +52,8 @@ enum TurnState {
 /// A slot that is not done yet.
 #[derive(Clone, Debug)]
 pub(super) struct TriedSlot {
-    pub(super) slot: Timestamp,
+    /// None if the backup was requested.
+    pub(super) slot: Option<Timestamp>,
     /// None if the store's newest slot lies in the future: then the backup is made outside of the schedule.
     scheduled_for: Option<Timestamp>,
     attempts: u32,
@@ -51,6 +61,23 @@ pub(super) struct TriedSlot {
     /// When it may be tried again, by the stopwatch.
     again_at: Duration,
     failure: Option<Failure>,
+}
+
+impl TriedSlot {
+    fn new(slot: Option<Timestamp>, patience: RetryLimits) -> Self {
+        Self {
+            slot,
+            scheduled_for: slot,
+            attempts: 0,
+            wait: patience.first_wait,
+            again_at: Duration::ZERO,
+            failure: None,
+        }
+    }
+
+    fn restart_attempts(&mut self, patience: RetryLimits) {
+        (self.attempts, self.wait, self.again_at) = (0, patience.first_wait, Duration::ZERO);
+    }
 }
 
 /// How often, and after which waits, a slot is tried.
@@ -102,6 +129,9 @@ impl<'p> RepositoryTurns<'p> {
             repository: repository.clone(),
             done: None,
             tried: None,
+            missed: None,
+            request: None,
+            failed_request: None,
             state: TurnState::Asked,
         };
         Self { name, schedule, patience, began, turns: repositories.iter().map(turn).collect() }
@@ -123,6 +153,30 @@ impl<'p> RepositoryTurns<'p> {
         // It may have been tried meanwhile.
         if turn.state == TurnState::Asked {
             turn.state = TurnState::Free;
+        }
+    }
+
+    /// Whether no backup is running there or waiting for the store's first response.
+    pub(super) fn is_idle(&self, repository: &str) -> bool {
+        self.turns.iter().all(|turn| turn.repository != repository || turn.state == TurnState::Free)
+    }
+
+    /// Records which request for a backup is open. A new one ends the wait for a retry.
+    pub(super) fn record_request(&mut self, index: usize, request: Option<u64>) {
+        let turn = &mut self.turns[index];
+        let is_new = std::mem::replace(&mut turn.request, request) != request && request.is_some();
+        if let Some(tried) = turn.tried.as_mut().filter(|_| is_new) {
+            tried.restart_attempts(self.patience);
+        }
+    }
+
+    /// The cluster or the store is available again, so what it prevented is tried at once.
+    pub(super) fn record_recovery(&mut self, index: usize) {
+        let turn = &mut self.turns[index];
+        turn.failed_request = None;
+        turn.tried = turn.tried.take().or(turn.missed.take());
+        if let Some(tried) = &mut turn.tried {
+            tried.restart_attempts(self.patience);
         }
     }
 
@@ -156,7 +210,7 @@ impl<'p> RepositoryTurns<'p> {
     }
 
     fn give_up_what_is_late(&mut self, index: usize, now: Timestamp, agenda: &mut Agenda) {
-        let slot = self.turns[index].tried.as_ref().map(|tried| tried.slot);
+        let slot = self.turns[index].tried.as_ref().and_then(|tried| tried.slot);
         let Some(slot) = slot.filter(|slot| self.is_superseded(*slot, now)) else { return };
         let turn = &mut self.turns[index];
         let failure = turn.tried.take().and_then(|tried| tried.failure);
@@ -172,33 +226,30 @@ impl<'p> RepositoryTurns<'p> {
         agenda: &mut Agenda,
     ) -> bool {
         let turn = &mut self.turns[index];
-        if let Some(tried) = &turn.tried {
-            let left = tried.again_at.saturating_sub(stopwatch);
-            if left > TOGETHER.min(self.patience.first_wait / 4) {
-                agenda.wait_for(left);
-                return false;
+        if turn.tried.as_ref().is_none_or(|tried| tried.slot.is_none()) {
+            match self.schedule.due(self.name, turn.done.unwrap_or(known), now) {
+                // This also replaces the retries of a requested backup.
+                Due::Now(slot) => turn.tried = Some(TriedSlot::new(Some(slot), self.patience)),
+                Due::At { start, .. } => {
+                    agenda.next = Some(agenda.next.map_or(start, |next| next.min(start)));
+                    agenda.wait_for(super::time_until(now, start));
+                }
+                Due::Never => {}
             }
-            return true;
         }
-        match self.schedule.due(self.name, turn.done.unwrap_or(known), now) {
-            Due::Now(slot) => {
-                turn.tried = Some(TriedSlot {
-                    slot,
-                    scheduled_for: Some(slot),
-                    attempts: 0,
-                    wait: self.patience.first_wait,
-                    again_at: stopwatch,
-                    failure: None,
-                });
-                true
-            }
-            Due::At { start, .. } => {
-                agenda.next = Some(agenda.next.map_or(start, |next| next.min(start)));
-                agenda.wait_for(Duration::try_from(start.duration_since(now)).unwrap_or_default());
-                false
-            }
-            Due::Never => false,
+        if turn.tried.is_none() && turn.request.is_some() && turn.request != turn.failed_request {
+            // A slot that was missed is still to be done, and serves the request too.
+            let slot = turn.missed.as_ref().and_then(|missed| missed.slot);
+            turn.tried = Some(TriedSlot::new(slot, self.patience));
         }
+        let Some(tried) = &turn.tried else { return false };
+        turn.missed = None;
+        let left = tried.again_at.saturating_sub(stopwatch);
+        if left > TOGETHER.min(self.patience.first_wait / 4) {
+            agenda.wait_for(left);
+            return false;
+        }
+        true
     }
 
     /// Whether a later slot is due.
@@ -210,8 +261,8 @@ impl<'p> RepositoryTurns<'p> {
     pub(super) fn record_success(&mut self, index: usize) {
         let turn = &mut self.turns[index];
         turn.state = TurnState::Free;
-        if let Some(tried) = turn.tried.take() {
-            turn.done = Some(Some(tried.slot));
+        if let Some(slot) = turn.tried.take().and_then(|tried| tried.slot) {
+            turn.done = Some(Some(slot));
         }
     }
 
@@ -222,12 +273,15 @@ impl<'p> RepositoryTurns<'p> {
         failure: &Failure,
         (now, stopwatch): (Timestamp, Duration),
     ) -> bool {
-        let is_late = self.is_superseded(self.tried_slot(index).slot, now);
+        let is_late = self.tried_slot(index).slot.is_some_and(|slot| self.is_superseded(slot, now));
         let RetryLimits { attempts, longest_wait, .. } = self.patience;
         let turn = &mut self.turns[index];
         let tried = turn.tried.as_mut().expect("a turn that is busy tries a slot");
         tried.attempts += 1;
         if is_late || !failure.retryable || tried.attempts >= attempts {
+            // The failure is reported now, and not again when the next slot replaces this one.
+            turn.missed = Some(TriedSlot { failure: None, ..tried.clone() });
+            turn.failed_request = turn.request;
             self.record_success(index);
             return false;
         }
@@ -339,5 +393,48 @@ mod tests {
         let agenda = turns.decide(now, stopwatch);
         assert_eq!(agenda.given_up.len(), 1);
         assert_eq!(agenda.start[0].1, [0, 1]);
+    }
+
+    #[test]
+    fn a_slot_whose_attempts_are_used_up_is_done_when_the_outage_ends() {
+        let scene = Scene::new();
+        let mut turns = scene.turns();
+        (0..2).for_each(|index| turns.record_last_slot(index, None));
+        assert_eq!(started(&mut turns, 0), [[0, 1]]);
+        turns.record_success(1);
+        for seconds in [20, 60] {
+            assert!(turns.record_failure(0, &failure(), at(0)));
+            assert_eq!(started(&mut turns, seconds), [[0]]);
+        }
+        assert!(!turns.record_failure(0, &failure(), at(60)));
+        assert!(started(&mut turns, 200).is_empty());
+
+        (0..2).for_each(|index| turns.record_recovery(index));
+        let (now, stopwatch) = at(200);
+        assert_eq!(turns.decide(now, stopwatch).start, [(Some(at(0).0), vec![0])]);
+        assert!(turns.record_failure(0, &failure(), at(201)), "it has new attempts");
+        turns.record_recovery(0);
+        assert_eq!(started(&mut turns, 202), [[0]], "it does not wait for the backoff");
+    }
+
+    #[test]
+    fn a_request_stays_open_until_this_daemon_has_created_a_backup_or_used_its_attempts() {
+        let scene = Scene::new();
+        let mut turns = scene.turns();
+        (0..2).for_each(|index| turns.record_last_slot(index, None));
+        assert_eq!(started(&mut turns, 0), [[0, 1]]);
+        (0..2).for_each(|index| turns.record_request(index, Some(1)));
+        // The running backup served the first request. Another daemon did the second's slot.
+        turns.record_request(0, None);
+        (0..2).for_each(|index| turns.record_success(index));
+        let (now, stopwatch) = at(1);
+        assert_eq!(turns.decide(now, stopwatch).start, [(None, vec![1])]);
+
+        assert!(!turns.record_failure(1, &Failure { retryable: false, ..failure() }, at(2)));
+        assert!(started(&mut turns, 100).is_empty());
+        turns.record_request(1, Some(2));
+        assert_eq!(started(&mut turns, 101), [[1]]);
+        assert!(turns.record_failure(1, &failure(), at(5 * MINUTE - 1)));
+        assert_eq!(started(&mut turns, 5 * MINUTE), [[0, 1]], "the next slot replaces the retry");
     }
 }

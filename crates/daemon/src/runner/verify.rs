@@ -1,35 +1,56 @@
 //! Backups and history are read back at times of their own.
 
-use super::{ClusterRunner, catch_panic, time_until};
-use crate::hooks::HookMessage;
+use super::{ClusterRunner, WAKE, catch_panic, time_until};
+use crate::{hooks::HookMessage, jobs::VerifyScope};
 use settings::{HookEvent, schedule::Due};
+use std::time::Duration;
 
 impl ClusterRunner {
-    /// Verifies by its schedule until it is told to stop.
+    /// Verifies on request and by its schedule until it is told to stop.
     pub(super) async fn run_verifications(&self) {
-        let Some((schedule, of)) = &self.plan.verify else { return };
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
-        let repositories = || self.plan.repositories.iter();
+        let mut requests = board.watch_requests();
         while !self.is_stopped() {
-            let now = self.shared.clock.now();
-            // What was done under earlier settings is known, so that reading them again does not do it again.
-            let done = repositories().map(|name| board.verification_slot(cluster, name)).min();
-            match schedule.due(cluster.as_str(), done.flatten(), now) {
-                Due::Now(slot) => {
-                    let is_left = |name: &&String| {
-                        board.verification_slot(cluster, name).is_none_or(|done| done < slot)
-                    };
-                    for repository in repositories().filter(is_left) {
-                        self.verify(repository, *of).await;
-                        if !self.is_stopped() {
-                            board.record_verification_slot(cluster, repository, slot);
-                        }
-                    }
+            for repository in &self.plan.repositories {
+                let Some(id) = board.verification_request(cluster, repository) else { continue };
+                self.verify(repository, VerifyScope::Backup(id)).await;
+                if !self.is_stopped() {
+                    board.close_verification_request(cluster, repository, id);
                 }
-                Due::At { start, .. } => self.sleep(time_until(now, start)).await,
-                Due::Never => self.sleep(super::WAKE).await,
+            }
+            if let Some(wait) = self.verify_if_due().await {
+                self.sleep_until_request(wait.min(WAKE), &mut requests).await;
             }
         }
+    }
+
+    /// Whether verification is configured, but has never succeeded in this repository.
+    pub(super) fn lacks_verification(&self, repository: &str) -> bool {
+        self.plan.verify.is_some() && !self.shared.board.is_verified(&self.plan.cluster, repository)
+    }
+
+    /// Runs the scheduled verification, or returns how long it is not due.
+    async fn verify_if_due(&self) -> Option<Duration> {
+        let Some((schedule, of)) = &self.plan.verify else { return Some(WAKE) };
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
+        let repositories = || self.plan.repositories.iter();
+        let now = self.shared.clock.now();
+        // What was done under earlier settings is known, so that reading them again does not do it again.
+        let done = repositories().map(|name| board.verification_slot(cluster, name)).min();
+        let slot = match schedule.due(cluster.as_str(), done.flatten(), now) {
+            Due::Now(slot) => slot,
+            Due::At { start, .. } => return Some(time_until(now, start)),
+            Due::Never => return Some(WAKE),
+        };
+        for repository in repositories() {
+            if board.verification_slot(cluster, repository).is_none_or(|done| done < slot) {
+                self.verify(repository, VerifyScope::Share(*of)).await;
+                if !self.is_stopped() {
+                    board.record_verification_slot(cluster, repository, slot);
+                }
+            }
+        }
+        None
     }
 
     fn report_damaged_history(&self, repository: &str, damage: &str) {
@@ -44,14 +65,14 @@ impl ClusterRunner {
         self.shared.hooks.tell(HookEvent::Damage, &event);
     }
 
-    async fn verify(&self, repository: &str, of: u32) {
+    async fn verify(&self, repository: &str, scope: VerifyScope) {
         if self.is_stopped() {
             return;
         }
         let _permit = self.shared.verifications.acquire().await;
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         // It changes nothing but its own record, so it need not be waited for when the daemon stops.
-        let work = catch_panic(self.shared.jobs.verify(cluster, repository, of));
+        let work = catch_panic(self.shared.jobs.verify(cluster, repository, scope));
         let Some(result) = self.unless_stopped(work).await else { return };
         match result {
             Ok(found) => {
@@ -63,6 +84,10 @@ impl ClusterRunner {
                 if found.damaged.is_empty() {
                     match found.sound {
                         0 => tracing::warn!(%cluster, repository, "no backup to verify"),
+                        sound if found.is_checksums_only => tracing::info!(
+                            %cluster, repository, sound,
+                            "verified stored sizes and checksums only: decrypting requires `identities`"
+                        ),
                         sound => tracing::info!(%cluster, repository, sound, "verified"),
                     }
                     return;

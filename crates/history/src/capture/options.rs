@@ -3,7 +3,10 @@ use codec::Identities;
 use data_dir::StoppedMember;
 use etcd_live::{Connector, Endpoint};
 use repository::{ClusterName, Repository};
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 /// What is captured, and where it goes.
 #[derive(Clone)]
@@ -22,6 +25,9 @@ pub struct CaptureJob {
     pub backup_options: backup::Options,
     /// What a user can choose.
     pub options: CaptureOptions,
+    /// While this is set, the caller is taking a backup that can serve as a base, so the capture
+    /// takes none.
+    pub is_backup_pending: Arc<AtomicBool>,
 }
 
 /// What a user can choose of a capture.

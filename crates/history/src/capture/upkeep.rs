@@ -15,7 +15,7 @@ use repository::{
     history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStart},
     listing::Listing,
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use stores::ObjectLock;
 use tokio::time::{Instant, timeout};
 use units::Revision;
@@ -64,7 +64,10 @@ impl Recording<'_> {
     pub(super) async fn keep_up(&self) -> Option<()> {
         let (mut known, mut pause) = (None, Backoff::up_to(SURVEY_EVERY));
         let (mut tried_gaps, mut next_merge) = (BTreeSet::new(), Instant::now());
+        let is_backup_pending = || self.capture.job.is_backup_pending.load(Ordering::Acquire);
         loop {
+            // A backup that completes during the survey may be missing from it.
+            let was_backup_pending = is_backup_pending();
             let surveyed = self.unless_ended(self.survey_repository(known.take())).await?;
             let Some(survey) = self.capture.report(CaptureActivity::List, surveyed) else {
                 self.unless_ended(pause.wait()).await?;
@@ -77,7 +80,9 @@ impl Recording<'_> {
                 return None;
             };
             if let Some(need) = self.find_base_need(timeline, &survey.listing) {
-                self.make_base(&survey.access, need).await?;
+                if !was_backup_pending && !is_backup_pending() {
+                    self.make_base(&survey.access, need).await?;
+                }
                 self.unless_ended(pause.wait()).await?;
             } else {
                 pause = Backoff::up_to(SURVEY_EVERY);

@@ -231,6 +231,7 @@ impl VerifyArgs {
             identities: &identities,
             spool_dir: &spool_dir(self.spool_dir.as_ref(), &self.repository)?,
             quick: self.quick,
+            allow_keyless: false,
             record: !self.no_record,
         };
         let watch = |backup: &ListedBackup| Show::reading(backup.manifest.db.bytes).watcher();

@@ -43,6 +43,16 @@ fn with_tls_and_a_token_only_who_has_it_sees_metrics_and_a_new_token_is_taken_wi
     daemon.signal("HUP");
     daemon.wait_for_log("settings reloaded");
     assert_eq!((status(TOKEN), status("another-token")), (401, 200));
+
+    // The certificate is renewed without a reload. The old pair is used until the key follows.
+    let renewed = Certificates::make_in(&settings.path("renewed"));
+    std::fs::copy(renewed.server().0, cert).unwrap();
+    assert_eq!(daemon.ask("/healthz", &[]).0, 200);
+    daemon.wait_for_log("still using the previously loaded version");
+    std::fs::copy(renewed.server().1, key).unwrap();
+    assert_eq!(daemon.ask("/healthz", &[]).0, 0);
+    daemon.curl = vec!["--cacert".to_owned(), text(&renewed.ca()).to_owned()];
+    assert_eq!(daemon.ask("/healthz", &[]).0, 200);
     daemon.stop();
 }
 

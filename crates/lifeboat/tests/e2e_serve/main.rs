@@ -14,6 +14,7 @@ mod secrets;
 mod status;
 mod stop;
 mod told;
+mod unattended;
 mod ways;
 
 use std::fs::File;

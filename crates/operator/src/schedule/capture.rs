@@ -167,6 +167,7 @@ impl ScheduleCapture {
             cluster: retention::parse_cluster_name(&self.schedule)?,
             connector: reached.connector,
             endpoints: reached.endpoints,
+            is_backup_pending: Default::default(),
             target: backup::Target {
                 name: spec.store_name.clone(),
                 store: place.store,

@@ -3,25 +3,32 @@
 use super::LiveJobs;
 use crate::{
     capture::{CaptureOwner, CaptureSummary, keep_capturing},
-    jobs::{CaptureListener, CaptureUpdate, Failure, watching::remember_repository},
+    jobs::{
+        CaptureListener, CaptureUpdate, Failure, failures::join_hint, watching::remember_repository,
+    },
 };
 use advice::Advice;
 use history::{
     HistoryAccess, ProofOptions, ProofOutcome,
     capture::{CaptureJob, CaptureOptions},
 };
-use repository::{ClusterName, Repository};
-use settings::{ClusterSettings, in_settings};
+use jiff::SignedDuration;
+use repository::{ClusterName, Repository, RepositoryError};
+use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
+
+/// The longest `segment-age`.
+const UPLOAD_DELAY_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 impl LiveJobs {
     pub(super) async fn capture_history(
         self: Arc<Self>,
         cluster: &ClusterName,
         listener: CaptureListener,
+        is_backup_pending: Arc<AtomicBool>,
         stop: impl Future<Output = ()>,
     ) {
         let Some(cluster) = self.clusters.get(cluster) else { return };
@@ -36,6 +43,7 @@ impl LiveJobs {
             repository: repository.to_owned(),
             options: history.to_capture_options(),
             listener: listener.clone(),
+            is_backup_pending,
         };
         keep_capturing(owner, history.segment_age.0, stop).await;
         listener(repository, CaptureUpdate::Ended);
@@ -48,10 +56,15 @@ impl LiveJobs {
         cluster: &ClusterName,
         name: &str,
     ) -> Result<Vec<String>, Failure> {
+        let place = self.place(name)?;
+        if place.encoding.is_encrypted() && place.identities.is_empty() {
+            let damaged = verify_new_segments(&repository, cluster).await;
+            return damaged.map_err(|error| Failure::from(&error));
+        }
         let access = HistoryAccess {
             repository,
             cluster: cluster.clone(),
-            identities: self.place(name)?.identities.clone(),
+            identities: place.identities.clone(),
             spool_dir: self.spool.clone(),
         };
         let report = access.verify(ProofOptions { again: false, record: true }).await;
@@ -72,6 +85,37 @@ impl LiveJobs {
     }
 }
 
+/// Verifies the checksums of the segments stored since the last scheduled verification, which needs
+/// no key, and describes what is damaged.
+async fn verify_new_segments(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Result<Vec<String>, RepositoryError> {
+    let checks = repository.read_checks(cluster).await?;
+    let since = checks.iter().filter(|check| check.share.is_some()).map(|check| check.at).max();
+    // A segment's time is that of its last change, which is earlier than its upload.
+    let since = since.and_then(|since| since.checked_sub(UPLOAD_DELAY_MAX).ok());
+    let mut segments = Vec::new();
+    for timeline in repository.history(cluster).await?.timelines {
+        segments.extend(timeline.segments.iter().map(|segment| segment.name));
+    }
+    segments.retain(|segment| Some(segment.until) > since);
+    let mut damaged = Vec::new();
+    for segment in segments {
+        match repository.read_segment(cluster, segment).await {
+            Ok((_, Some(why))) => damaged.push(format!(
+                "history is damaged in {} of timeline {}: {why}",
+                segment.revisions, segment.timeline.number
+            )),
+            Ok((_, None)) => {}
+            // It was merged or pruned after the listing.
+            Err(RepositoryError::Store(error)) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(damaged)
+}
+
 /// The capture of one cluster of the settings.
 struct ConfiguredCapture {
     jobs: Arc<LiveJobs>,
@@ -79,14 +123,14 @@ struct ConfiguredCapture {
     repository: String,
     options: CaptureOptions,
     listener: CaptureListener,
+    is_backup_pending: Arc<AtomicBool>,
 }
 
 impl ConfiguredCapture {
     async fn make_job(&self) -> Result<CaptureJob, Failure> {
         let Self { jobs, cluster, repository: name, .. } = self;
         let (place, names) = (jobs.place(name)?, std::slice::from_ref(name));
-        let (connector, endpoints) =
-            settings::connect_to_cluster(cluster).map_err(|error| Failure::of_setting(&error))?;
+        let (connector, endpoints) = jobs.connect(cluster)?;
         // The capture may be the first to write there, so the repository is made, remembered and told of here.
         if jobs.known.id(name, &place.address).is_none() {
             let opened = Repository::open_or_create_unless_known(
@@ -119,23 +163,20 @@ impl ConfiguredCapture {
                 ..settings::backup_options(cluster, jobs.spool.clone())
             },
             options: self.options.clone(),
+            is_backup_pending: self.is_backup_pending.clone(),
         })
     }
 }
 
 impl CaptureOwner for ConfiguredCapture {
     async fn prepare_job(&self) -> Result<CaptureJob, String> {
-        self.make_job()
-            .await
-            .map_err(|failure| self.explain_failure(&failure.error, &failure.advice))
+        self.make_job().await.map_err(|failure| failure.with_hint())
     }
 
+    /// Certificates are not among the inputs: the connector reads them for each connection.
     async fn digest_inputs(&self) -> Option<u64> {
-        let ClusterSettings { tls, password_file, .. } = &self.cluster;
         let mut digest = DefaultHasher::new();
-        for file in [&tls.ca, &tls.cert, &tls.key, password_file].into_iter().flatten() {
-            std::fs::read(file).ok()?.hash(&mut digest);
-        }
+        std::fs::read(self.cluster.password_file.as_ref()?).ok()?.hash(&mut digest);
         Some(digest.finish())
     }
 
@@ -144,10 +185,7 @@ impl CaptureOwner for ConfiguredCapture {
     }
 
     fn explain_failure(&self, error: &str, advice: &Advice) -> String {
-        match in_settings(advice) {
-            help if help.is_empty() => error.to_owned(),
-            help => format!("{error}; {help}"),
-        }
+        join_hint(error, advice)
     }
 
     fn report_event(&self, text: &str, is_warning: bool) {
@@ -159,6 +197,6 @@ impl CaptureOwner for ConfiguredCapture {
     }
 
     fn show_summary(&self, summary: CaptureSummary) {
-        (self.listener)(&self.repository, CaptureUpdate::State(summary));
+        (self.listener)(&self.repository, CaptureUpdate::State(Box::new(summary)));
     }
 }

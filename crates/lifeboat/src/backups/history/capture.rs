@@ -11,7 +11,7 @@ use crate::{
     report::{Failure, in_flags},
 };
 use data_dir::StoppedMember;
-use etcd_live::Connector;
+use etcd_live::{Connector, TlsRenewal};
 use history::capture::{CaptureEvent, CaptureJob, CaptureOptions, capture};
 use jiff::Timestamp;
 use repository::retention::Size;
@@ -116,14 +116,17 @@ impl CaptureArgs {
                 none
             }),
         };
+        let renewal =
+            TlsRenewal::new(|text| stderr_line!("{:.0} warning: {text}", Timestamp::now()));
         Ok(CaptureJob {
             cluster,
-            connector,
+            connector: Connector::renewing(connector.options().clone(), &renewal)?,
             endpoints,
             target: write.target(place)?,
             identities,
             backup_options,
             options,
+            is_backup_pending: Default::default(),
         })
     }
 
