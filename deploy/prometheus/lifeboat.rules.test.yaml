@@ -112,6 +112,15 @@ tests:
   input_series:
   - series: lifeboat_verification_last_success_timestamp_seconds{cluster="a", repository="r"}
     values: 0x11800
+  - series: lifeboat_verification_interval_seconds{cluster="a", repository="r"}
+    values: 86400x11800
+  # Verified on request without a schedule, and verified monthly.
+  - series: lifeboat_verification_last_success_timestamp_seconds{cluster="manual", repository="r"}
+    values: 0x11800
+  - series: lifeboat_verification_last_success_timestamp_seconds{cluster="monthly", repository="r"}
+    values: 0x11800
+  - series: lifeboat_verification_interval_seconds{cluster="monthly", repository="r"}
+    values: 2592000x11800
   - series: lifeboat_store_backups{cluster="a", repository="r"}
     values: 3x1199 2x10600
   - series: lifeboat_retention_min_backups{cluster="a", repository="r"}
@@ -223,3 +232,112 @@ tests:
           Restores stop before the damaged range, and history capture takes a new base backup. Check
           the storage backend and run `lifeboat history status`.
   - {eval_time: 25h, alertname: LifeboatHistoryDamaged}
+
+# A new gap alerts for a day, also if it is there at the first scrape or an older one was just pruned.
+- interval: 1m
+  input_series:
+  - series: lifeboat_history_holes{cluster="first", repository="r"}
+    values: _x3100 1x900
+  - series: lifeboat_history_holes{cluster="new", repository="r"}
+    values: 1x3000 0x100 1x900
+  - series: lifeboat_history_holes{cluster="old", repository="r"}
+    values: 1x1650 _x100 1x2250
+  alert_rule_test:
+  - {eval_time: 50h, alertname: LifeboatHistoryGap}
+  - eval_time: 52h
+    alertname: LifeboatHistoryGap
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: first, repository: r}
+      exp_annotations:
+        summary: 'The history of first in r has a gap'
+        description: >-
+          Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+          fill` while a member's WAL still has the missing revisions.
+    - exp_labels: {severity: warning, cluster: new, repository: r}
+      exp_annotations:
+        summary: 'The history of new in r has a gap'
+        description: >-
+          Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+          fill` while a member's WAL still has the missing revisions.
+
+# A restart resets the counter. Damage found after it still alerts.
+- interval: 1m
+  input_series:
+  - series: lifeboat_verification_damaged_backups_total{cluster="a", repository="r"}
+    values: 3x1500 0x10 1x100
+  alert_rule_test:
+  - eval_time: 1600m
+    alertname: LifeboatVerificationFailed
+    exp_alerts:
+    - exp_labels: {severity: critical, cluster: a, repository: r}
+      exp_annotations:
+        summary: '1 damaged backups of a in r'
+        description: >-
+          These backups failed verification, and restores skip them. Check the storage backend, take
+          a new backup, and run `lifeboat verify --all`.
+
+# Things that have never succeeded: a backup, a verification, a scrape.
+- interval: 1m
+  input_series:
+  - {series: 'lifeboat_store_backups{cluster="empty", repository="r"}', values: 0x200}
+  - {series: 'lifeboat_verification_interval_seconds{cluster="empty", repository="r"}', values: 60x200}
+  - {series: 'lifeboat_store_backups{cluster="never", repository="r"}', values: 1x200}
+  - {series: 'lifeboat_verification_interval_seconds{cluster="never", repository="r"}', values: 60x200}
+  - {series: 'lifeboat_store_backups{cluster="unscheduled", repository="r"}', values: 1x200}
+  - {series: 'lifeboat_store_backups{cluster="fine", repository="r"}', values: 0x10 1x190}
+  - {series: 'lifeboat_verification_interval_seconds{cluster="fine", repository="r"}', values: 60x200}
+  - series: lifeboat_verification_last_success_timestamp_seconds{cluster="fine", repository="r"}
+    values: _x15 900x185
+  - {series: 'up{job="lifeboat", instance="i"}', values: _x30 1x170}
+  alert_rule_test:
+  - {eval_time: 59m, alertname: LifeboatEmptyRepository}
+  - eval_time: 3h
+    alertname: LifeboatEmptyRepository
+    exp_alerts:
+    - exp_labels: {severity: critical, cluster: empty, repository: r}
+      exp_annotations:
+        summary: r has no backup of empty
+        description: >-
+          No backup has ever succeeded, or all were deleted. Check `error` in /status, and send the
+          daemon SIGUSR1 to back up now.
+  - {eval_time: 119m, alertname: LifeboatNeverVerified}
+  - eval_time: 3h
+    alertname: LifeboatNeverVerified
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: never, repository: r}
+      exp_annotations:
+        summary: No backup of never in r has ever passed verification
+        description: Check `error` in /status, and the daemon's log.
+  - eval_time: 20m
+    alertname: LifeboatNotScraped
+    exp_alerts:
+    - exp_labels: {severity: critical, job: lifeboat}
+      exp_annotations:
+        summary: Prometheus has no target in the job lifeboat
+        description: No other Lifeboat alert can fire. Check the scrape configuration.
+  - {eval_time: 31m, alertname: LifeboatNotScraped}
+
+# Unverified history alerts, unless verification progresses, etcd was idle, or there is no key.
+- interval: 5m
+  input_series:
+  - {series: 'lifeboat_history_verified_revision{cluster="never", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_history_unproved_revisions{cluster="never", repository="r"}', values: 1+1x2400}
+  - {series: 'lifeboat_verification_checksums_only{cluster="never", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_history_verified_revision{cluster="busy", repository="r"}', values: 0x2000 9x400}
+  - {series: 'lifeboat_history_unproved_revisions{cluster="busy", repository="r"}', values: 5x2400}
+  - {series: 'lifeboat_history_verified_revision{cluster="idle", repository="r"}', values: 7x2400}
+  - {series: 'lifeboat_history_unproved_revisions{cluster="idle", repository="r"}', values: 0x2200 1x200}
+  - {series: 'lifeboat_history_verified_revision{cluster="keyless", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_history_unproved_revisions{cluster="keyless", repository="r"}', values: 1+1x2400}
+  - {series: 'lifeboat_verification_checksums_only{cluster="keyless", repository="r"}', values: 1x2400}
+  alert_rule_test:
+  - {eval_time: 191h, alertname: LifeboatHistoryUnverified}
+  - eval_time: 195h
+    alertname: LifeboatHistoryUnverified
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: never, repository: r}
+      exp_annotations:
+        summary: No new history of never in r was verified for eight days
+        description: >-
+          Damaged history may go unnoticed. Schedule `verify` at least weekly, and run `lifeboat
+          history status`.

@@ -1,8 +1,7 @@
 # Alerts for `lifeboat serve`. Series carry the labels cluster and repository where they apply.
 # Tests: promtool test rules lifeboat.rules.test.yaml
 #
-# Counters are compared with their earlier value, or with 0 if they did not exist yet, because
-# increase() misses a counter's first event.
+# increase() misses the first event of a counter, so counters that did not exist yet also count.
 groups:
 - name: lifeboat
   rules:
@@ -17,6 +16,16 @@ groups:
         No backup has succeeded within stale-after (by default, two schedule intervals). Check
         lifeboat_backup_failures_total and the daemon's log for the cause; `lifeboat list` shows the
         existing backups.
+  - alert: LifeboatEmptyRepository
+    # Does not wait for stale-after, which starts again at each restart if there is no backup.
+    expr: lifeboat_store_backups == 0
+    for: 1h
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.repository }} has no backup of {{ $labels.cluster }}'
+      description: >-
+        No backup has ever succeeded, or all were deleted. Check `error` in /status, and send the
+        daemon SIGUSR1 to back up now.
   - alert: LifeboatRevisionFell
     # An etcd revision normally only increases.
     expr: lifeboat_backup_revision_fell == 1
@@ -28,7 +37,9 @@ groups:
         partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
         earlier ones, which may hold data that the cluster has lost.
   - alert: LifeboatNewRepository
-    expr: lifeboat_repositories_created_total - (lifeboat_repositories_created_total offset 1h or lifeboat_repositories_created_total * 0) > 0
+    expr: |
+      round(increase(lifeboat_repositories_created_total[1h])) > 0
+        or (lifeboat_repositories_created_total > 0 unless lifeboat_repositories_created_total offset 1h)
     labels: {severity: warning}
     annotations:
       summary: 'A new repository was created for {{ $labels.cluster }}: {{ $labels.repository }}'
@@ -44,10 +55,17 @@ groups:
       description: >-
         No other Lifeboat alert can fire while the daemon is down. Restart it; it then runs the
         latest missed backup.
+  - alert: LifeboatNotScraped
+    expr: absent(up{job="lifeboat"})
+    for: 15m
+    labels: {severity: critical}
+    annotations:
+      summary: Prometheus has no target in the job lifeboat
+      description: No other Lifeboat alert can fire. Check the scrape configuration.
   - alert: LifeboatVerificationFailed
     expr: |
-      lifeboat_verification_damaged_backups_total
-        - (lifeboat_verification_damaged_backups_total offset 1d or lifeboat_verification_damaged_backups_total * 0) > 0
+      round(increase(lifeboat_verification_damaged_backups_total[1d])) > 0
+        or (lifeboat_verification_damaged_backups_total > 0 unless lifeboat_verification_damaged_backups_total offset 1d)
     labels: {severity: critical}
     annotations:
       summary: '{{ $value }} damaged backups of {{ $labels.cluster }} in {{ $labels.repository }}'
@@ -55,13 +73,26 @@ groups:
         These backups failed verification, and restores skip them. Check the storage backend, take a
         new backup, and run `lifeboat verify --all`.
   - alert: LifeboatVerificationStale
-    expr: time() - lifeboat_verification_last_success_timestamp_seconds > 8 * 86400
+    # The interval is absent if `verify` is not configured.
+    expr: |
+      time() - lifeboat_verification_last_success_timestamp_seconds
+        > clamp_min(lifeboat_verification_interval_seconds + 86400, 8 * 86400)
     for: 1h
     labels: {severity: warning}
     annotations:
       summary: 'No successful verification of the backups of {{ $labels.cluster }} for {{ $value | humanizeDuration }}'
       description: >-
         Damaged backups may go unnoticed. Check the `verify` schedule in the configuration file.
+  - alert: LifeboatNeverVerified
+    # The daemon does not wait for the schedule with the first verification.
+    expr: |
+      (lifeboat_store_backups > 0 and lifeboat_verification_interval_seconds)
+        unless lifeboat_verification_last_success_timestamp_seconds
+    for: 2h
+    labels: {severity: warning}
+    annotations:
+      summary: 'No backup of {{ $labels.cluster }} in {{ $labels.repository }} has ever passed verification'
+      description: Check `error` in /status, and the daemon's log.
   - alert: LifeboatStoreUnreachable
     expr: lifeboat_store_up == 0
     for: 15m
@@ -82,9 +113,10 @@ groups:
       description: Retention never goes below min-backups, so something else deleted backups.
   - alert: LifeboatHookFails
     expr: |
-      sum without (reason) (lifeboat_hook_failures_total)
-        - (sum without (reason) (lifeboat_hook_failures_total offset 1h)
-          or sum without (reason) (lifeboat_hook_failures_total) * 0) > 0
+      sum without (reason) (
+        (lifeboat_hook_failures_total unless lifeboat_hook_failures_total offset 1h)
+          or round(increase(lifeboat_hook_failures_total[1h]))
+      ) > 0
     labels: {severity: warning}
     annotations:
       summary: 'Hook {{ $labels.hook }} failed for {{ $value }} events in the last hour'
@@ -111,11 +143,38 @@ groups:
     # Damage stays in the repository until it is pruned, so only new damage alerts, for one day.
     expr: |
       lifeboat_history_damaged_ranges - (lifeboat_history_damaged_ranges offset 1d or lifeboat_history_damaged_ranges * 0) > 0
-        or lifeboat_verification_damaged_ranges_total
-          - (lifeboat_verification_damaged_ranges_total offset 1d or lifeboat_verification_damaged_ranges_total * 0) > 0
+        or round(increase(lifeboat_verification_damaged_ranges_total[1d])) > 0
+        or (lifeboat_verification_damaged_ranges_total > 0 unless lifeboat_verification_damaged_ranges_total offset 1d)
     labels: {severity: critical}
     annotations:
       summary: 'The history of {{ $labels.cluster }} in {{ $labels.repository }} is damaged'
       description: >-
         Restores stop before the damaged range, and history capture takes a new base backup. Check
         the storage backend and run `lifeboat history status`.
+  - alert: LifeboatHistoryGap
+    # Gaps stay in the repository until they are pruned, so only new ones alert, for one day.
+    expr: |
+      lifeboat_history_holes > min_over_time(lifeboat_history_holes[1d])
+        or (lifeboat_history_holes > 0 unless last_over_time(lifeboat_history_holes[1d] offset 1d))
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The history of {{ $labels.cluster }} in {{ $labels.repository }} has a gap'
+      description: >-
+        Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+        fill` while a member's WAL still has the missing revisions.
+  - alert: LifeboatHistoryUnverified
+    # The latest revisions are always unverified, so this checks that verification makes progress.
+    # A daemon without the key cannot verify history.
+    expr: |
+      lifeboat_history_verified_revision == lifeboat_history_verified_revision offset 8d
+        and lifeboat_history_unproved_revisions offset 8d > 0
+        and lifeboat_history_unproved_revisions > 0
+        unless lifeboat_verification_checksums_only == 1
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'No new history of {{ $labels.cluster }} in {{ $labels.repository }} was verified for eight days'
+      description: >-
+        Damaged history may go unnoticed. Schedule `verify` at least weekly, and run `lifeboat
+        history status`.

@@ -188,3 +188,30 @@ tests:
           Restores stop before the damaged range, and history capture takes a new base backup. Check
           the storage backend and run `lifeboat history status`.
   - {eval_time: 25h, alertname: LifeboatHistoryDamaged}
+
+# A new gap alerts for a day, also if it is there at the first scrape or an older one was just pruned.
+- interval: 1m
+  input_series:
+  - series: lifeboat_history_holes{namespace="a", name="first"}
+    values: _x3100 1x900
+  - series: lifeboat_history_holes{namespace="a", name="new"}
+    values: 1x3000 0x100 1x900
+  - series: lifeboat_history_holes{namespace="a", name="old"}
+    values: 1x1650 _x100 1x2250
+  alert_rule_test:
+  - {eval_time: 50h, alertname: LifeboatHistoryGap}
+  - eval_time: 52h
+    alertname: LifeboatHistoryGap
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: first}
+      exp_annotations:
+        summary: 'The history of schedule a/first has a gap'
+        description: >-
+          Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+          fill` while a member's WAL still has the missing revisions.
+    - exp_labels: {severity: warning, namespace: a, name: new}
+      exp_annotations:
+        summary: 'The history of schedule a/new has a gap'
+        description: >-
+          Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+          fill` while a member's WAL still has the missing revisions.

@@ -105,3 +105,15 @@ groups:
       description: >-
         Restores stop before the damaged range, and history capture takes a new base backup. Check
         the storage backend and run `lifeboat history status`.
+  - alert: LifeboatHistoryGap
+    # Gaps stay in the repository until they are pruned, so only new ones alert, for one day.
+    expr: |
+      lifeboat_history_holes > min_over_time(lifeboat_history_holes[1d])
+        or (lifeboat_history_holes > 0 unless last_over_time(lifeboat_history_holes[1d] offset 1d))
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The history of schedule {{ $labels.namespace }}/{{ $labels.name }} has a gap'
+      description: >-
+        Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
+        fill` while a member's WAL still has the missing revisions.
