@@ -5,6 +5,7 @@ mod live;
 mod progress;
 mod watching;
 
+pub(crate) use live::is_keyless;
 pub use live::{LiveJobs, apart, on_a_thread};
 pub use progress::{BackupProgress, TargetEnd};
 

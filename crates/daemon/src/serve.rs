@@ -6,7 +6,7 @@ use crate::{
     board::StatusBoard,
     hooks::Hooks,
     http::{Access, HttpError, Server},
-    jobs::{DaemonJobs, JobsError, LiveJobs},
+    jobs::{DaemonJobs, JobsError, LiveJobs, is_keyless},
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -291,7 +291,7 @@ impl Daemon {
             for name in &cluster.repositories {
                 self.board.add_place(&cluster.name, name);
                 let is_keyless = self.settings.repository(name).is_some_and(|repository| {
-                    !repository.recipients.is_empty() && repository.identities.is_empty()
+                    !repository.recipients.is_empty() && is_keyless(&self.settings, repository)
                 });
                 self.board.set_verification(&cluster.name, name, interval, is_keyless);
                 let Some(policy) = self.settings.retention(cluster, name) else { continue };

@@ -266,8 +266,8 @@ pub struct RepositorySettings {
     /// accidentally removed recipients. Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub unencrypted: bool,
-    /// Identity files (private keys). `verify` needs them to read encrypted backups; taking backups
-    /// does not.
+    /// Identity files (private keys). Without them, the daemon verifies encrypted backups only by
+    /// their stored checksums. Taking backups needs none.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub identities: Vec<PathBuf>,
     /// File with the passphrase for `identities`.
@@ -418,6 +418,12 @@ impl Settings {
             }
         }
         Ok(settings)
+    }
+
+    /// Whether [`load_for_daemon`](Self::load_for_daemon) dropped a repository's identities.
+    pub fn has_unusable_identities(&self, repository: &str) -> bool {
+        let at = format!("repositories.{repository}.identities");
+        self.tolerated.iter().any(|problem| problem.at == at)
     }
 
     /// What the daemon logs after loading: unusable files, and settings that may be mistakes.

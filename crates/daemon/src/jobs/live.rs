@@ -26,7 +26,7 @@ use repository::{
     prune::{PruneError, PruneOptions, PrunePlan},
     retention::Policy,
 };
-use settings::{ClusterSettings, RepositoryAccess, Settings};
+use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
     num::NonZeroU32,
@@ -59,6 +59,8 @@ pub(super) struct OpenedRepository {
     access: RepositoryAccess,
     /// Where it is, as the settings say.
     pub(super) address: String,
+    /// Whether no identities are configured. Unusable ones must fail a verification instead.
+    is_keyless: bool,
     overwrite_warning: std::sync::Once,
 }
 
@@ -68,6 +70,11 @@ impl Deref for OpenedRepository {
     fn deref(&self) -> &RepositoryAccess {
         &self.access
     }
+}
+
+/// Whether the config file names no identities for the repository.
+pub(crate) fn is_keyless(settings: &Settings, repository: &RepositorySettings) -> bool {
+    repository.identities.is_empty() && !settings.has_unusable_identities(&repository.name)
 }
 
 /// Says in the log that a store is waited for.
@@ -92,9 +99,10 @@ impl LiveJobs {
             // One URL is another place at another endpoint.
             let endpoint = repository.options.get("endpoint").map_or("", String::as_str);
             let address = format!("{} {endpoint}", repository.url).trim_end().to_owned();
+            let is_keyless = is_keyless(settings, repository);
             places.insert(
                 repository.name.clone(),
-                OpenedRepository { access, address, overwrite_warning },
+                OpenedRepository { access, address, is_keyless, overwrite_warning },
             );
         }
         let jobs = Self {
@@ -275,7 +283,7 @@ impl LiveJobs {
             identities: &place.identities,
             spool_dir: &self.spool,
             quick: false,
-            allow_keyless: true,
+            allow_keyless: place.is_keyless,
             record: true,
         };
         let SelectedBackups { share, backups } = match scope {

@@ -92,6 +92,13 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
     let status = wait_for_status(&daemon, "the damage", |it| has(&it["error"], &damage));
     assert_eq!(status["verifications_made"], 2);
     daemon.wait_for_metric(r#"lifeboat_store_up{cluster="c",repository="r"} 1"#);
+
+    // A key that is configured but unusable is an error, not a reason for the weaker check.
+    let lost_key = yaml(&cron).replace("recipients:", "identities: [FOLDER/lost], recipients:");
+    daemon.reload(&settings, &lost_key);
+    daemon.wait_for_metric("lifeboat_config_reloads_total 3");
+    daemon.signal("USR1");
+    wait_for_status(&daemon, "the missing key", |it| has(&it["error"], "cannot decrypt"));
     daemon.stop();
 }
 

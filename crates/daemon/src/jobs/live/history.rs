@@ -57,7 +57,7 @@ impl LiveJobs {
         name: &str,
     ) -> Result<Vec<String>, Failure> {
         let place = self.place(name)?;
-        if place.encoding.is_encrypted() && place.identities.is_empty() {
+        if place.encoding.is_encrypted() && place.is_keyless {
             let damaged = verify_new_segments(&repository, cluster).await;
             return damaged.map_err(|error| Failure::from(&error));
         }
