@@ -6,6 +6,7 @@ use crate::{
 };
 use advice::Explain;
 use etcd_live::{Endpoint, one_line};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use std::{
     collections::BTreeSet,
     env, fmt, io,
@@ -405,5 +406,6 @@ fn check_executable(file: &Path) -> io::Result<()> {
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    Ok(rustix::fs::access(file, rustix::fs::Access::EXEC_OK)?)
+    // Without EACCESS, the process's capabilities would be ignored.
+    Ok(accessat(CWD, file, Access::EXEC_OK, AtFlags::EACCESS)?)
 }

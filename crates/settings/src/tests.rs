@@ -557,6 +557,8 @@ fn likely_mistakes_are_reported_with_their_line_and_cure() {
         ("schedule: false", "requires a cron expression"),
         ("schedule: {cron: '@daily', timezone: UTC}", "time-zone"),
         ("verify: true", "a cron expression such as"),
+        ("include: /etc/kubernetes/pki", "in brackets"),
+        ("retention: 7", "a section of settings"),
         ("history: enabled", "true, false or a section"),
     ] {
         let wrong = yaml(|y| y.replace("schedule: {cron: '0 * * * *'}", written));

@@ -70,7 +70,13 @@ fn what_is_wrong(error: &Error) -> String {
         Error::Message { msg, .. } => msg.clone(),
         // Of the parser, whose texts are fixed.
         Error::ExternalMessage { msg, .. } => msg.clone(),
-        Error::Unexpected { expected, .. } => format!("expected {expected}"),
+        Error::Unexpected { expected, .. } => match *expected {
+            "sequence start" => {
+                "expected a list: put the values in brackets, as in [a, b]".to_owned()
+            }
+            "mapping start" => "expected a section of settings, as in {name: value}".to_owned(),
+            expected => format!("expected {expected}"),
+        },
         Error::InvalidScalar { ty, .. } => format!("expected {ty}"),
         Error::NullIntoString { .. } => "expected a string, found no value".to_owned(),
         Error::Eof { .. } => "unexpected end of file; expected a setting".to_owned(),
@@ -282,7 +288,7 @@ mod tests {
                 "unknown setting \"password\"; expected one of: password-file",
             ),
             ("attempts: hunter2", 1, "expected"),
-            ("files: hunter2", 1, "expected"),
+            ("files: hunter2", 1, "expected a list"),
             ("files: {a: hunter2}", 1, "expected"),
             (
                 "password-file: hunter2\npassword-file: hunter2",
