@@ -1092,10 +1092,11 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: Cron expression (minute, hour, day, month, weekday),
-                  or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`.
-                pattern: ^(@(hourly|daily|weekly|monthly|yearly|annually)|[^ @][^
-                  ]*( +[^ ]+){4})$
+                description: Cron expression (minute, hour, day, month, weekday) as
+                  in a CronJob, or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`,
+                  `@every 6h`.
+                pattern: ^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every
+                  +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
                 type: string
               startingDeadlineSeconds:
                 description: 'Skip a backup that is more than N seconds late. Default:

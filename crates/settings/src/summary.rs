@@ -196,8 +196,8 @@ fn question_size(policy: &Policy) -> Option<String> {
     let bytes = policy.max_total_size?.bytes();
     (bytes < PLAUSIBLE_SIZE_MIN).then(|| {
         format!(
-            "this is only {bytes} bytes, so pruning deletes every backup that it may; add a unit, \
-             as in 50GiB"
+            "this is only {bytes} bytes, so pruning keeps only the minimum number of backups; add \
+             a unit, as in 50GiB"
         )
     })
 }

@@ -209,21 +209,28 @@ pub(crate) fn open_configured(
             "correct its settings, or use sudo if its files are not readable",
         )
     })?;
-    if default_config::are_credentials_unreadable()
-        && repository.credential_files.is_empty()
-        && !opened.store.url().starts_with("file:")
-    {
-        stderr_line!(
-            "warning: no permission to read the store credentials in {}; run the command with sudo",
-            settings::ENVIRONMENT_FILE
-        );
-    }
+    suggest_sudo(repository, &opened.store);
     Ok(ChosenRepository {
         name: repository.name.clone(),
         store: opened.store.clone(),
         settings: Some(opened),
         section: Some(repository.clone()),
     })
+}
+
+/// Warns a user who can read the service's config file, but not its backups or its credentials.
+fn suggest_sudo(repository: &RepositorySettings, store: &Store) {
+    let denied = match store.url().strip_prefix("file://") {
+        Some(directory) => std::fs::read_dir(directory)
+            .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+            .then_some(directory),
+        None => (default_config::are_credentials_unreadable()
+            && repository.credential_files.is_empty())
+        .then_some(settings::ENVIRONMENT_FILE),
+    };
+    if let Some(path) = denied {
+        stderr_line!("warning: no permission to read {path}; run the command with sudo");
+    }
 }
 
 fn ask_which_repository(several: &[RepositorySettings]) -> Failure {

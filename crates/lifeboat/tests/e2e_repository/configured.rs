@@ -147,6 +147,9 @@ fn the_default_file_is_read_only_when_nothing_else_is_named() {
         LIFEBOAT_CONFIG= fails 2 'no repository specified' lifeboat list
         lifeboat backup --from-file $SNAPSHOT --cluster other --repo relative
         test -d relative
+        chmod 0 stored
+        fails 1 sudo setpriv --bounding-set -all "$LIFEBOAT" list
+        chmod 700 stored
 
         echo 'clusters: [' >/etc/lifeboat/lifeboat.yaml
         fails 2 /etc/lifeboat/lifeboat.yaml lifeboat list
