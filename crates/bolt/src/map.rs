@@ -104,7 +104,10 @@ fn window_is_resident(window: &[u8]) -> io::Result<bool> {
         libc::mincore(window.as_ptr().cast_mut().cast(), window.len(), pages.as_mut_ptr().cast())
     };
     if result != 0 {
-        return Err(io::Error::last_os_error());
+        let error = io::Error::last_os_error();
+        // systemd's `@system-service` filter and some container runtimes block this call.
+        let is_blocked = matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENOSYS));
+        return if is_blocked { Ok(false) } else { Err(error) };
     }
     let pages_in_window = window.len().div_ceil(rustix::param::page_size());
     Ok(pages[..pages_in_window].iter().all(|page| page & 1 == 1))
