@@ -6,6 +6,7 @@
 //!   etc/kubernetes/pki/x -> y      links as links
 //! ```
 //!
+//! * The directories above each path are stored with their mode and owner, but not their contents.
 //! * The same files give the same tar, byte for byte.
 //! * A file that changes or vanishes while it is read is an error, not a torn copy.
 //! * Devices, sockets and pipes are refused when they are named, and when they lie in a folder.
@@ -89,8 +90,10 @@ impl IncludeError {
 
 /// Writes `paths`, and all that is in them, to `output` as a tar.
 pub fn pack_files(paths: &[PathBuf], output: impl Write) -> Result<(), IncludeError> {
-    let mut packing = TarPacker { tar: Builder::new(output), packed: BTreeSet::new() };
+    let (packed, parents) = (BTreeSet::new(), BTreeSet::new());
+    let mut packing = TarPacker { tar: Builder::new(output), packed, parents };
     for path in paths {
+        packing.add_parents(path)?;
         packing.add(path, 0)?;
     }
     packing.tar.into_inner().and_then(|mut output| output.flush()).map_err(IncludeError::Write)
@@ -100,9 +103,31 @@ struct TarPacker<W: Write> {
     tar: Builder<W>,
     /// Names that are in it: a folder may be given, and what is in it too.
     packed: BTreeSet<PathBuf>,
+    /// Names of directories that are in it without their contents.
+    parents: BTreeSet<PathBuf>,
 }
 
 impl<W: Write> TarPacker<W> {
+    /// Records the mode and owner of the directories above `path`. On a new machine, a service that
+    /// does not run as root could not reach its restored files otherwise.
+    fn add_parents(&mut self, path: &Path) -> Result<(), IncludeError> {
+        let own = fs::symlink_metadata(path).map_err(read_error(path))?;
+        let name = name_of(path)?;
+        let root = Path::new(if path.is_absolute() { "/" } else { "." });
+        let parents = name.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
+        for parent in parents.collect::<Vec<_>>().into_iter().rev() {
+            if self.packed.contains(parent) || !self.parents.insert(parent.to_owned()) {
+                continue;
+            }
+            let found = fs::metadata(root.join(parent)).map_err(read_error(path))?;
+            let mut header = build_header(&found, EntryType::Directory);
+            // The directory's own time changes with files that are not included.
+            header.set_mtime(u64::try_from(own.mtime()).unwrap_or(0));
+            self.tar.append_data(&mut header, parent, io::empty()).map_err(IncludeError::Write)?;
+        }
+        Ok(())
+    }
+
     fn add(&mut self, path: &Path, depth: usize) -> Result<(), IncludeError> {
         if depth > DEPTH_MAX {
             return Err(IncludeError::TooDeep { path: path.to_owned() });

@@ -13,6 +13,7 @@ fn control_plane() -> TempDir {
     fs::write(pki.join("n".repeat(180)), "").unwrap();
     symlink("etcd/peer.crt", pki.join("inside")).unwrap();
     symlink("/etc/passwd", pki.join("absolute")).unwrap();
+    symlink(pki.join("ca.key"), pki.join("etcd/current")).unwrap();
     symlink("../../outside", pki.join("out")).unwrap();
     fs::set_permissions(pki.join("etcd"), fs::Permissions::from_mode(0o500)).unwrap();
     folder
@@ -27,6 +28,7 @@ fn packed(paths: &[PathBuf]) -> Result<Vec<u8>, IncludeError> {
 #[test]
 fn what_was_packed_is_unpacked_with_its_modes_but_no_link_that_leads_out() {
     let source = control_plane();
+    fs::set_permissions(source.path(), fs::Permissions::from_mode(0o751)).unwrap();
     let pki = source.path().join("pki");
     let tar = packed(std::slice::from_ref(&pki)).unwrap();
     assert_eq!(tar, packed(std::slice::from_ref(&pki)).unwrap(), "the same files, the same tar");
@@ -38,8 +40,9 @@ fn what_was_packed_is_unpacked_with_its_modes_but_no_link_that_leads_out() {
     assert_eq!((unpacked.files, unpacked.bytes), (3, 110_006));
     assert_eq!(fs::read_to_string(there.join("ca.key")).unwrap(), "secret");
     let mode = |path: &str| fs::metadata(there.join(path)).unwrap().mode() & 0o7777;
-    assert_eq!((mode("ca.key"), mode("etcd")), (0o400, 0o500));
+    assert_eq!((mode("ca.key"), mode("etcd"), mode("..")), (0o400, 0o500, 0o751));
     assert_eq!(fs::read_link(there.join("inside")).unwrap(), Path::new("etcd/peer.crt"));
+    assert_eq!(fs::read_link(there.join("etcd/current")).unwrap(), Path::new("../ca.key"));
     // `out` leads out of `pki`, but not out of the folder that all is unpacked in.
     assert!(there.join("out").is_symlink());
     let left = vec![(there.join("absolute"), PathBuf::from("/etc/passwd"))];
@@ -53,7 +56,8 @@ fn the_real_tar_reads_what_was_packed() {
     fs::write(&file, packed(&[source.path().join("pki")]).unwrap()).unwrap();
     let run = std::process::Command::new("tar").arg("-tf").arg(&file).output().unwrap();
     assert!(run.status.success(), "{run:?}");
-    assert_eq!(String::from_utf8(run.stdout).unwrap().lines().count(), 8);
+    let parents = source.path().ancestors().count() - 1;
+    assert_eq!(String::from_utf8(run.stdout).unwrap().lines().count(), parents + 9);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! * The folder is made here, or was empty: nothing in it can lead elsewhere, and nothing is overwritten.
 //! * Files come first, links last: nothing is ever written through a link.
 //! * A link that leads out of the folder is not made, but told: where it led to may be of another time.
+//! * An absolute link to another included file is made relative, so that it works in both places.
 //! * Owners are set as numbers if we may, which takes root. Set-user-id bits are left off.
 
 use advice::{Advice, advise};
@@ -162,9 +163,21 @@ impl<'f> TarUnpacker<'f> {
         made.map_err(|source| UnpackError::Write { path: path.to_owned(), source })
     }
 
+    /// Returns the relative form of an absolute target that was unpacked too. The kubelet's current
+    /// client certificate is such a link.
+    fn relative_target(&self, link: &Path, target: &Path) -> Option<PathBuf> {
+        let target = check_name(target.strip_prefix("/").ok()?).ok()?;
+        self.folder.join(&target).symlink_metadata().ok()?;
+        let from = link.strip_prefix(self.folder).ok()?.parent()?;
+        let shared = from.iter().zip(target.parent()?).take_while(|(a, b)| a == b).count();
+        let up = from.iter().skip(shared).map(|_| Component::ParentDir);
+        Some(up.chain(target.components().skip(shared)).collect())
+    }
+
     /// Makes the links, and then gives folders their modes, the innermost first.
     fn finish(mut self) -> Result<UnpackedFiles, UnpackError> {
         for (path, target) in std::mem::take(&mut self.links) {
+            let target = self.relative_target(&path, &target).unwrap_or(target);
             if !stays_within(self.folder, &path, &target) {
                 self.done.links_left_out.push((path, target));
                 continue;
