@@ -177,6 +177,14 @@ impl EtcdConfig {
         known.map_or(SettingOrigin::Default, |(_, origin)| origin.clone())
     }
 
+    /// The path of etcd's own config file, as etcd has it, if the settings come from one.
+    pub fn file(&self) -> Option<&str> {
+        self.known.values().find_map(|(_, origin)| match origin {
+            SettingOrigin::File(path) => Some(path.as_str()),
+            _ => None,
+        })
+    }
+
     /// The member's name; empty if it is unknown.
     pub fn name(&self) -> &str {
         let default = if self.unknown.contains_key("name") { "" } else { "default" };

@@ -21,4 +21,4 @@ pub use cluster::{
 pub use finding::{Finding, Platform};
 pub use gather::{ANSWER_BYTES_MAX, GatherError, HostInventory, gather_script};
 pub use host::{HostEtcd, HostReport, examine_host};
-pub use visit::visit_hosts;
+pub use visit::{visit_hosts, visit_this_host};

@@ -178,6 +178,11 @@ impl Platform {
         })
     }
 
+    /// The platform's name, as its makers write it.
+    pub fn name(self) -> &'static str {
+        self.name_and_advice().0
+    }
+
     /// The platform's name, and how a backup is restored there.
     fn name_and_advice(self) -> (&'static str, &'static str) {
         match self {

@@ -37,6 +37,20 @@ const NEEDED_SETTINGS: [&str; 7] = [
     "cert-file",
 ];
 
+/// Settings that name a certificate or a key.
+const TLS_SETTINGS: [&str; 10] = [
+    "cert-file",
+    "key-file",
+    "client-cert-file",
+    "client-key-file",
+    "trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-client-cert-file",
+    "peer-client-key-file",
+    "peer-trusted-ca-file",
+];
+
 /// What was found out about a host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostReport {
@@ -48,6 +62,10 @@ pub struct HostReport {
     pub etcd: Option<HostEtcd>,
     /// The host's other etcds, if it is not certain which one is meant.
     pub others: Vec<HostEtcd>,
+    /// The host's other etcds, if it is certain.
+    pub ignored: Vec<HostEtcd>,
+    /// The top directory of each distribution that a unit starts, such as `/var/lib/k0s`.
+    pub platform_dirs: Vec<(Platform, PathBuf)>,
     /// The services that use etcd, in the order in which they are stopped and started.
     pub clients: Vec<ClientService>,
     /// What the user must know.
@@ -77,6 +95,8 @@ pub struct HostEtcd {
     pub uses_server_certificate: bool,
     /// The server's own certificate.
     pub server_certificate: Option<PathBuf>,
+    /// The certificates, keys, config file and environment files that it starts with.
+    pub files: Vec<PathBuf>,
     /// Its version, `3.5.12`.
     pub version: Option<String>,
     /// Whether an unknown program starts it, which may change its settings.
@@ -202,8 +222,14 @@ impl HostEtcd {
                 program.and_then(|program| inventory.etcd_version(program, &launch.mounts))
             }
         };
+        let tls_files = TLS_SETTINGS.iter().filter_map(|flag| config.get(flag));
+        let config_file = config.file().into_iter();
+        let env_files = launch.variables.iter().map(|variable| PathBuf::from(&variable.source));
+        let mut files: Vec<_> = tls_files.chain(config_file).filter_map(on_host).collect();
+        files.extend(env_files.filter(|source| source.is_absolute()));
         Ok(Self {
             title: title.to_owned(),
+            files,
             data_dir: config.data_dir().as_deref().and_then(on_host),
             wal_dir: config.wal_dir().and_then(on_host),
             server_certificate: config.client_tls().cert.as_deref().and_then(on_host),

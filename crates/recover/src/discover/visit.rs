@@ -1,4 +1,4 @@
-//! Visits hosts over ssh. Each runs `gather.sh`, and again as long as its answer refers to files that it does not have.
+//! Visits hosts over ssh, or this machine. Each runs `gather.sh`, and again as long as its answer refers to files that it does not have.
 
 use super::finding::Finding;
 use super::gather::{ANSWER_BYTES_MAX, HostInventory, gather_script};
@@ -6,8 +6,8 @@ use super::host::{HostReport, examine_host};
 use crate::spec::{ClusterName, ClusterSpec, HostSpec, SshSettings};
 use crate::ssh::{HostError, RemoteHost, SshConnections};
 use advice::Explain;
-use std::io;
-use tokio::task::JoinSet;
+use std::{io, process::Stdio};
+use tokio::{process::Command, task::JoinSet};
 
 /// Visits all hosts at once, and reports on them in the order of `hosts`. A host that does not answer has a report that says so.
 pub async fn visit_hosts(ssh: &SshSettings, hosts: &[String]) -> io::Result<Vec<HostReport>> {
@@ -37,9 +37,34 @@ pub async fn visit_hosts(ssh: &SshSettings, hosts: &[String]) -> io::Result<Vec<
 /// directories.
 const VISITS_MAX: usize = 6;
 
+/// Reports on the machine that this process runs on.
+pub async fn visit_this_host() -> HostReport {
+    let run = async |script: String| {
+        let mut shell = Command::new("sh");
+        let output = shell.args(["-c", &script]).stdin(Stdio::null()).output().await;
+        let output = output.map_err(|error| format!("cannot run sh: {error}"))?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    visit("this host".to_owned(), run).await
+}
+
 async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
+    let run = |script: String| async move {
+        remote.run_script(&script).await.map_err(|error| match error {
+            HostError::SudoNeedsTty { .. } => format!("{error}; {}", error.advice().text(|_| None)),
+            _ => error.to_string(),
+        })
+    };
+    visit(host, run).await
+}
+
+/// `run` runs a script on the host and returns its output.
+async fn visit<F>(host: String, run: impl Fn(String) -> F) -> HostReport
+where
+    F: Future<Output = Result<String, String>>,
+{
     let mut wanted = Vec::new();
-    let mut report = match run_script(remote, &host, &wanted).await {
+    let mut report = match examine_answer(&host, run(gather_script([])).await) {
         Ok(report) => report,
         Err(why) => {
             let finding = Finding::Unreachable { host: host.clone(), why };
@@ -55,7 +80,8 @@ async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
         if wanted.len() == before {
             break;
         }
-        match run_script(remote, &host, &wanted).await {
+        let script = gather_script(wanted.iter().map(String::as_str));
+        match examine_answer(&host, run(script).await) {
             Ok(next) => report = next,
             Err(_) => break,
         }
@@ -63,16 +89,8 @@ async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
     report
 }
 
-async fn run_script(
-    remote: &RemoteHost,
-    host: &str,
-    more: &[String],
-) -> Result<HostReport, String> {
-    let text = gather_script(more.iter().map(String::as_str));
-    let answer = remote.run_script(&text).await.map_err(|error| match error {
-        HostError::SudoNeedsTty { .. } => format!("{error}; {}", error.advice().text(|_| None)),
-        _ => error.to_string(),
-    })?;
+fn examine_answer(host: &str, answer: Result<String, String>) -> Result<HostReport, String> {
+    let answer = answer?;
     if u64::try_from(answer.len()).unwrap_or(u64::MAX) > ANSWER_BYTES_MAX {
         return Err("the response is too long".to_owned());
     }

@@ -35,8 +35,9 @@ impl HostReport {
             self.add_finding(Finding::ChoiceNeeded { host, taken: title, others: lines.collect() });
             self.others = others;
         } else if !others.is_empty() {
-            let others = others.into_iter().map(|etcd| etcd.title).collect();
-            self.add_finding(Finding::OthersIgnored { host, taken: title, others });
+            let titles = others.iter().map(|etcd| etcd.title.clone()).collect();
+            self.add_finding(Finding::OthersIgnored { host, taken: title, others: titles });
+            self.ignored = others;
         }
         self.etcd = Some(taken);
     }

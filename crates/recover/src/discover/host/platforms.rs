@@ -1,6 +1,6 @@
 //! Distributions of Kubernetes that run etcd themselves, recognised by what their units and pods start.
 
-use super::files::InventoryFiles;
+use super::{HostReport, files::InventoryFiles};
 use crate::discover::finding::Platform;
 use crate::discover::gather::HostInventory;
 use etcd_launch::{CommandOptions, Launch, StaticPod};
@@ -46,6 +46,7 @@ pub(super) fn platform_of_unit(
     launches: &[Launch],
     files: &InventoryFiles<'_>,
     inventory: &HostInventory,
+    report: &mut HostReport,
 ) -> Option<(Platform, bool)> {
     let program_of =
         |launch: &Launch| PROGRAMS.iter().find(|program| program.name == launch.program_name());
@@ -54,9 +55,13 @@ pub(super) fn platform_of_unit(
     let program = program_of(&launch)?;
     let words = &launch.command[1..];
     let command = words.iter().position(|word| program.server_commands.contains(&word.as_str()))?;
-    let takes_value = |name: &str| matches!(name, "d" | "data-dir" | "c" | "config");
-    let options = CommandOptions::parse(&words[command + 1..], takes_value);
-    let data_dir = options.last_value(&["d", "data-dir"]).unwrap_or(program.data_dir);
+    // Parsing restarts at every word, because it is unknown which other options take a value.
+    let data_dir = (command + 1..words.len()).rev().find_map(|at| {
+        let takes_value = |name: &str| matches!(name, "d" | "data-dir" | "c" | "config");
+        CommandOptions::parse(&words[at..], takes_value).last_value(&["d", "data-dir"])
+    });
+    let data_dir = data_dir.unwrap_or(program.data_dir);
+    report.platform_dirs.push((program.platform, data_dir.into()));
     let etcd_dir = Path::new(data_dir).join(program.etcd_dir).display().to_string();
     let has_data = inventory.directories.contains_key(&etcd_dir);
     if !has_data {

@@ -29,7 +29,7 @@ pub(super) fn scan_units(
         let shown = inventory.unit_states.get(name);
         let unit = SystemdUnit::parse(name, &inventory.system, text, shown);
         let launches = unit.launches(files);
-        match platform_of_unit(&launches, files, inventory) {
+        match platform_of_unit(&launches, files, inventory, report) {
             Some((platform, true)) => {
                 report.report_platform(platform);
                 continue;
