@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # All checks on a Kubernetes of one node, which is begun once:
-#   tools/kube/all.sh BINARY [PART...]       parts: check operator restore recover
+#   tools/kube/all.sh BINARY [PART...]       parts: check operator restore recover protect
 #
 # Each is a script of its own, tools/kube/PART.sh, and says what it shows. `check`, which waits more than it works, runs beside `restore`;
-# `recover`, after which the cluster is an earlier one, comes last.
+# `recover` and `protect`, which replace the cluster by a restored one, come last.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tools/kube/lib.sh
 parts=" ${*:2} "
-[ $# -gt 1 ] || parts=' check operator restore recover '
+[ $# -gt 1 ] || parts=' check operator restore recover protect '
 
 begin_kube "${@:1:1}"
 begin_s3
@@ -30,4 +30,5 @@ if [ -n "$beside" ]; then
 fi
 [ "$failed" = 0 ] || fail 'not all is well'
 run recover
+run protect
 say 'all is well'

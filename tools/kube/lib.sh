@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # What the checks on a Kubernetes of one node have in common. They source it, from the project's folder:
-#   tools/kube/check.sh, recover.sh, restore.sh, operator.sh, and all.sh, which runs all of them on one node
+#   tools/kube/check.sh, protect.sh, recover.sh, restore.sh, operator.sh, and all.sh, which runs all of them on one node
 #
 #   begin_kube BINARY            the node (tools/kube/node.sh), our image in it, and kubectl for it; both end with the script
 #   own_namespace NAME           a namespace, which kubectl is in from then on
@@ -108,17 +108,24 @@ spec:
 YAML
 }
 
+# write_s3_identities ID: besides `key`, the store accepts ID with the secret ID-secret. It rereads
+# the file when $S3_PID gets SIGHUP.
+write_s3_identities() {
+  cat >"$NODE/identities.json" <<JSON
+{"identities": [{"name": "admin", "actions": ["Admin", "Read", "Write", "List", "Tagging"], "credentials": [
+  {"accessKey": "key", "secretKey": "a-secret"}, {"accessKey": "$1", "secretKey": "$1-secret"}]}]}
+JSON
+}
+
 start_s3() {
   mkdir "$work/weed"
-  cat >"$work/identities.json" <<JSON
-{"identities": [{"name": "admin", "credentials": [{"accessKey": "key", "secretKey": "a-secret"}],
-  "actions": ["Admin", "Read", "Write", "List", "Tagging"]}]}
-JSON
+  write_s3_identities unused
   cd "$work/weed"
   TMPDIR=$work/weed "$LIFEBOAT_WEED" -logtostderr=true server -ip=$host -ip.bind=$host -dir="$work/weed" \
     -master.telemetry=false -master.volumeSizeLimitMB=64 -volume.max=0 -volume.preStopSeconds=0 -volume.minFreeSpace=0 \
     -filer -filer.localSocket="$work/weed/filer.sock" -s3 -s3.localSocket="$work/weed/s3.sock" \
-    -s3.config="$work/identities.json" -s3.iam=false -s3.port.iceberg=0 -s3.port.lance=0 >"$work/weed.log" 2>&1 &
+    -s3.config="$NODE/identities.json" -s3.iam=false -s3.port.iceberg=0 -s3.port.lance=0 >"$work/weed.log" 2>&1 &
+  export S3_PID=$!
   cd "$OLDPWD"
 }
 

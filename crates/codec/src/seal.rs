@@ -307,6 +307,15 @@ impl Identities {
         Ok(())
     }
 
+    /// Creates a secret key, and returns it with the text of its file, as `age-keygen` writes it.
+    pub fn generate() -> (Self, Zeroizing<String>) {
+        let key = x25519::Identity::generate();
+        let secret = key.to_string();
+        let secret = age::secrecy::ExposeSecret::expose_secret(&secret);
+        let file = Zeroizing::new(format!("# public key: {}\n{secret}\n", key.to_public()));
+        (Self { keys: vec![key] }, file)
+    }
+
     /// The public keys that belong to them.
     pub fn recipients(&self) -> Recipients {
         let mut recipients = Recipients::none();

@@ -11,7 +11,7 @@ use clap::{
 
 /// The commands that the overview describes, by task. All others are listed by name.
 const TASKS: [(&str, &[&str]); 5] = [
-    ("Set up and monitor", &["status", "serve", "config"]),
+    ("Set up and monitor", &["init", "status", "serve", "config"]),
     ("Back up", &["backup", "history"]),
     ("Restore", &["restore", "recover", "repair", "log", "export"]),
     ("Manage backups", &["list", "show", "verify", "prune"]),

@@ -36,6 +36,7 @@ mod default_config;
 mod etcd_version;
 mod exit_codes;
 mod help;
+mod init;
 mod interrupt;
 #[cfg(feature = "operator")]
 mod kubernetes;

@@ -10,6 +10,7 @@ mod disks;
 mod faults;
 mod guards;
 mod history;
+mod init;
 mod killed;
 mod kubelet;
 mod lost_hosts;
@@ -136,21 +137,6 @@ impl Scene {
         self.hosts.folder().join("backup.db")
     }
 
-    /// The binary for the hosts: a build for debugging is much larger than the one for users, so what only
-    /// a debugger needs is left out. All tests share one copy, which has the time of the build that it was made of.
-    fn agent(&self) -> PathBuf {
-        let built = PathBuf::from(env!("CARGO_BIN_EXE_lifeboat"));
-        let stripped = built.with_file_name("lifeboat-stripped");
-        let lock = File::create(stripped.with_extension("lock")).unwrap();
-        lock.lock().unwrap();
-        let built_at = built.metadata().unwrap().modified().unwrap();
-        if stripped.metadata().and_then(|found| found.modified()).ok() != Some(built_at) {
-            Run::of(Command::new("strip").arg("-o").arg(&stripped).arg(&built)).ok();
-            File::open(&stripped).unwrap().set_modified(built_at).unwrap();
-        }
-        stripped
-    }
-
     /// Writes a value that the backup does not have.
     #[track_caller]
     fn write_generation(&self, generation: &str) {
@@ -201,8 +187,8 @@ impl Scene {
     ) -> Command {
         let mut recover = lifeboat().command(["recover", command]);
         match command {
-            "run" => drop(recover.arg(self.spec()).arg("--yes").arg("--agent").arg(self.agent())),
-            "plan" => drop(recover.arg(self.spec()).arg("--agent").arg(self.agent())),
+            "run" => _ = recover.arg(self.spec()).args(["--yes", "--agent"]).arg(stripped_binary()),
+            "plan" => drop(recover.arg(self.spec()).arg("--agent").arg(stripped_binary())),
             "adopt" => drop(recover.arg(self.spec())),
             "rollback" => drop(recover.args(["prod", "--yes"])),
             _ => drop(recover.arg("prod")),
@@ -288,6 +274,21 @@ impl Scene {
         }
         found
     }
+}
+
+/// The binary for the hosts: a build for debugging is much larger than the one for users, so what only
+/// a debugger needs is left out. All tests share one copy, which has the time of the build that it was made of.
+fn stripped_binary() -> PathBuf {
+    let built = PathBuf::from(env!("CARGO_BIN_EXE_lifeboat"));
+    let stripped = built.with_file_name("lifeboat-stripped");
+    let lock = File::create(stripped.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let built_at = built.metadata().unwrap().modified().unwrap();
+    if stripped.metadata().and_then(|found| found.modified()).ok() != Some(built_at) {
+        Run::of(Command::new("strip").arg("-o").arg(&stripped).arg(&built)).ok();
+        File::open(&stripped).unwrap().set_modified(built_at).unwrap();
+    }
+    stripped
 }
 
 fn lifeboat() -> Tool {

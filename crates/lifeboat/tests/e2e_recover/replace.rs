@@ -20,7 +20,7 @@ const PASSWORD: &str = "pw-5a1f0c";
 /// `recover replace MEMBER` for this cluster, not yet started.
 fn replace(scene: &Scene, member: &str, more: &[&str]) -> Command {
     let mut replace = lifeboat().command(["recover", "replace"]);
-    replace.arg(scene.spec()).arg(member).arg("--agent").arg(scene.agent());
+    replace.arg(scene.spec()).arg(member).arg("--agent").arg(crate::stripped_binary());
     replace.arg("--state-dir").arg(&scene.state_dir).args(more).stdin(Stdio::null());
     replace
 }
@@ -206,7 +206,10 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     let spec = |last: usize| write_spec_on(&scene, &[0, 1, last]);
     scene.save(&scene.cluster.connection_flags());
     let mut restore = lifeboat().command(["recover", "run"]);
-    restore.arg(spec(2)).args(["--yes", "--even-though-healthy", "--agent"]).arg(scene.agent());
+    restore
+        .arg(spec(2))
+        .args(["--yes", "--even-though-healthy", "--agent"])
+        .arg(crate::stripped_binary());
     restore.arg("--backup").arg(scene.snapshot()).arg("--state-dir").arg(&scene.state_dir);
     Run::of(restore.stdin(Stdio::null())).ok();
     client.write_sample();
@@ -226,7 +229,7 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     scene.hosts[3].ssh("systemctl daemon-reload");
 
     let mut replace = lifeboat().command(["recover", "replace"]);
-    replace.arg(spec(3)).args(["m3", "--yes", "--agent"]).arg(scene.agent());
+    replace.arg(spec(3)).args(["m3", "--yes", "--agent"]).arg(crate::stripped_binary());
     replace.arg("--state-dir").arg(&scene.state_dir).stdin(Stdio::null());
     // The old one still runs, where the file does not say.
     Run::of(&mut replace).code_is(5).stderr_has(&["m3 is healthy at", &old]);
@@ -270,7 +273,7 @@ fn the_clusters_file_is_found_for_a_replacement_too() {
     let mut replace = lifeboat().command(["recover", "replace"]);
     replace.arg(&file).args(["m3", "--dry-run", "--cluster", "prod"]);
     replace.args(["--discover", &addresses.join(","), "--ssh-user", "root", "--ssh-config"]);
-    replace.arg(scene.hosts.ssh_config()).arg("--agent").arg(scene.agent());
+    replace.arg(scene.hosts.ssh_config()).arg("--agent").arg(crate::stripped_binary());
     replace.arg("--state-dir").arg(&scene.state_dir).stdin(Stdio::null());
     let run = Run::of(&mut replace).ok();
     assert!(run.stdout.contains(&format!("member remove {lost}")), "{run}");

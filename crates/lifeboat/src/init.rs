@@ -1,0 +1,194 @@
+//! `init`: the whole setup on an etcd host.
+
+use crate::{
+    backups::setting,
+    context::CommandContext,
+    interrupt::Interrupt,
+    output::{self, Format},
+    report::{Exit, Failure},
+};
+use codec::Recipients;
+use repository::ClusterName;
+use setup::{Change, SetupPlan, SetupRequest};
+use std::{
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+};
+
+/// Set up encrypted backups and history on an etcd host
+///
+/// Finds etcd, writes /etc/lifeboat/lifeboat.yaml and a key, and starts the
+/// service. Succeeds once the service has taken and verified a backup, then
+/// prints a recovery sheet. Running it again changes nothing. On the cluster's
+/// other hosts, pass the same repository and key.
+///
+/// Example:
+///   lifeboat init --repo s3://backups/etcd
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct InitArgs {
+    /// Repository: a directory or a URL [env: LIFEBOAT_REPO]
+    ///
+    /// Store credentials from the environment or from ~/.aws are passed on to the service. Use
+    /// `sudo -E` to keep them.
+    #[arg(long, value_name = "DIR|URL")]
+    repo: Option<String>,
+
+    /// Cluster name in the repository [default: detected] [env: LIFEBOAT_CLUSTER]
+    ///
+    /// The default is the name of this cluster's existing backups, or else `kubernetes`, `etcd` or
+    /// the distribution's name.
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterName>,
+
+    /// Use this private key (age) instead of creating one [env: LIFEBOAT_IDENTITY]
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+
+    /// Encrypt to this public key (age1…) and keep no private key on the host; repeatable
+    ///
+    /// Scheduled verification then checks the stored checksums, but cannot decrypt the backups.
+    #[arg(long = "recipient", value_name = "AGE")]
+    recipients: Vec<String>,
+
+    /// Write the config file and the key, but do not install the service
+    #[arg(long)]
+    no_service: bool,
+
+    /// Show the plan without changing anything
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y')]
+    yes: bool,
+}
+
+#[derive(serde::Serialize)]
+struct InitJson<'a> {
+    cluster: &'a ClusterName,
+    dry_run: bool,
+    changes: Vec<String>,
+    warnings: Vec<String>,
+    config: &'a str,
+    recovery_sheet: &'a str,
+}
+
+impl InitArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let request = self.to_request(context)?;
+        let plan = context.block_on(async { Ok(SetupPlan::new(&request).await?) })?;
+        if !self.dry_run {
+            info_line!("{}", describe_plan(&plan));
+            self.apply(&plan)?;
+        }
+        output::print_result(&match context.format {
+            Format::Json => output::to_json_line(&InitJson {
+                cluster: &plan.cluster,
+                dry_run: self.dry_run,
+                changes: plan.changes.iter().map(ToString::to_string).collect(),
+                warnings: plan.warnings.iter().map(ToString::to_string).collect(),
+                config: &plan.config,
+                recovery_sheet: &plan.sheet,
+            }),
+            _ if self.dry_run => describe_plan(&plan),
+            _ => format!("{}\n", plan.sheet),
+        })?;
+        // Last, so that they do not scroll away.
+        print_warnings(&plan);
+        Ok(())
+    }
+
+    fn to_request(&self, context: &CommandContext) -> Result<SetupRequest, Failure> {
+        let mut recipients = Recipients::none();
+        for key in &self.recipients {
+            recipients.add(key)?;
+        }
+        let variables = ["LIFEBOAT_ENDPOINTS", "ETCDCTL_ENDPOINTS"];
+        let has_endpoints = context.connection.names_endpoints()
+            || variables.iter().any(|name| setting(None, name).is_some());
+        let cluster = setting(self.cluster.as_ref().map(ClusterName::as_str), "LIFEBOAT_CLUSTER");
+        let identity = || setting(None, "LIFEBOAT_IDENTITY").map(PathBuf::from);
+        Ok(SetupRequest {
+            repository: setting(self.repo.as_deref(), "LIFEBOAT_REPO"),
+            cluster: cluster.map(|name| name.parse()).transpose()?,
+            recipients,
+            identity: self.identity.clone().or_else(identity),
+            endpoints: if has_endpoints { context.connection.endpoints()? } else { Vec::new() },
+            connection: context.connection.connect_options()?,
+            with_service: !self.no_service,
+        })
+    }
+
+    fn apply(&self, plan: &SetupPlan) -> Result<(), Failure> {
+        if plan.changes.is_empty() {
+            return Ok(());
+        }
+        if !self.yes {
+            print_warnings(plan);
+            confirm()?;
+        }
+        let interrupt = Interrupt::watch()?;
+        if !self.no_service {
+            info_line!("waiting for the service to take and verify a backup");
+        }
+        if let Err(error) = plan.apply(&|| interrupt.is_requested()) {
+            let creates_key = plan.changes.iter().any(|step| matches!(step, Change::CreateKey(_)));
+            if creates_key && Path::new(setup::KEY_FILE).exists() {
+                info_line!(
+                    "note: the setup was undone; {} remains for the next attempt",
+                    setup::KEY_FILE
+                );
+            } else {
+                info_line!("note: the setup was undone");
+            }
+            return Err(error.into());
+        }
+        if self.no_service {
+            stderr_line!("warning: there are no backups until you run `lifeboat serve`\n");
+        } else {
+            info_line!(
+                "{} is protected; check it at any time with `lifeboat status`\n",
+                plan.cluster
+            );
+        }
+        Ok(())
+    }
+}
+
+fn describe_plan(plan: &SetupPlan) -> String {
+    let mut text = format!("Found {}.\n", plan.found);
+    if plan.changes.is_empty() {
+        return text + "This host is already set up: nothing to change.\n";
+    }
+    text += "\nPlan:\n";
+    for change in &plan.changes {
+        text += &format!("  - {change}\n");
+        if change.writes_config() {
+            let settings = plan.config.lines().filter(|line| !line.starts_with('#'));
+            text.extend(settings.map(|line| format!("      {line}\n")));
+        }
+    }
+    text
+}
+
+fn print_warnings(plan: &SetupPlan) {
+    for warning in &plan.warnings {
+        stderr_line!("warning: {warning}");
+    }
+}
+
+fn confirm() -> Result<(), Failure> {
+    let refused =
+        |why: &str| Failure::new(Exit::Refused, why, "answer `y` at the prompt, or pass --yes");
+    if !io::stdin().is_terminal() {
+        return Err(refused("cannot prompt for confirmation: standard input is not a terminal"));
+    }
+    stderr_text!("Continue? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(refused("cancelled; nothing was changed")),
+    }
+}

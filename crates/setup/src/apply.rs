@@ -1,0 +1,147 @@
+//! Makes the changes of a plan, and undoes them if the service does not work.
+
+use crate::{
+    Change, FileContent, KEY_FILE, SetupError, SetupPlan,
+    service::{self, BINARY, STATE_DIR, UNIT, USER, run, systemctl},
+};
+use std::{
+    fs::{self, DirBuilder, Permissions},
+    io,
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
+    path::{Path, PathBuf},
+};
+
+/// How to take back one step.
+enum Undo {
+    RemoveFile(PathBuf),
+    RestoreFile {
+        path: PathBuf,
+        bytes: Vec<u8>,
+        mode: u32,
+    },
+    /// Only if it is empty.
+    RemoveDirectory(PathBuf),
+}
+
+impl SetupPlan {
+    /// Makes the changes. After a failure, the files and the service are as they were before,
+    /// except that the key and the service's user remain.
+    pub fn apply(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+        let has_service = self.monitor.is_some();
+        let was_active = has_service && service::property("ActiveState")? == "active";
+        let mut undo = Vec::new();
+        let applied =
+            self.changes.iter().try_for_each(|change| self.make(change, &mut undo, is_interrupted));
+        if applied.is_err() {
+            // The first error is the one to report, so each of these steps is only attempted.
+            if has_service && !was_active {
+                _ = systemctl(&["stop", UNIT]);
+                _ = systemctl(&["reset-failed", UNIT]);
+            }
+            for step in undo.into_iter().rev() {
+                _ = step.run();
+            }
+            if has_service {
+                _ = systemctl(&["daemon-reload"]);
+            }
+            if was_active {
+                _ = systemctl(&["restart", UNIT]);
+            }
+        }
+        // Ctrl-C also ends a `systemctl` that is running.
+        applied.map_err(|error| if is_interrupted() { SetupError::Interrupted } else { error })
+    }
+
+    fn make(
+        &self,
+        change: &Change,
+        undo: &mut Vec<Undo>,
+        is_interrupted: &dyn Fn() -> bool,
+    ) -> Result<(), SetupError> {
+        match change {
+            Change::CreateKey(file) | Change::Write(file) => {
+                let FileContent { path, text, mode } = file;
+                write(path, text.as_bytes(), *mode, undo)
+            }
+            Change::InstallBinary(from) => {
+                let read = fs::read(from);
+                let bytes =
+                    read.map_err(|source| SetupError::Read { path: from.clone(), source })?;
+                write(Path::new(BINARY), &bytes, 0o755, undo)
+            }
+            Change::CreateUser => {
+                let flags = ["--system", "--user-group", "--shell", "/sbin/nologin", "--home-dir"];
+                run("useradd", &[&flags[..], &[STATE_DIR, USER]].concat()).map(drop)
+            }
+            Change::OwnDirectory(path) => {
+                create_directory(path, 0o700, undo).map_err(write_error(path))?;
+                // A network share may reject this and still be writable; the backup shows which.
+                // The trailing `/.` follows a link to the directory, but none inside it.
+                _ = run("chown", &["-R", &format!("{USER}:"), &format!("{}/.", path.display())]);
+                Ok(())
+            }
+            Change::StartService => self.start_service(is_interrupted),
+        }
+    }
+
+    fn start_service(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+        let monitor = self.monitor.as_ref().expect("a plan with a service has a monitor");
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["restart", UNIT]).map_err(|error| match service::property("LoadState") {
+            Ok(state) if state == "loaded" => {
+                SetupError::ServiceStopped { log: service::read_log() }
+            }
+            _ => error,
+        })?;
+        monitor.wait(is_interrupted)?;
+        systemctl(&["enable", UNIT]).map(drop)
+    }
+}
+
+fn write(path: &Path, bytes: &[u8], mode: u32, undo: &mut Vec<Undo>) -> Result<(), SetupError> {
+    let mut attempt = || {
+        create_directory(path.parent().unwrap_or(path), 0o755, undo)?;
+        match fs::read(path) {
+            Ok(bytes) => {
+                let mode = path.metadata()?.mode();
+                undo.push(Undo::RestoreFile { path: path.to_owned(), bytes, mode });
+            }
+            // The service may store a backup with this key before the setup fails.
+            Err(_) if path == Path::new(KEY_FILE) => {}
+            Err(_) => undo.push(Undo::RemoveFile(path.to_owned())),
+        }
+        replace(path, bytes, mode)
+    };
+    attempt().map_err(write_error(path))
+}
+
+fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    durable::write(path, bytes)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+fn create_directory(path: &Path, mode: u32, undo: &mut Vec<Undo>) -> io::Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    if let Some(parent) = path.parent() {
+        create_directory(parent, 0o755, undo)?;
+    }
+    DirBuilder::new().mode(mode).create(path)?;
+    undo.push(Undo::RemoveDirectory(path.to_owned()));
+    Ok(())
+}
+
+fn write_error(path: &Path) -> impl Fn(io::Error) -> SetupError {
+    move |source| SetupError::Write { path: path.to_owned(), source }
+}
+
+impl Undo {
+    fn run(self) -> io::Result<()> {
+        match self {
+            Self::RemoveFile(path) => fs::remove_file(path),
+            Self::RestoreFile { path, bytes, mode } => replace(&path, &bytes, mode),
+            Self::RemoveDirectory(path) => fs::remove_dir(path),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Queries the running cluster.
+
+use crate::SetupError;
+use etcd_live::{Connector, Endpoint, LiveError, Member};
+use recover::discover::host_of_url;
+use std::net::IpAddr;
+use units::Revision;
+
+/// The running cluster, as one member reports it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LiveCluster {
+    pub(crate) id: String,
+    pub(crate) revision: Revision,
+    pub(crate) version: String,
+    pub(crate) members: Vec<Member>,
+    /// The endpoint that responded, then one for each other member.
+    pub(crate) endpoints: Vec<String>,
+}
+
+impl LiveCluster {
+    /// Queries the first endpoint that responds. If none does, returns the error of the first.
+    pub(crate) async fn query(
+        connector: &Connector,
+        endpoints: &[Endpoint],
+    ) -> Result<Self, SetupError> {
+        let mut first_error = None;
+        for endpoint in endpoints {
+            match Self::query_member(connector, endpoint).await {
+                Ok(cluster) => return Ok(cluster),
+                Err(error) => _ = first_error.get_or_insert(error),
+            }
+        }
+        Err(first_error.unwrap_or(LiveError::NoEndpoints).into())
+    }
+
+    async fn query_member(connector: &Connector, endpoint: &Endpoint) -> Result<Self, LiveError> {
+        let connection = connector.connect(endpoint).await?;
+        let status = connection.status().await?;
+        let members = connection.members().await?.members;
+        let others = members.iter().filter(|member| member.id != status.header.member_id);
+        let others =
+            others.filter_map(|member| member.client_urls.iter().find(|url| is_remote(url)));
+        Ok(Self {
+            id: status.header.cluster_id.to_string(),
+            revision: status.header.revision,
+            version: status.version,
+            endpoints: [endpoint.to_string()].into_iter().chain(others.cloned()).collect(),
+            members,
+        })
+    }
+}
+
+/// Returns false for a loopback URL, which every member of k0s advertises.
+fn is_remote(url: &str) -> bool {
+    let is_local = |address: IpAddr| address.is_loopback() || address.is_unspecified();
+    host_of_url(url).is_some_and(|host| host != "localhost" && !host.parse().is_ok_and(is_local))
+}

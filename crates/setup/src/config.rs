@@ -1,0 +1,170 @@
+//! Writes the config file of a new setup.
+
+use crate::{KEY_FILE, PASSWORD_FILE, host::LocalEtcd, key::KeyChoice};
+use etcd_live::ConnectOptions;
+use repository::{ClusterName, retention::Policy};
+use std::{collections::BTreeMap, fmt::Write, path::Path};
+
+const RETENTION: &str =
+    "{keep-last: 8, keep-daily: 7, keep-weekly: 4, keep-monthly: 6, keep-history: 7d}";
+
+/// The port of `http.listen`, unless it is set.
+pub(crate) const DEFAULT_PORT: u16 = 9812;
+
+/// The retention policy of a new config file.
+pub(crate) fn default_retention() -> Policy {
+    userfile::parse_yaml(RETENTION).expect("a test parses it")
+}
+
+/// The values of a new config file.
+pub(crate) struct NewConfig<'a> {
+    pub(crate) name: &'a ClusterName,
+    pub(crate) endpoints: &'a [String],
+    pub(crate) connection: &'a ConnectOptions,
+    pub(crate) etcd: &'a LocalEtcd,
+    pub(crate) url: &'a str,
+    pub(crate) credential_files: BTreeMap<&'static str, String>,
+    pub(crate) key: &'a KeyChoice,
+    pub(crate) prune: bool,
+    pub(crate) port: u16,
+}
+
+impl NewConfig<'_> {
+    pub(crate) fn to_yaml(&self) -> String {
+        let mut yaml = "\
+# Created by `lifeboat init`. After a change, run `lifeboat init` again to apply and test it.
+# `lifeboat config example` shows all settings.
+"
+        .to_owned();
+        for line in [self.cluster_lines(), self.repository_lines()].concat() {
+            writeln!(yaml, "{line}").expect("a string accepts any text");
+        }
+        if self.port != DEFAULT_PORT {
+            yaml += &format!("http:\n  listen: 127.0.0.1:{}\n", self.port);
+        }
+        yaml
+    }
+
+    fn cluster_lines(&self) -> Vec<String> {
+        let mut lines = vec![
+            "clusters:".to_owned(),
+            format!("  - name: {}", scalar(self.name.as_str())),
+            "    endpoints:".to_owned(),
+        ];
+        lines.extend(self.endpoints.iter().map(|url| format!("      - {}", scalar(url))));
+        let tls = &self.connection.tls;
+        let tls = [
+            tls.ca.as_deref().map(|ca| format!("      ca: {}", path(ca))),
+            tls.identity.as_ref().map(|client| format!("      cert: {}", path(&client.cert))),
+            tls.identity.as_ref().map(|client| format!("      key: {}", path(&client.key))),
+            tls.server_name.as_deref().map(|name| format!("      server-name: {}", scalar(name))),
+            tls.skip_verify.then(|| "      insecure-skip-verify: true".to_owned()),
+        ];
+        if tls.iter().any(Option::is_some) {
+            lines.push("    tls:".to_owned());
+            lines.extend(tls.into_iter().flatten());
+        }
+        if let Some(credentials) = &self.connection.credentials {
+            lines.push(format!("    user: {}", scalar(&credentials.user)));
+            lines.push(format!("    password-file: {PASSWORD_FILE}"));
+        }
+        lines.push("    repositories: [main]".to_owned());
+        lines.push("    schedule: '0 */6 * * *'".to_owned());
+        lines.push("    verify: '30 3 * * *'".to_owned());
+        if let Some(data_dir) = &self.etcd.data_dir {
+            lines.push("    history:".to_owned());
+            lines.push(format!("      fill-from: {}", path(data_dir)));
+            lines.extend(
+                self.etcd.wal_dir.iter().map(|dir| format!("      wal-dir: {}", path(dir))),
+            );
+        } else {
+            lines.push("    history: true".to_owned());
+        }
+        if !self.prune {
+            lines
+                .push("    prune: false  # remove once `retention` keeps what you need".to_owned());
+        }
+        lines.push("    include:".to_owned());
+        lines.push(format!("      - {}", crate::CONFIG_FILE));
+        lines.extend(self.etcd.include.iter().map(|file| format!("      - {}", path(file))));
+        lines
+    }
+
+    fn repository_lines(&self) -> Vec<String> {
+        let mut lines = vec![
+            "repositories:".to_owned(),
+            "  - name: main".to_owned(),
+            format!("    url: {}", scalar(self.url)),
+        ];
+        if !self.credential_files.is_empty() {
+            lines.push("    credential-files:".to_owned());
+            let files = self.credential_files.iter();
+            lines.extend(files.map(|(name, file)| format!("      {name}: {file}")));
+        }
+        lines.push(format!("    recipients: [{}]", self.key.recipients.join(", ")));
+        if self.key.has_private_key {
+            lines.push(format!("    identities: [{KEY_FILE}]"));
+        }
+        lines.push(format!("    retention: {RETENTION}"));
+        lines
+    }
+}
+
+/// The service has another working directory, so paths are made absolute.
+fn path(path: &Path) -> String {
+    scalar(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).to_string_lossy())
+}
+
+/// Quotes a text, unless YAML reads it as that string anyway.
+fn scalar(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/:._-".contains(c);
+    // Short words and digits could be booleans, null or numbers.
+    let is_string = text.starts_with(|c: char| c == '/' || c.is_ascii_alphabetic())
+        && !["true", "false", "null", "yes", "no", "on", "off", "y", "n"]
+            .contains(&text.to_ascii_lowercase().as_str());
+    if is_string && text.chars().all(is_plain) && !text.ends_with(':') {
+        text.to_owned()
+    } else {
+        serde_json::Value::from(text).to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use etcd_live::Credentials;
+    use settings::Settings;
+
+    #[test]
+    fn any_value_is_read_back_unchanged() {
+        for (name, odd) in [("null", "/a b/#c: \"d\" \\ é"), ("0123", "/x, [y]"), ("prod", "/z:")]
+        {
+            let user = odd.to_owned();
+            let credentials = Credentials { user, password: userfile::Secret::new("hunter2") };
+            let yaml = NewConfig {
+                name: &name.parse().unwrap(),
+                endpoints: &["https://[::1]:2379".to_owned()],
+                connection: &ConnectOptions {
+                    credentials: Some(credentials),
+                    ..Default::default()
+                },
+                etcd: &LocalEtcd { include: vec![odd.into()], ..LocalEtcd::default() },
+                url: odd,
+                credential_files: BTreeMap::new(),
+                key: &KeyChoice { recipients: Vec::new(), has_private_key: true, change: None },
+                prune: false,
+                port: 9813,
+            }
+            .to_yaml();
+            assert!(!yaml.contains("hunter2"), "{yaml}");
+            let settings = Settings::parse(&yaml).unwrap();
+            let (cluster, repository) = (&settings.clusters[0], &settings.repositories[0]);
+            assert_eq!((cluster.name.as_str(), cluster.user.as_deref()), (name, Some(odd)));
+            assert_eq!((cluster.include[1].to_str(), repository.url.as_str()), (Some(odd), odd));
+            assert_eq!(cluster.endpoints, ["https://[::1]:2379"]);
+            assert!(cluster.history.is_some() && cluster.verify.is_some() && !cluster.prune);
+            assert_eq!(repository.retention, default_retention());
+            assert_eq!(settings.http.listen.unwrap().port(), 9813);
+        }
+    }
+}

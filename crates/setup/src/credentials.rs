@@ -1,0 +1,140 @@
+//! Hands the caller's store credentials to the service, which has its own user and environment.
+//!
+//! Access keys go into files, because the daemon rereads those after a rotation. Other variables
+//! go into the unit's environment file.
+
+use crate::FileContent;
+use settings::ENVIRONMENT_FILE;
+use std::{collections::BTreeMap, fs, path::Path};
+
+/// The entries of `credential-files`.
+const FILE_NAMES: [&str; 3] = ["access-key-id", "secret-access-key", "session-token"];
+
+/// The variables that correspond to [`FILE_NAMES`], for each provider.
+const KEY_VARIABLES: [[&str; 3]; 3] = [
+    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
+    ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN"],
+    [
+        "ALIBABA_CLOUD_ACCESS_KEY_ID",
+        "ALIBABA_CLOUD_ACCESS_KEY_SECRET",
+        "ALIBABA_CLOUD_SECURITY_TOKEN",
+    ],
+];
+
+/// Files that providers look for in the home directory, and the variables that name them instead.
+const HOME_FILES: [(&str, &str); 3] = [
+    ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
+    ("AWS_CONFIG_FILE", ".aws/config"),
+    ("GOOGLE_APPLICATION_CREDENTIALS", ".config/gcloud/application_default_credentials.json"),
+];
+
+/// How the caller accesses a store.
+pub(crate) struct StoreCredentials {
+    /// Values by their name in `credential-files`.
+    keys: BTreeMap<&'static str, String>,
+    variables: BTreeMap<&'static str, String>,
+}
+
+impl StoreCredentials {
+    /// Reads the variables of the store at `url` from an environment.
+    pub(crate) fn read(url: &str, environment: impl Fn(&str) -> Option<String>) -> Self {
+        let names = stores::credential_variables(url);
+        let value = |name: &str| environment(name).filter(|value| !value.is_empty());
+        let mut variables: BTreeMap<_, _> =
+            names.iter().filter_map(|name| Some((*name, value(name)?))).collect();
+        let mut keys = BTreeMap::new();
+        for provider in KEY_VARIABLES {
+            if provider[..2].iter().all(|name| variables.contains_key(name)) {
+                let pairs = FILE_NAMES.into_iter().zip(provider);
+                keys.extend(pairs.filter_map(|(file, name)| Some((file, variables.remove(name)?))));
+            }
+        }
+        // An Azure store needs its account name to find its endpoint.
+        if let Some(account) = value(KEY_VARIABLES[1][0]).filter(|_| url.starts_with("azblob")) {
+            variables.insert(KEY_VARIABLES[1][0], account);
+        }
+        for (name, file) in HOME_FILES.into_iter().filter(|(name, _)| names.contains(name)) {
+            let given = variables.get(name).and_then(|path| std::path::absolute(path).ok());
+            let default = || Some(Path::new(&value("HOME")?).join(file));
+            let default = || default().filter(|path| keys.is_empty() && path.is_file());
+            if let Some(path) = given.or_else(default) {
+                variables.insert(name, path.display().to_string());
+            }
+        }
+        Self { keys, variables }
+    }
+
+    /// Whether the keys are session credentials, which expire.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.keys.contains_key(FILE_NAMES[2])
+    }
+
+    /// The `credential-files` setting for a new config file.
+    pub(crate) fn paths(&self) -> BTreeMap<&'static str, String> {
+        self.keys.keys().map(|name| (*name, format!("/etc/lifeboat/{name}"))).collect()
+    }
+
+    /// Returns the files to write. `is_configured` tells whether the config file uses a key's path.
+    pub(crate) fn files(&self, is_configured: impl Fn(&Path) -> bool) -> Vec<FileContent> {
+        let paths = self.paths().into_iter().filter(|(_, path)| is_configured(Path::new(path)));
+        let key_file = |(name, path)| FileContent::secret(path, &format!("{}\n", self.keys[name]));
+        let mut files: Vec<_> = paths.map(key_file).collect();
+        if !self.variables.is_empty() {
+            let existing = fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default();
+            files.push(FileContent::secret(ENVIRONMENT_FILE, &self.add_variables(existing)));
+        }
+        files
+    }
+
+    /// Appends the variables that the environment file does not set yet.
+    fn add_variables(&self, mut text: String) -> String {
+        for (name, value) in &self.variables {
+            let sets_it = |line: &str| line.split('=').next().map(str::trim) == Some(name);
+            if text.lines().any(sets_it) {
+                continue;
+            }
+            if !text.is_empty() && !text.ends_with('\n') {
+                text.push('\n');
+            }
+            text += &format!("{name}=\"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\""));
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(url: &str, variables: &[(&str, &str)]) -> StoreCredentials {
+        let variables = BTreeMap::from_iter(variables.iter().copied());
+        StoreCredentials::read(url, |name| variables.get(name).map(|value| (*value).to_owned()))
+    }
+
+    #[test]
+    fn keys_go_into_files_and_other_variables_into_the_environment() {
+        let variables = [
+            ("AWS_ACCESS_KEY_ID", "id"),
+            ("AWS_SECRET_ACCESS_KEY", "secret"),
+            ("AWS_REGION", "eu-1"),
+            ("AWS_PROFILE", "a\"b"),
+            ("AZURE_STORAGE_KEY", "unrelated"),
+        ];
+        let credentials = read("s3://bucket", &variables);
+        assert_eq!(Vec::from_iter(credentials.paths().into_keys()), FILE_NAMES[..2]);
+        let text = credentials.add_variables("AWS_REGION=edited".to_owned());
+        assert_eq!(text, "AWS_REGION=edited\nAWS_PROFILE=\"a\\\"b\"\n");
+        assert_eq!(credentials.add_variables(text.clone()), text);
+        assert!(read("/srv/backups", &variables).files(|_| true).is_empty());
+    }
+
+    #[test]
+    fn the_service_is_pointed_to_the_callers_aws_files() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join(".aws")).unwrap();
+        fs::write(home.path().join(".aws/credentials"), "").unwrap();
+        let home = home.path().to_str().unwrap();
+        let text = read("s3://bucket", &[("HOME", home)]).add_variables(String::new());
+        assert_eq!(text, format!("AWS_SHARED_CREDENTIALS_FILE=\"{home}/.aws/credentials\"\n"));
+    }
+}

@@ -1,0 +1,162 @@
+//! Why a setup failed.
+
+use crate::CONFIG_FILE;
+use advice::{Advice, Explain, FailureKind, advise};
+use repository::ClusterName;
+use std::{io, path::PathBuf};
+use units::Revision;
+use userfile::name_of;
+
+/// Why `init` cannot protect this host.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum SetupError {
+    #[error("init must run as root")]
+    NotRoot,
+    #[error("systemd is not running, so the service cannot be installed")]
+    NoSystemd,
+    #[error("no repository specified")]
+    NoRepository,
+    #[error("no running etcd found on this host{detail}")]
+    NoEtcd { detail: String },
+    #[error("{platform} does not run etcd on this host")]
+    OtherDatastore { platform: &'static str },
+    #[error("this host runs several etcd instances: {}", .0.join(", "))]
+    SeveralEtcds(Vec<String>),
+    #[error("{CONFIG_FILE} already exists and {difference}")]
+    ConfigDiffers { difference: String },
+    #[error("{CONFIG_FILE} has several clusters: {}", .0.join(", "))]
+    SeveralClusters(Vec<String>),
+    #[error("{CONFIG_FILE} needs the private key {}, which is missing", crate::KEY_FILE)]
+    KeyMissing,
+    #[error("{} already contains another key", crate::KEY_FILE)]
+    KeyDiffers,
+    #[error("{} has a passphrase, so the service could not read it", name_of(.0))]
+    KeyHasPassphrase(PathBuf),
+    #[error("the repository already has backups of another etcd cluster named {0}")]
+    NameTaken(ClusterName),
+    #[error("this etcd is at revision {live}, but {cluster} has a backup of revision {stored}")]
+    BehindBackups { cluster: ClusterName, live: Revision, stored: Revision },
+    #[error("the backups of {cluster} are encrypted to another key: {}", recipients.join(", "))]
+    OtherKey { cluster: ClusterName, recipients: Vec<String> },
+    #[error("{} contains other files, so it cannot be given to the service's user", name_of(.0))]
+    DirectoryInUse(PathBuf),
+    #[error("{0:?} cannot be used: it has a control character or is not UTF-8")]
+    UnusablePath(PathBuf),
+    #[error("the first backup cannot be confirmed, because {CONFIG_FILE} has no plain HTTP port")]
+    NoStatusPort,
+    #[error("cannot read {}", name_of(path))]
+    Read { path: PathBuf, source: io::Error },
+    #[error("cannot write {}", name_of(path))]
+    Write { path: PathBuf, source: io::Error },
+    #[error("`{command}` failed: {output}")]
+    Command { command: String, output: String },
+    #[error("the service stopped; its log ends with:\n{log}")]
+    ServiceStopped { log: String },
+    #[error("the service cannot {task}: {reason}")]
+    ServiceFailed { task: &'static str, reason: String },
+    #[error("interrupted")]
+    Interrupted,
+    #[error(transparent)]
+    Settings(#[from] settings::SettingsError),
+    #[error(transparent)]
+    Access(#[from] settings::AccessError),
+    #[error(transparent)]
+    Key(#[from] codec::SealError),
+    #[error(transparent)]
+    Etcd(#[from] etcd_live::LiveError),
+    #[error(transparent)]
+    Store(#[from] stores::StoreError),
+    #[error(transparent)]
+    Repository(#[from] repository::RepositoryError),
+}
+
+impl Explain for SetupError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::NotRoot
+            | Self::NoSystemd
+            | Self::NoRepository
+            | Self::SeveralEtcds(_)
+            | Self::SeveralClusters(_)
+            | Self::KeyMissing
+            | Self::KeyHasPassphrase(_)
+            | Self::UnusablePath(_)
+            | Self::NoStatusPort
+            | Self::Read { .. }
+            | Self::Access(_) => FailureKind::Settings,
+            Self::NoEtcd { .. } | Self::OtherDatastore { .. } => FailureKind::ClusterUnreachable,
+            Self::ConfigDiffers { .. }
+            | Self::KeyDiffers
+            | Self::NameTaken(_)
+            | Self::BehindBackups { .. }
+            | Self::OtherKey { .. }
+            | Self::DirectoryInUse(_) => FailureKind::Refused,
+            Self::Write { .. }
+            | Self::Command { .. }
+            | Self::ServiceStopped { .. }
+            | Self::ServiceFailed { .. } => FailureKind::Failed,
+            Self::Interrupted => FailureKind::Interrupted,
+            Self::Settings(error) => error.kind(),
+            Self::Key(error) => error.kind(),
+            Self::Etcd(error) => error.kind(),
+            Self::Store(error) => error.kind(),
+            Self::Repository(error) => error.kind(),
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::NotRoot => advise!("run it with sudo; `sudo -E` keeps the store's credentials"),
+            Self::NoSystemd => {
+                advise!("run `lifeboat init --no-service`, then start `lifeboat serve` yourself")
+            }
+            Self::NoRepository => advise!("run `lifeboat init --repo DIR` or `--repo URL`"),
+            Self::NoEtcd { .. } => advise!(
+                "start etcd first; for an etcd on another host, add `--endpoints URL` and its certificates"
+            ),
+            Self::OtherDatastore { .. } => advise!(
+                "Lifeboat cannot back up SQLite or dqlite; for an external etcd, add `--endpoints URL` and its certificates"
+            ),
+            Self::SeveralEtcds(_) => advise!("select one with `--endpoints URL`"),
+            Self::ConfigDiffers { .. } => {
+                advise!("edit or remove the file, then run `lifeboat init` again")
+            }
+            Self::SeveralClusters(_) => advise!("select this host's with `--cluster NAME`"),
+            Self::KeyMissing => advise!("add `--identity FILE` with your copy of the key"),
+            Self::KeyDiffers => {
+                advise!("move that file to a safe place, because existing backups may need it")
+            }
+            Self::KeyHasPassphrase(_) => {
+                advise!("pass its public key with `--recipient age1…` instead")
+            }
+            Self::NameTaken(_) => advise!(
+                "choose a new name with `--cluster NAME`; if this cluster was restored from those backups, pass their name"
+            ),
+            Self::BehindBackups { .. } => advise!(
+                "if etcd has lost data, restore it first; if it is another cluster, choose a new name with `--cluster NAME`"
+            ),
+            Self::OtherKey { .. } => advise!(
+                "copy the key from the first host (/etc/lifeboat/key.txt) and add `--identity FILE`, or add `--recipient` with that public key"
+            ),
+            Self::DirectoryInUse(_) => advise!("use a new subdirectory for the repository"),
+            Self::UnusablePath(_) => advise!("rename it"),
+            Self::NoStatusPort => advise!(
+                "run `lifeboat init --no-service`, start the service yourself, and check `lifeboat status`"
+            ),
+            Self::Read { .. } | Self::Access(_) => advise!("check the file name and its contents"),
+            Self::Write { .. } | Self::Command { .. } | Self::Interrupted => {
+                advise!("run the same command again once the cause is fixed")
+            }
+            Self::ServiceStopped { .. } | Self::ServiceFailed { .. } => {
+                advise!("fix the cause and try again; `journalctl -u lifeboat` has the full log")
+            }
+            Self::Settings(error) => error.advice(),
+            Self::Key(error) => error.advice(),
+            Self::Etcd(error) => error.advice(),
+            Self::Store(error) => error.advice(),
+            Self::Repository(error) => error.advice(),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Waits until the service itself has taken a backup, verified it and recorded history.
+
+use crate::{
+    SetupError,
+    service::{self, UNIT},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+use settings::{ClusterSettings, Settings};
+use std::{
+    io::{self, Read, Write},
+    net::{SocketAddr, TcpStream},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+use userfile::Secret;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// By then, the service has started a backup that is due.
+const CATCH_UP_DELAY: Duration = Duration::from_secs(10);
+
+/// How long the service may take to start, and to record history. Backups have no time limit,
+/// because the service reports a store or a member that stalls.
+const STEP_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// How much older than `segment-age` the latest restorable point may be, as in the alert rules.
+const HISTORY_LAG: SignedDuration = SignedDuration::from_mins(2);
+
+/// One cluster in one repository, as the daemon's `/status` has it.
+#[derive(Debug, Deserialize)]
+struct ServiceStatus {
+    cluster: String,
+    running: bool,
+    last_success: Option<Timestamp>,
+    verified: Option<Timestamp>,
+    failing: Option<String>,
+    error: Option<String>,
+    backups_made: u64,
+    verifications_made: u64,
+    history: Option<HistoryStatus>,
+}
+
+#[derive(Debug, Deserialize)]
+struct HistoryStatus {
+    latest: Option<RestorablePoint>,
+    error: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RestorablePoint {
+    time: Timestamp,
+}
+
+/// Watches the service's work on one cluster.
+#[derive(Debug)]
+pub(crate) struct ServiceMonitor {
+    address: SocketAddr,
+    token_file: Option<PathBuf>,
+    cluster: ClusterSettings,
+}
+
+impl ServiceMonitor {
+    pub(crate) fn new(settings: &Settings, cluster: &ClusterSettings) -> Result<Self, SetupError> {
+        let address = settings.http.listen.filter(|_| settings.http.tls.is_none());
+        Ok(Self {
+            address: address
+                .filter(|address| address.port() != 0)
+                .ok_or(SetupError::NoStatusPort)?,
+            token_file: settings.http.token_file.clone(),
+            cluster: cluster.clone(),
+        })
+    }
+
+    /// Whether the running service reports an error, or does not respond.
+    pub(crate) fn reports_error(&self) -> bool {
+        let has_error = |status: &ServiceStatus| {
+            status.error.is_some() || status.history.as_ref().is_some_and(|h| h.error.is_some())
+        };
+        !self.fetch().is_ok_and(|all| !all.is_empty() && !all.iter().any(has_error))
+    }
+
+    /// Waits for a service that was just started, and asks it for a backup if none is due.
+    pub(crate) fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+        let process = service::property("MainPID")?;
+        let (started, mut is_requested) = (Instant::now(), false);
+        let mut deadline = Instant::now() + STEP_TIMEOUT;
+        loop {
+            if is_interrupted() {
+                return Err(SetupError::Interrupted);
+            }
+            let response = self.fetch();
+            // Checked after the request, so that no other process on that port is believed.
+            if process == "0" || service::property("MainPID")? != process {
+                return Err(SetupError::ServiceStopped { log: service::read_log() });
+            }
+            let waiting = match response {
+                Ok(all) => {
+                    let is_idle = |status| self.needs_request(status, started.elapsed());
+                    if !is_requested && all.iter().any(is_idle) {
+                        service::systemctl(&["kill", "--kill-who=main", "--signal=USR1", UNIT])?;
+                        is_requested = true;
+                    }
+                    if all.iter().any(|status| self.is_busy(status)) {
+                        deadline = Instant::now() + STEP_TIMEOUT;
+                    }
+                    match self.find_unfinished(&all)? {
+                        Some(waiting) => waiting,
+                        None => return Ok(()),
+                    }
+                }
+                Err(error) => failure("report its status", error.to_string()),
+            };
+            if Instant::now() > deadline {
+                return Err(waiting);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// The service takes and verifies a repository's first backup by itself. It must be asked if
+    /// there are backups already, or if its schedule does not catch up.
+    fn needs_request(&self, status: &ServiceStatus, elapsed: Duration) -> bool {
+        let is_missing = match status.backups_made {
+            0 => status.last_success.is_some() || elapsed > CATCH_UP_DELAY,
+            _ => self.lacks_verification(status) && status.verified.is_some(),
+        };
+        is_missing && !status.running
+    }
+
+    /// Whether a backup is being taken, or the one that was taken is being verified.
+    fn is_busy(&self, status: &ServiceStatus) -> bool {
+        status.running || status.backups_made > 0 && self.lacks_verification(status)
+    }
+
+    fn lacks_verification(&self, status: &ServiceStatus) -> bool {
+        self.cluster.verify.is_some() && status.verifications_made == 0
+    }
+
+    /// Returns the error to report if the wait ends now, or fails if waiting cannot help.
+    fn find_unfinished(&self, all: &[ServiceStatus]) -> Result<Option<SetupError>, SetupError> {
+        let timed_out = || format!("no progress in {} seconds", STEP_TIMEOUT.as_secs());
+        if all.is_empty() {
+            return Ok(Some(failure("take a backup", timed_out())));
+        }
+        for status in all {
+            let task = if status.backups_made == 0 {
+                "take a backup"
+            } else if self.lacks_verification(status) {
+                "verify its backup"
+            } else {
+                continue;
+            };
+            // Another host is writing to the repository, and the service retries.
+            let is_transient = status.failing.as_deref() == Some("lease");
+            return match &status.error {
+                Some(error) if !is_transient => Err(failure(task, error.clone())),
+                error => Ok(Some(failure(task, error.clone().unwrap_or_else(timed_out)))),
+            };
+        }
+        let Some(settings) = &self.cluster.history else { return Ok(None) };
+        let oldest = Timestamp::now() - HISTORY_LAG - settings.segment_age.0;
+        let history = all.iter().find_map(|status| status.history.as_ref());
+        let error = history.and_then(|history| history.error.clone());
+        let latest = history.and_then(|history| history.latest.as_ref());
+        let is_recorded = error.is_none() && latest.is_some_and(|latest| latest.time > oldest);
+        Ok((!is_recorded).then(|| failure("record history", error.unwrap_or_else(timed_out))))
+    }
+
+    fn fetch(&self) -> io::Result<Vec<ServiceStatus>> {
+        self.get("/readyz")?;
+        let mut all: Vec<ServiceStatus> = serde_json::from_str(&self.get("/status")?)?;
+        all.retain(|status| status.cluster == self.cluster.name.as_str());
+        Ok(all)
+    }
+
+    /// HTTP/1.0 has no chunked bodies, and a socket of our own ignores proxy variables.
+    fn get(&self, path: &str) -> io::Result<String> {
+        let mut request = format!("GET {path} HTTP/1.0\r\n");
+        if let Some(file) = &self.token_file {
+            request += &format!("Authorization: Bearer {}\r\n", Secret::read(file)?.reveal());
+        }
+        let mut stream = TcpStream::connect_timeout(&self.address, REQUEST_TIMEOUT)?;
+        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+        stream.write_all(format!("{request}\r\n").as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        match response.split_once("\r\n\r\n") {
+            Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
+            _ => {
+                Err(io::Error::other(format!("{path}: {}", response.lines().next().unwrap_or(""))))
+            }
+        }
+    }
+}
+
+fn failure(task: &'static str, reason: String) -> SetupError {
+    SetupError::ServiceFailed { task, reason }
+}

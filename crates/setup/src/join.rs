@@ -1,0 +1,96 @@
+//! Decides how this cluster relates to the backups that the repository already has.
+
+use crate::{SetupError, SetupWarning, cluster::LiveCluster};
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use repository::{
+    ClusterName, Manifest, Repository, RepositoryError,
+    listing::{ListedBackup, Listing},
+    retention::{Policy, decide_all},
+};
+use stores::Store;
+
+/// How many clusters are listed at once.
+const PARALLEL_LISTINGS: usize = 16;
+
+/// The name under which the cluster is backed up, and the backups that already have it.
+pub(crate) struct ClusterPlace {
+    pub(crate) name: ClusterName,
+    backups: Vec<ListedBackup>,
+}
+
+impl ClusterPlace {
+    /// Uses the name that was `given`, else that of this cluster's backups, else the `default`.
+    pub(crate) async fn find(
+        store: Store,
+        given: Option<&ClusterName>,
+        default: ClusterName,
+        live: &LiveCluster,
+    ) -> Result<Self, SetupError> {
+        let name = given.cloned().unwrap_or(default);
+        let repository = match Repository::open(store).await {
+            Err(RepositoryError::NotARepository { .. }) => {
+                return Ok(Self { name, backups: Vec::new() });
+            }
+            opened => opened?,
+        };
+        let named = Self::from(repository.backups_by_index(&name).await?);
+        if given.is_some() || named.is_of(live) {
+            return Ok(named);
+        }
+        let clusters = repository.clusters().await?;
+        let listings = stream::iter(&clusters).map(|name| repository.backups_by_index(name));
+        let mut listings = listings.buffered(PARALLEL_LISTINGS).map_ok(Self::from);
+        while let Some(place) = listings.try_next().await? {
+            if place.is_of(live) {
+                return Ok(place);
+            }
+        }
+        if named.backups.is_empty() { Ok(named) } else { Err(SetupError::NameTaken(name)) }
+    }
+
+    fn latest(&self) -> Option<&Manifest> {
+        self.backups.iter().map(|backup| &backup.manifest).max_by_key(|manifest| manifest.finished)
+    }
+
+    fn is_of(&self, live: &LiveCluster) -> bool {
+        self.latest().is_some_and(|latest| latest.etcd.cluster_id.as_ref() == Some(&live.id))
+    }
+
+    /// Refuses to add backups that would hide the existing ones, or that need another key.
+    pub(crate) fn check(
+        &self,
+        live: &LiveCluster,
+        recipients: &[String],
+    ) -> Result<Vec<SetupWarning>, SetupError> {
+        let Some(latest) = self.latest() else { return Ok(Vec::new()) };
+        let (cluster, stored) = (self.name.clone(), latest.etcd.revision);
+        if live.revision < stored {
+            return Err(SetupError::BehindBackups { cluster, live: live.revision, stored });
+        }
+        let earlier = latest.encryption.as_ref().map_or(&[][..], |used| &used.recipients);
+        let omitted: Vec<_> = earlier.iter().filter(|key| !recipients.contains(key)).collect();
+        if !earlier.is_empty() && omitted.len() == earlier.len() {
+            return Err(SetupError::OtherKey { cluster, recipients: earlier.to_vec() });
+        }
+        let mut warnings: Vec<_> =
+            omitted.into_iter().cloned().map(SetupWarning::RecipientOmitted).collect();
+        if latest.etcd.cluster_id.is_some() && !self.is_of(live) {
+            warnings.push(SetupWarning::OtherClusterId(cluster));
+        }
+        Ok(warnings)
+    }
+
+    /// Counts the existing backups that `policy` would delete.
+    pub(crate) fn count_expired(&self, policy: &Policy) -> usize {
+        let candidates: Vec<_> = self.backups.iter().map(ListedBackup::candidate).collect();
+        let decisions = decide_all(&candidates, Timestamp::now(), policy);
+        decisions.iter().filter(|decision| !decision.keep).count()
+    }
+}
+
+impl From<Listing> for ClusterPlace {
+    fn from(listing: Listing) -> Self {
+        Self { name: listing.cluster, backups: listing.backups }
+    }
+}

@@ -1,0 +1,91 @@
+//! Chooses the keys that backups are encrypted to.
+
+use crate::{Change, FileContent, KEY_FILE, SetupError, SetupRequest};
+use codec::Identities;
+use settings::RepositorySettings;
+use std::{io, path::Path};
+use userfile::{Zeroizing, read_text};
+
+/// The public keys for a new config file, and the private key that the host keeps.
+pub(crate) struct KeyChoice {
+    pub(crate) recipients: Vec<String>,
+    pub(crate) has_private_key: bool,
+    /// Writes the private key, unless it is already in place.
+    pub(crate) change: Option<Change>,
+}
+
+impl KeyChoice {
+    /// Uses the keys of the request, else the key of an earlier attempt, else a new key.
+    pub(crate) fn for_new_config(request: &SetupRequest) -> Result<Self, SetupError> {
+        let mut recipients = request.recipients.clone();
+        let (own, change) = match &request.identity {
+            Some(file) => install(file)?,
+            None if !recipients.is_empty() => (Vec::new(), None),
+            None if Path::new(KEY_FILE).exists() => install(Path::new(KEY_FILE))?,
+            None => {
+                let (identities, text) = Identities::generate();
+                (identities.recipients().keys(), Some(key_change(text, true)))
+            }
+        };
+        own.iter().try_for_each(|key| recipients.add(key))?;
+        Ok(Self { recipients: recipients.keys(), has_private_key: !own.is_empty(), change })
+    }
+}
+
+/// Checks the request's keys against an existing config file. After a restore on a new machine,
+/// that file exists but the key does not, so the result may be a change that installs it.
+pub(crate) fn for_existing_config(
+    request: &SetupRequest,
+    repository: &RepositorySettings,
+) -> Result<Option<Change>, SetupError> {
+    let uses_key_file = repository.identities.iter().any(|file| file == Path::new(KEY_FILE));
+    let mut given = request.recipients.keys();
+    let mut change = None;
+    if let Some(file) = &request.identity {
+        let own;
+        (own, change) = install(file)?;
+        given.extend(own);
+    }
+    if let Some(key) = given.iter().find(|key| !repository.recipients.contains(key)) {
+        return Err(SetupError::ConfigDiffers { difference: format!("does not encrypt to {key}") });
+    }
+    if uses_key_file && change.is_none() && !Path::new(KEY_FILE).exists() {
+        return Err(SetupError::KeyMissing);
+    }
+    Ok(change.filter(|_| uses_key_file))
+}
+
+/// Returns the public keys of an identity file, and the change that copies it to [`KEY_FILE`].
+fn install(file: &Path) -> Result<(Vec<String>, Option<Change>), SetupError> {
+    let keys = read_public_keys(file)?;
+    if !Path::new(KEY_FILE).exists() {
+        let text =
+            read_text(file).map_err(|source| SetupError::Read { path: file.into(), source })?;
+        return Ok((keys, Some(key_change(text, false))));
+    }
+    let installed = read_public_keys(Path::new(KEY_FILE))?;
+    if keys.iter().all(|key| installed.contains(key)) {
+        Ok((keys, None))
+    } else {
+        Err(SetupError::KeyDiffers)
+    }
+}
+
+fn read_public_keys(file: &Path) -> Result<Vec<String>, SetupError> {
+    let mut identities = Identities::none();
+    let mut has_passphrase = false;
+    let read = identities.add_file(file, |_| {
+        has_passphrase = true;
+        Err(io::ErrorKind::Unsupported.into())
+    });
+    if has_passphrase {
+        return Err(SetupError::KeyHasPassphrase(file.to_owned()));
+    }
+    read?;
+    Ok(identities.recipients().keys())
+}
+
+fn key_change(text: Zeroizing<String>, is_new: bool) -> Change {
+    let file = FileContent::secret(KEY_FILE, &text);
+    if is_new { Change::CreateKey(file) } else { Change::Write(file) }
+}

@@ -1,0 +1,43 @@
+//! `lifeboat init`: protects the etcd that runs on this host.
+//!
+//! ```text
+//!   host, distribution ─▶ LocalEtcd ───┐
+//!   cluster ────────────▶ LiveCluster ─┼─▶ config ─▶ Settings ─▶ SetupPlan ─▶ apply ─▶ first_backup
+//!   join ───────────────▶ cluster name ┘                             └──────▶ sheet
+//! ```
+//!
+//! The service and the recovery sheet are derived from the config file, whether it was just
+//! generated or already existed. A second run therefore finds nothing to change.
+//!
+//! **Invariants:** an existing config file or key is never replaced. Planning changes nothing. A
+//! setup that fails is undone, except for a new key, which stored backups may already need.
+
+mod apply;
+mod change;
+mod cluster;
+mod config;
+mod credentials;
+mod distribution;
+mod error;
+mod first_backup;
+mod host;
+mod include;
+mod join;
+mod key;
+mod local_repository;
+mod plan;
+mod service;
+mod sheet;
+mod warning;
+
+use settings::DEFAULT_FILE as CONFIG_FILE;
+
+pub use change::{Change, FileContent};
+pub use error::SetupError;
+pub use plan::{SetupPlan, SetupRequest};
+pub use warning::SetupWarning;
+
+/// The private key, unless only public keys were given.
+pub const KEY_FILE: &str = "/etc/lifeboat/key.txt";
+
+const PASSWORD_FILE: &str = "/etc/lifeboat/etcd-password";

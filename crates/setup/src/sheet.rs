@@ -1,0 +1,220 @@
+//! The recovery sheet: where the backups are, which key opens them, and how to restore them.
+//!
+//! It is a shell transcript with comments, so that it can be pasted. It contains no secret.
+
+use crate::{
+    KEY_FILE,
+    cluster::LiveCluster,
+    host::{LocalEtcd, Manager},
+};
+use recover::{
+    discover::{Platform, host_of_url},
+    quote, quote_path,
+    spec::Service,
+};
+use settings::{ClusterSettings, RepositorySettings, Settings};
+use std::path::Path;
+
+/// Copies the included files into place. `cp -a` would give `/` the mode of `files`.
+const COPY_FILES: &str =
+    "tar -C files -cf - . | tar -C / -xf - --no-overwrite-dir --keep-directory-symlink";
+
+const STOP_CONTROL_PLANE: &str = "crictl ps -q --label io.kubernetes.pod.namespace=kube-system \\
+  --name '^(etcd|kube-(apiserver|controller-manager|scheduler))$' | xargs -r crictl stop";
+
+pub(crate) fn render(
+    settings: &Settings,
+    cluster: &ClusterSettings,
+    etcd: &LocalEtcd,
+    live: &LiveCluster,
+) -> String {
+    let name = cluster.history_repository().unwrap_or(&cluster.repositories[0]);
+    let repository = settings.repository(name).expect("the settings were checked");
+    let url = full_url(repository);
+    let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };
+    let source = format!("--repo {} --cluster {}{identity}", quote(&url), cluster.name);
+    let mut lines = vec![
+        format!("# Recovery sheet for the etcd cluster {}. Keep it off this host.", cluster.name),
+        "#".to_owned(),
+    ];
+    let used = cluster.repositories.iter().filter_map(|name| settings.repository(name));
+    lines.extend(used.map(|repository| format!("# Backups:  {}", full_url(repository))));
+    if !stores::credential_variables(&url).is_empty() {
+        lines.push(
+            "#           Set the store's credentials first. They are not on this sheet.".into(),
+        );
+    }
+    for key in &repository.recipients {
+        lines.push(format!("# Key:      the private key for {key}"));
+    }
+    if repository.identities.iter().any(|file| file == Path::new(KEY_FILE)) {
+        lines.push(format!("#           It is in {KEY_FILE}. Keep a copy with this sheet."));
+    }
+    for member in &live.members {
+        lines.push(format!("# Member:   {} {}", member.name, member.peer_urls.join(",")));
+    }
+    lines.push(format!("# Version:  etcd {}", live.version));
+    lines.push(
+        "#\n# Run the commands as root, in a new directory that has the key as key.txt.".into(),
+    );
+    lines.push(
+        "# To undo a mistake, restore an earlier time: add --at 'time:2 hours ago'.\n".into(),
+    );
+    let steps = match &etcd.manager {
+        Manager::Platform(platform, top) => platform_steps(*platform, top, &source),
+        _ => single_member_steps(etcd, live, &source)
+            .unwrap_or_else(|| cluster_steps(cluster, live, &quote(&url), identity, &source)),
+    };
+    let user = cluster.user.as_deref().map(|user| format!(" --user {}", quote(user)));
+    // Without a private key on the host, `init` must not be given one.
+    let resume = match &repository.recipients[..] {
+        [key, ..] if repository.identities.is_empty() => {
+            source.replace(identity, &format!(" --recipient {key}"))
+        }
+        _ => source,
+    };
+    format!(
+        "{}\n{steps}\n\n# Once etcd is healthy, resume the backups.\nlifeboat init --yes {resume}{}\n",
+        lines.join("\n"),
+        user.unwrap_or_default()
+    )
+}
+
+/// Returns the URL with the repository's `options`, so that it works without the config file.
+fn full_url(repository: &RepositorySettings) -> String {
+    if repository.options.is_empty() {
+        return repository.url.clone();
+    }
+    let mut query = url::form_urlencoded::Serializer::new(String::new());
+    let query = query.extend_pairs(&repository.options).finish();
+    // Of two values for an option, the later one counts, and that must be the URL's own.
+    match repository.url.split_once('?') {
+        Some((base, own)) => format!("{base}?{query}&{own}"),
+        None => format!("{}?{query}", repository.url),
+    }
+}
+
+/// Returns none if the host's layout needs `recover` or a manual restore.
+fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Option<String> {
+    let data_dir = etcd.data_dir.as_deref().filter(|_| live.members.len() == 1)?;
+    let (Manager::Service(service), None) = (&etcd.manager, &etcd.wal_dir) else { return None };
+    let (stop, start) = match service {
+        Service::StaticPod(_) => (
+            format!("systemctl stop kubelet\n{STOP_CONTROL_PLANE}"),
+            "systemctl enable --now kubelet".to_owned(),
+        ),
+        Service::Systemd(unit) => {
+            let units: Vec<_> =
+                [unit].into_iter().chain(&etcd.client_units).map(|u| quote(u)).collect();
+            let units = units.join(" ");
+            (
+                format!("systemctl stop {units}"),
+                format!("systemctl daemon-reload && systemctl enable --now {units}"),
+            )
+        }
+        Service::Command(commands) => (commands.stop.clone(), commands.start.clone()),
+    };
+    let owner =
+        crate::service::run("stat", &["-L", "-c", "%U:%G %u:%g", data_dir.to_str()?]).ok()?;
+    let (names, numbers) = owner.trim().split_once(' ')?;
+    // The user of a container has no name on the host.
+    let owner = if names.contains("UNKNOWN") { numbers } else { names };
+    let (data_dir, owner) = (quote_path(data_dir), quote(owner));
+    Some(format!(
+        "# 1. On this host, or on a new one with the same name, address and packages:
+lifeboat restore {source} \\
+  --data-dir restored --include-to files
+
+# 2. Stop etcd and its clients, and put the data in place. Old data is kept as member.~N~.
+{stop}
+mkdir -p -m 700 {data_dir} && mv --backup=numbered restored/member {data_dir}/
+chown -R {owner} {data_dir}
+
+# 3. Only if certificates or configuration are lost too, copy them back.
+{COPY_FILES}
+
+# 4. Start etcd and its clients.
+{start}"
+    ))
+}
+
+fn cluster_steps(
+    cluster: &ClusterSettings,
+    live: &LiveCluster,
+    url: &str,
+    identity: &str,
+    source: &str,
+) -> String {
+    let hosts = live.members.iter().filter_map(|member| host_of_url(member.peer_urls.first()?));
+    let (hosts, name) = (quote(&hosts.collect::<Vec<_>>().join(",")), &cluster.name);
+    format!(
+        "# If the other members still have quorum, do not restore: use `lifeboat recover replace`.
+# A. If the hosts still have their configuration, from any machine with SSH access to them:
+lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
+  --discover {hosts}
+lifeboat recover run {name}.yaml --backup {url}{identity}
+lifeboat recover commit {name}
+
+# B. If the hosts are lost, extract the CAs and the configuration of the host that took the
+#    backup into files/. Rebuild each host from them, without starting etcd, then follow A.
+lifeboat restore {source} \\
+  --all-members restored --include-to files"
+    )
+}
+
+/// Distributions restore a snapshot file with their own commands.
+fn platform_steps(platform: Platform, top: &Path, source: &str) -> String {
+    let (name, top) = (platform.name(), quote_path(top));
+    let steps = match platform {
+        Platform::K3s | Platform::Rke2 => {
+            let (program, stop, unit) = if platform == Platform::K3s {
+                ("k3s", "systemctl stop k3s", "k3s")
+            } else {
+                ("rke2", "systemctl stop rke2-server && rke2-killall.sh", "rke2-server")
+            };
+            format!(
+                "# 2. On every server:
+{stop}
+
+# 3. On one server without `server:` in its configuration (on a new host, first copy
+#    files/etc/rancher to /etc/rancher):
+{program} server --cluster-reset --cluster-reset-restore-path=\"$PWD/snapshot.db\" \\
+  --etcd-s3=false --data-dir {top} --token-file \"$PWD\"/files{top}/server/token
+systemctl start {unit}
+
+# 4. On each other server, which must have `server:` set to a running one:
+mv --backup=numbered -T {top}/server/db {top}/server/db.old && systemctl start {unit}"
+            )
+        }
+        Platform::K0s => format!(
+            "# 2. On every controller:
+systemctl stop k0scontroller && mv --backup=numbered -T {top}/etcd {top}/etcd.old
+
+# 3. On one controller; then join the others with `k0s token create --role controller`:
+mv snapshot.db etcd-snapshot.db && cp -a files{top}/pki files/etc/k0s/k0s.yaml .
+tar -czf k0s-backup.tar.gz etcd-snapshot.db k0s.yaml pki
+k0s restore k0s-backup.tar.gz --data-dir {top} --config-out /etc/k0s/k0s.yaml
+systemctl start k0scontroller"
+        ),
+        Platform::OpenShift => "# 2. Build the directory that cluster-restore.sh takes. For each of etcd, kube-apiserver,
+#    kube-controller-manager and kube-scheduler, the archive needs the revision that its manifest names.
+mkdir backup && mv snapshot.db backup/snapshot_lifeboat.db
+(cd files/etc/kubernetes && grep -ohE 'static-pod-resources/[a-z-]+-pod-[0-9]+' manifests/* |
+  sort -u | tar -czf - -T -) >backup/static_kuberesources_lifeboat.tar.gz
+
+# 3. Follow OpenShift's \"Restoring to a previous cluster state\" with that directory."
+            .to_owned(),
+        _ => format!(
+            "# 2. snapshot.db is a standard etcd snapshot, and files/ has the certificates and\n\
+             #    configuration. Follow the restore procedure of {name}."
+        ),
+    };
+    format!(
+        "# 1. Fetch the snapshot and the files. {name} restores the snapshot itself.
+lifeboat export snapshot.db {source}
+lifeboat restore {source} \\
+  --all-members unused --include-to files
+
+{steps}"
+    )
+}
