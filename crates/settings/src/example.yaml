@@ -18,7 +18,7 @@ clusters:
     repositories: [disk, bucket]
     schedule: "0 */2 * * *"        # minute, hour, day, month, weekday (UTC); or "@every 2h"
     history: true                  # continuous backup, for point-in-time recovery
-    verify: "30 4 * * *"           # encrypted backups require `identities` (below)
+    verify: "30 4 * * *"           # uses `identities` (below) for encrypted backups
     # The long forms of these three have more settings:
     # schedule:
     #   cron: "0 */2 * * *"
@@ -48,8 +48,8 @@ repositories:
     url: /var/lib/lifeboat/backups # elsewhere, the service needs ReadWritePaths=
     recipients:                    # public keys (age1…); create one with `age-keygen`
       - YOUR-PUBLIC-KEY
-    # Private keys. Set them on every repository with recipients, or remove `verify`,
-    # which fails without them.
+    # Private keys. Without them, `verify` checks only the stored checksums of
+    # encrypted backups.
     identities:
       - /etc/lifeboat/identity.txt
     # unencrypted: true            # allow unencrypted backups after encrypted ones

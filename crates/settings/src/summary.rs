@@ -160,7 +160,7 @@ impl Settings {
             let is_sealed = repository.readable_here != Some(true);
             if let Some(cluster) = self.clusters.iter().find(verified).filter(|_| is_sealed) {
                 notes.push(format!(
-                    "repositories.{name}.identities: no identity matches the recipients, so `verify` of cluster {} cannot read its backups there",
+                    "repositories.{name}.identities: no identity matches the recipients, so `verify` of cluster {} cannot read its backups there, and checks at most their stored checksums",
                     cluster.name
                 ));
             }
