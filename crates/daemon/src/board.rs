@@ -134,7 +134,8 @@ impl StatusBoard {
         }
         self.update(&place, |state| {
             state.is_store_reachable = Some(true);
-            state.error.record(Work::Survey, None);
+            // If listings failed too, the store was away instead of rejecting writes.
+            state.is_store_rejecting &= !state.error.record(Work::Survey, None);
         });
     }
 
@@ -532,14 +533,15 @@ mod tests {
         };
         let status = || serde_json::to_value(&board.status_lines()[0]).unwrap();
         board.record_failure(&prod, "disk", &failure(FailureReason::StoreFull, "disk\nfull"));
+        board.record_survey(&prod, "disk", &StoreSurvey::default());
+        assert_eq!(status()["store_up"], false, "a listing does not show that writes work");
         board.record_survey_failure(&prod, "disk", &failure(FailureReason::Store, "no listing"));
         assert_eq!(status()["error"], "no listing; fix it");
         board.record_survey(&prod, "disk", &StoreSurvey::default());
         assert_eq!(status()["error"], "disk full; fix it");
-        assert_eq!(status()["store_up"], false);
+        assert_eq!(status()["store_up"], true);
         board.record_slot_done(&prod, "disk");
         assert!(status()["error"].is_null() && status()["failing"].is_null());
-        assert_eq!(status()["store_up"], true);
     }
 
     #[test]

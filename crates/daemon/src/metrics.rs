@@ -179,7 +179,11 @@ impl Metrics {
                 "prune_locked_objects",
                 "Locked objects that the latest prune could not delete",
             ),
-            store_up: plain(&mut r, "store_up", "1 if the last store operation succeeded"),
+            store_up: plain(
+                &mut r,
+                "store_up",
+                "0 while the store is unreachable or rejects writes",
+            ),
             store_bytes: in_bytes(
                 &mut r,
                 "store",

@@ -242,7 +242,15 @@ impl ClusterRunner {
         let latest =
             self.shared.clock.now().saturating_add(SLOT_AHEAD_MAX).unwrap_or(Timestamp::MAX);
         let survey = self.unless_stopped(self.survey(repository)).await.flatten()?;
-        Some(survey.last_scheduled.filter(|slot| *slot <= latest))
+        let done = survey.last_scheduled.filter(|slot| *slot <= latest);
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
+        // An attempt that failed before a reload is not repeated if its slot turns out to be done.
+        if done.is_some_and(|done| self.plan.schedule.after(done) > Some(self.shared.clock.now()))
+            && board.backup_request(cluster, repository).is_none()
+        {
+            board.record_slot_done(cluster, repository);
+        }
+        Some(done)
     }
 
     /// Begins one backup for several repositories, each of which then goes its own way.
