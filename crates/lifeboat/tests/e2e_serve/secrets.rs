@@ -117,7 +117,7 @@ log: {{level: 'trace,h2=trace,hyper=trace,reqwest=trace,rustls=trace,tonic=trace
     daemon.wait_for_metric(r#"lifeboat_hook_failures_total{hook="1",reason="unreachable"} 1"#);
     settings.secret("passphrase", &format!("x{PASSPHRASE}"));
     daemon.signal("HUP");
-    daemon.wait_for_metric("lifeboat_config_reload_failures_total 1");
+    daemon.wait_for_log("cannot be verified until this is corrected");
 
     assert!(posted.iter().all(|r| r.contains(HOOK_PATH) && r.contains(HOOK_TOKEN)));
     seen.extend(posted.iter().map(|r| r.split_once("\r\n\r\n").unwrap().1.to_owned()));
