@@ -111,8 +111,8 @@ impl<W: Write> TarPacker<W> {
     /// Records the mode and owner of the directories above `path`. On a new machine, a service that
     /// does not run as root could not reach its restored files otherwise.
     fn add_parents(&mut self, path: &Path) -> Result<(), IncludeError> {
-        let own = fs::symlink_metadata(path).map_err(read_error(path))?;
         let name = name_of(path)?;
+        let own = fs::symlink_metadata(path).map_err(read_error(path))?;
         let root = Path::new(if path.is_absolute() { "/" } else { "." });
         let parents = name.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
         for parent in parents.collect::<Vec<_>>().into_iter().rev() {
