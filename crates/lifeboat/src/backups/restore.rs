@@ -138,7 +138,15 @@ impl RestoreArgs {
         let mut problems = Vec::from_iter(
             identity_failure.or_else(|| point.check_decryptable().err().map(Failure::from)),
         );
-        let rooms = self.rooms(&planned, chosen, &mut problems)?;
+        let mut others = Vec::new();
+        if self.include_to.is_some() && manifest.include.is_none() {
+            let listing = async { Ok(access.repository.backups(&access.cluster).await?) };
+            others = context.block_on(interrupt.cut_short(listing))?.backups;
+        }
+        // A base that was built from history has no files, so those of its predecessor apply.
+        let predecessor = with_files(&others).find(|other| other.started <= manifest.started);
+        let files = predecessor.filter(|_| manifest.is_history_base()).unwrap_or(manifest);
+        let rooms = self.rooms(&planned, chosen, files, &mut problems)?;
         let is_relative = is_relative_time(&self.source_args.at.text);
         let pinned = point.pin(given_bump, is_relative, Timestamp::now());
         problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned).err());
@@ -152,13 +160,10 @@ impl RestoreArgs {
             rooms,
         };
         plan.tell(context, &problems)?;
-        if self.include_to.is_some() && manifest.include.is_none() {
-            let listing =
-                context
-                    .block_on(interrupt.cut_short(async {
-                        Ok(access.repository.backups(&access.cluster).await?)
-                    }))?;
-            info_line!("note: {}", no_files_kept(newest_with_files(&listing.backups)));
+        if files.id != manifest.id {
+            info_line!("note: the included files are those of backup {}", files.id);
+        } else if self.include_to.is_some() && manifest.include.is_none() {
+            info_line!("note: {}", no_files_kept(with_files(&others).next().map(|other| other.id)));
         }
         let mut problems = problems.into_iter();
         if let Some(first) = problems.next() {
@@ -180,7 +185,7 @@ impl RestoreArgs {
             return Ok(());
         }
         // Before anything is put in place: whatever is wrong with them is known then.
-        self.unpack_include(context, &access.repository, manifest, &access.identities)?;
+        self.unpack_include(context, &access.repository, files, &access.identities)?;
         self.new_cluster.restore(
             context,
             planned,
@@ -196,11 +201,12 @@ impl RestoreArgs {
         &self,
         planned: &PlannedCluster,
         chosen: &ChosenPoint,
+        files: &Manifest,
         problems: &mut Vec<Failure>,
     ) -> Result<Vec<Room>, Failure> {
-        let (manifest, bytes) = (&chosen.backup.manifest, chosen.estimate_bytes());
+        let bytes = chosen.estimate_bytes();
         problems.extend(self.new_cluster.check_feasible(planned, self.margin()).err());
-        let tar = manifest.include.as_ref().map_or(0, |include| include.tar.bytes);
+        let tar = files.include.as_ref().map_or(0, |include| include.tar.bytes);
         let mut needs = vec![self.new_cluster.space_needed(planned, bytes), (self.spool()?, bytes)];
         if let Some(folder) = self.include_to.as_ref().filter(|_| tar > 0) {
             problems.extend(
@@ -252,11 +258,11 @@ impl RestoreArgs {
     }
 }
 
-/// The newest whole backup that files were kept with.
-fn newest_with_files(newest_first: &[ListedBackup]) -> Option<BackupId> {
+/// Returns the intact backups that include files.
+fn with_files(newest_first: &[ListedBackup]) -> impl Iterator<Item = &Manifest> {
     let is_whole = |backup: &&ListedBackup| backup.state == State::Whole && !backup.is_damaged;
-    let mut whole = newest_first.iter().filter(is_whole);
-    whole.find(|backup| backup.manifest.include.is_some()).map(ListedBackup::id)
+    let whole = newest_first.iter().filter(is_whole).map(|backup| &backup.manifest);
+    whole.filter(|manifest| manifest.include.is_some())
 }
 
 /// What is told who asks for files of a backup that has none.
