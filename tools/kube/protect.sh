@@ -77,17 +77,15 @@ rm -rf "$NODE"/disk/{var/lib/etcd,etc/kubernetes,etc/lifeboat,var/lib/lifeboat,v
   "$NODE"/kubelet/{pki,config.yaml,instance-config.yaml,kubeadm-flags.env}
 power_on
 
-sed '/^# Once etcd is healthy/,$d' "$work/sheet" >"$work/recovery/restore.sh"
-sed -n '/^# Once etcd is healthy/,$p' "$work/sheet" >"$work/recovery/resume.sh"
 started=$SECONDS
-with_key second sh -ec "cd '$work/recovery'; . ./restore.sh"
+with_key second sh -c "cd '$work/recovery' && sh ../sheet"
 until_true 120 'the API server responds' kubectl get configmap latest --request-timeout=2s
-say "recovered with $(grep -cE '^[a-z]' "$work/recovery/restore.sh") commands in $((SECONDS - started)) s"
+say "recovered with the sheet's $(grep -v '^set ' "$work/sheet" | grep -c '^[[a-z]') commands in $((SECONDS - started)) s"
 [ "$(inside stat -c %a / /etc /var/lib | sort -u)" = 755 ] || fail 'the sheet changed system directories'
 
 kubectl run pod --image="$programs" --image-pull-policy=Never --restart=Never -- true >/dev/null
 has_ended() { [ "$(kubectl get pod pod -o 'jsonpath={.status.phase}')" = Succeeded ]; }
 until_true 120 'a new pod has run' has_ended
-with_key second sh -ec "cd '$work/recovery'; . ./resume.sh" >/dev/null
+with_key second sh -c "cd '$work/recovery' && $(sed -n 's/^# *\(lifeboat init\)/\1/p' "$work/sheet")" >/dev/null
 expect_protection recovered
 say 'all is well'

@@ -9,7 +9,7 @@ use crate::{
 };
 use codec::Recipients;
 use repository::ClusterName;
-use setup::{Change, SetupPlan, SetupRequest};
+use setup::{Change, KEY_FILE, SetupPlan, SetupRequest};
 use std::{
     io::{self, IsTerminal},
     path::{Path, PathBuf},
@@ -79,7 +79,9 @@ impl InitArgs {
         let request = self.to_request(context)?;
         let plan = context.block_on(async { Ok(SetupPlan::new(&request).await?) })?;
         if !self.dry_run {
-            info_line!("{}", describe_plan(&plan));
+            if !self.yes || !crate::quiet::is_quiet() {
+                stderr_line!("{}", describe_plan(&plan));
+            }
             self.apply(&plan)?;
         }
         output::print_result(&match context.format {
@@ -134,12 +136,9 @@ impl InitArgs {
         }
         if let Err(error) = plan.apply(&|| interrupt.is_requested()) {
             let creates_key = plan.changes.iter().any(|step| matches!(step, Change::CreateKey(_)));
-            if creates_key && Path::new(setup::KEY_FILE).exists() {
-                info_line!(
-                    "note: the setup was undone; {} remains for the next attempt",
-                    setup::KEY_FILE
-                );
-            } else {
+            if creates_key && Path::new(KEY_FILE).exists() {
+                info_line!("note: the setup was undone; {KEY_FILE} remains for the next attempt");
+            } else if !matches!(plan.changes[..], [Change::StartService]) {
                 info_line!("note: the setup was undone");
             }
             return Err(error.into());
@@ -180,7 +179,7 @@ fn print_warnings(plan: &SetupPlan) {
 
 fn confirm() -> Result<(), Failure> {
     let refused =
-        |why: &str| Failure::new(Exit::Refused, why, "answer `y` at the prompt, or pass --yes");
+        |why: &str| Failure::new(Exit::Refused, why, "pass --yes, or answer `y` on a terminal");
     if !io::stdin().is_terminal() {
         return Err(refused("cannot prompt for confirmation: standard input is not a terminal"));
     }

@@ -33,6 +33,8 @@ impl SetupPlan {
         let applied =
             self.changes.iter().try_for_each(|change| self.make(change, &mut undo, is_interrupted));
         if applied.is_err() {
+            // Without a restart, a service whose files are unchanged keeps reporting its error.
+            let must_restart = was_active && !undo.is_empty();
             // The first error is the one to report, so each of these steps is only attempted.
             if has_service && !was_active {
                 _ = systemctl(&["stop", UNIT]);
@@ -44,7 +46,7 @@ impl SetupPlan {
             if has_service {
                 _ = systemctl(&["daemon-reload"]);
             }
-            if was_active {
+            if must_restart {
                 _ = systemctl(&["restart", UNIT]);
             }
         }

@@ -1,7 +1,7 @@
 //! Queries the running cluster.
 
 use crate::SetupError;
-use etcd_live::{Connector, Endpoint, LiveError, Member};
+use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal};
 use recover::discover::host_of_url;
 use std::net::IpAddr;
 use units::Revision;
@@ -36,6 +36,12 @@ impl LiveCluster {
     async fn query_member(connector: &Connector, endpoint: &Endpoint) -> Result<Self, LiveError> {
         let connection = connector.connect(endpoint).await?;
         let status = connection.status().await?;
+        // The status needs no login, so a missing user would otherwise show only in the service.
+        if let Err(error) = connection.health().await
+            && matches!(error.refusal(), Some(Refusal::UserWanted | Refusal::UnknownUser))
+        {
+            return Err(error);
+        }
         let members = connection.members().await?.members;
         let others = members.iter().filter(|member| member.id != status.header.member_id);
         let others =

@@ -3,9 +3,9 @@
 //! Access keys go into files, because the daemon rereads those after a rotation. Other variables
 //! go into the unit's environment file.
 
-use crate::FileContent;
+use crate::{FileContent, SetupWarning};
 use settings::ENVIRONMENT_FILE;
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 /// The entries of `credential-files`.
 const FILE_NAMES: [&str; 3] = ["access-key-id", "secret-access-key", "session-token"];
@@ -64,9 +64,12 @@ impl StoreCredentials {
         Self { keys, variables }
     }
 
-    /// Whether the keys are session credentials, which expire.
-    pub(crate) fn is_temporary(&self) -> bool {
-        self.keys.contains_key(FILE_NAMES[2])
+    pub(crate) fn list_warnings(&self) -> Vec<SetupWarning> {
+        let files = HOME_FILES.iter().filter_map(|(name, _)| self.variables.get(name));
+        let of_users = files.filter(|file| fs::metadata(file).is_ok_and(|found| found.uid() != 0));
+        let of_users = of_users.map(|file| SetupWarning::CredentialsOfUser(file.into()));
+        let is_temporary = self.keys.contains_key(FILE_NAMES[2]);
+        of_users.chain(is_temporary.then_some(SetupWarning::TemporaryCredentials)).collect()
     }
 
     /// The `credential-files` setting for a new config file.
@@ -74,16 +77,17 @@ impl StoreCredentials {
         self.keys.keys().map(|name| (*name, format!("/etc/lifeboat/{name}"))).collect()
     }
 
-    /// Returns the files to write. `is_configured` tells whether the config file uses a key's path.
-    pub(crate) fn files(&self, is_configured: impl Fn(&Path) -> bool) -> Vec<FileContent> {
-        let paths = self.paths().into_iter().filter(|(_, path)| is_configured(Path::new(path)));
-        let key_file = |(name, path)| FileContent::secret(path, &format!("{}\n", self.keys[name]));
-        let mut files: Vec<_> = paths.map(key_file).collect();
-        if !self.variables.is_empty() {
-            let existing = fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default();
-            files.push(FileContent::secret(ENVIRONMENT_FILE, &self.add_variables(existing)));
-        }
-        files
+    /// Returns the files of those keys whose path `is_needed`.
+    pub(crate) fn key_files(&self, is_needed: impl Fn(&Path) -> bool) -> Vec<FileContent> {
+        let paths = self.paths().into_iter().filter(|(_, path)| is_needed(Path::new(path)));
+        paths
+            .map(|(name, path)| FileContent::secret(path, &format!("{}\n", self.keys[name])))
+            .collect()
+    }
+
+    pub(crate) fn environment_file(&self) -> Option<FileContent> {
+        let text = self.add_variables(fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default());
+        (!text.is_empty()).then(|| FileContent::secret(ENVIRONMENT_FILE, &text))
     }
 
     /// Appends the variables that the environment file does not set yet.
@@ -125,7 +129,7 @@ mod tests {
         let text = credentials.add_variables("AWS_REGION=edited".to_owned());
         assert_eq!(text, "AWS_REGION=edited\nAWS_PROFILE=\"a\\\"b\"\n");
         assert_eq!(credentials.add_variables(text.clone()), text);
-        assert!(read("/srv/backups", &variables).files(|_| true).is_empty());
+        assert!(read("/srv/backups", &variables).key_files(|_| true).is_empty());
     }
 
     #[test]

@@ -32,7 +32,16 @@ const K3S: Layout = Layout {
     client: "server/tls/etcd/client",
     data_dir: Some("server/db/etcd"),
     // The token decrypts the CAs and encryption keys that are stored in etcd.
-    include: &["server/token", "server/tls", "server/cred", "server/manifests", "/etc/rancher"],
+    include: &[
+        "server/token",
+        "server/tls",
+        "server/cred",
+        "server/manifests",
+        "/etc/rancher",
+        "/etc/systemd/system/k3s.service",
+        "/etc/systemd/system/k3s.service.env",
+        "/etc/default/rke2-server",
+    ],
 };
 
 const KOPS: Layout = Layout {
@@ -56,7 +65,7 @@ const LAYOUTS: [Layout; 7] = [
         ca: "pki/etcd/ca.crt",
         client: "pki/apiserver-etcd-client",
         data_dir: Some("etcd"),
-        include: &["pki", "manifests", "/etc/k0s"],
+        include: &["pki", "manifests", "/etc/k0s", "/etc/systemd/system/k0scontroller.service"],
     },
     Layout {
         platform: Platform::OpenShift,

@@ -58,7 +58,7 @@ pub enum SetupError {
     ServiceFailed { task: &'static str, reason: String },
     #[error("interrupted")]
     Interrupted,
-    #[error(transparent)]
+    #[error("cannot use {CONFIG_FILE}")]
     Settings(#[from] settings::SettingsError),
     #[error(transparent)]
     Access(#[from] settings::AccessError),
@@ -70,6 +70,8 @@ pub enum SetupError {
     Store(#[from] stores::StoreError),
     #[error(transparent)]
     Repository(#[from] repository::RepositoryError),
+    #[error(transparent)]
+    Retention(#[from] Box<repository::prune::PruneError>),
 }
 
 impl Explain for SetupError {
@@ -103,6 +105,7 @@ impl Explain for SetupError {
             Self::Etcd(error) => error.kind(),
             Self::Store(error) => error.kind(),
             Self::Repository(error) => error.kind(),
+            Self::Retention(error) => error.kind(),
         }
     }
 
@@ -157,6 +160,7 @@ impl Explain for SetupError {
             Self::Etcd(error) => error.advice(),
             Self::Store(error) => error.advice(),
             Self::Repository(error) => error.advice(),
+            Self::Retention(error) => error.advice(),
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::{SetupError, SetupWarning, cluster::LiveCluster};
 use futures::{StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
 use repository::{
     ClusterName, Manifest, Repository, RepositoryError,
     listing::{ListedBackup, Listing},
-    retention::{Policy, decide_all},
+    prune::{PruneOptions, PrunePlan},
+    retention::Policy,
 };
 use stores::Store;
 
@@ -17,6 +17,8 @@ const PARALLEL_LISTINGS: usize = 16;
 pub(crate) struct ClusterPlace {
     pub(crate) name: ClusterName,
     backups: Vec<ListedBackup>,
+    /// None if it does not exist yet.
+    repository: Option<Repository>,
 }
 
 impl ClusterPlace {
@@ -30,17 +32,22 @@ impl ClusterPlace {
         let name = given.cloned().unwrap_or(default);
         let repository = match Repository::open(store).await {
             Err(RepositoryError::NotARepository { .. }) => {
-                return Ok(Self { name, backups: Vec::new() });
+                return Ok(Self { name, backups: Vec::new(), repository: None });
             }
             opened => opened?,
         };
-        let named = Self::from(repository.backups_by_index(&name).await?);
+        let place_of = |listing: Listing| Self {
+            name: listing.cluster,
+            backups: listing.backups,
+            repository: Some(repository.clone()),
+        };
+        let named = place_of(repository.backups_by_index(&name).await?);
         if given.is_some() || named.is_of(live) {
             return Ok(named);
         }
         let clusters = repository.clusters().await?;
         let listings = stream::iter(&clusters).map(|name| repository.backups_by_index(name));
-        let mut listings = listings.buffered(PARALLEL_LISTINGS).map_ok(Self::from);
+        let mut listings = listings.buffered(PARALLEL_LISTINGS).map_ok(place_of);
         while let Some(place) = listings.try_next().await? {
             if place.is_of(live) {
                 return Ok(place);
@@ -75,22 +82,23 @@ impl ClusterPlace {
         }
         let mut warnings: Vec<_> =
             omitted.into_iter().cloned().map(SetupWarning::RecipientOmitted).collect();
+        warnings.extend(earlier.is_empty().then_some(SetupWarning::UnencryptedBackups));
         if latest.etcd.cluster_id.is_some() && !self.is_of(live) {
             warnings.push(SetupWarning::OtherClusterId(cluster));
         }
         Ok(warnings)
     }
 
-    /// Counts the existing backups that `policy` would delete.
-    pub(crate) fn count_expired(&self, policy: &Policy) -> usize {
-        let candidates: Vec<_> = self.backups.iter().map(ListedBackup::candidate).collect();
-        let decisions = decide_all(&candidates, Timestamp::now(), policy);
-        decisions.iter().filter(|decision| !decision.keep).count()
-    }
-}
-
-impl From<Listing> for ClusterPlace {
-    fn from(listing: Listing) -> Self {
-        Self { name: listing.cluster, backups: listing.backups }
+    /// Whether `policy` would delete existing backups or history. It is applied at the time of the
+    /// latest backup, when a host with the same policy last pruned.
+    pub(crate) async fn would_delete(&self, policy: &Policy) -> Result<bool, SetupError> {
+        let (Some(repository), Some(latest)) = (&self.repository, self.latest()) else {
+            return Ok(false);
+        };
+        let options = PruneOptions::default();
+        let plan = PrunePlan::new(repository, &self.name, policy, latest.finished, options)
+            .await
+            .map_err(Box::new)?;
+        Ok(plan.removals().next().is_some() || !plan.old_revisions.is_empty())
     }
 }

@@ -49,8 +49,20 @@ pub(crate) fn for_existing_config(
     if let Some(key) = given.iter().find(|key| !repository.recipients.contains(key)) {
         return Err(SetupError::ConfigDiffers { difference: format!("does not encrypt to {key}") });
     }
-    if uses_key_file && change.is_none() && !Path::new(KEY_FILE).exists() {
-        return Err(SetupError::KeyMissing);
+    if uses_key_file && change.is_none() {
+        if !Path::new(KEY_FILE).exists() {
+            return Err(SetupError::KeyMissing);
+        }
+        // The recovery sheet tells the user to keep this file, so it must open the backups.
+        let opens_backups =
+            |keys: Vec<String>| keys.iter().any(|key| repository.recipients.contains(key));
+        if repository.passphrase_file.is_none()
+            && !repository.recipients.is_empty()
+            && !opens_backups(read_public_keys(Path::new(KEY_FILE))?)
+        {
+            let difference = format!("has no recipient that matches {KEY_FILE}");
+            return Err(SetupError::ConfigDiffers { difference });
+        }
     }
     Ok(change.filter(|_| uses_key_file))
 }

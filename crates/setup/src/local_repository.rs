@@ -11,6 +11,8 @@ use stores::{Store, StoreOptions};
 const NETWORK_FILE_SYSTEMS: [u32; 6] =
     [0x6969, 0x517b, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x6573_5546];
 
+const TMPFS: u32 = 0x0102_1994;
+
 /// Returns the absolute directory of a repository, or none for object storage.
 pub(crate) fn directory_of(url: &str) -> Option<PathBuf> {
     if url.contains("://") && !url.to_ascii_lowercase().starts_with("file://") {
@@ -44,11 +46,14 @@ pub(crate) fn plan_ownership(
 /// Warns if the repository would be lost together with etcd's disk, or with this host.
 pub(crate) fn check_location(directory: &Path, data_dir: Option<&Path>) -> Option<SetupWarning> {
     let existing = directory.ancestors().find(|path| path.exists())?;
+    let kind = u32::try_from(rustix::fs::statfs(existing).ok()?.f_type).ok()?;
+    if kind == TMPFS || ["/tmp", "/var/tmp"].iter().any(|top| directory.starts_with(top)) {
+        return Some(SetupWarning::RepositoryIsTemporary(directory.to_owned()));
+    }
     let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
     if device(existing) == device(data_dir?) {
         return Some(SetupWarning::RepositoryOnEtcdDisk(directory.to_owned()));
     }
-    let kind = u32::try_from(rustix::fs::statfs(existing).ok()?.f_type).ok()?;
     let is_local = !NETWORK_FILE_SYSTEMS.contains(&kind);
     is_local.then(|| SetupWarning::RepositoryOnHost(directory.to_owned()))
 }

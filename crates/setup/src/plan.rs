@@ -122,8 +122,8 @@ impl Draft {
         let endpoints = parse_endpoints(&live.endpoints);
         let latest = LiveCluster::query(&Connector::new(connection.clone())?, &endpoints).await?;
         let mut warnings = place.check(&latest, &key.recipients)?;
-        let expired = place.count_expired(&default_retention());
-        warnings.extend((expired > 0).then_some(SetupWarning::PruningDisabled(expired)));
+        let prune = !place.would_delete(&default_retention()).await?;
+        warnings.extend((!prune).then_some(SetupWarning::PruningDisabled));
         let config = NewConfig {
             name: &place.name,
             endpoints: &live.endpoints,
@@ -132,7 +132,7 @@ impl Draft {
             url: &url,
             credential_files: read_credentials(&url).paths(),
             key: &key,
-            prune: expired == 0,
+            prune,
             port: find_free_port(),
         }
         .to_yaml();
@@ -149,31 +149,30 @@ impl Draft {
         let cluster = select_cluster(&settings, request.cluster.as_ref())?.clone();
         let repository = select_repository(&settings, &cluster, request.repository.as_deref())?;
         let mut changes = Vec::from_iter(key::for_existing_config(request, repository)?);
-        let mut connection = request.connection.clone();
-        if let (Some(user), Some(file), None) =
-            (&cluster.user, &cluster.password_file, &connection.credentials)
-        {
-            let password = userfile::Secret::read(file)
-                .map_err(|source| SetupError::Read { path: file.clone(), source })?;
-            connection.credentials = Some(etcd_live::Credentials { user: user.clone(), password });
-        }
+        // On a new machine, the password is given again because its file is missing.
+        let given = request.connection.credentials.clone();
+        let user = cluster.user.clone().filter(|_| given.is_none());
+        let (mut connection, endpoints) =
+            settings::connect_options(&ClusterSettings { user, ..cluster.clone() })?;
+        connection.credentials = connection.credentials.or(given);
         if cluster.password_file.as_deref() == Some(Path::new(PASSWORD_FILE)) {
             changes.extend(plan_password(request));
         }
-        let identity = cluster.tls.cert.clone().zip(cluster.tls.key.clone());
-        connection.tls = etcd_live::TlsOptions {
-            ca: cluster.tls.ca.clone(),
-            identity: identity.map(|(cert, key)| etcd_live::Identity { cert, key }),
-            skip_verify: cluster.tls.insecure_skip_verify,
-            server_name: cluster.tls.server_name.clone(),
-        };
-        let endpoints = parse_endpoints(&cluster.endpoints);
         let connector = Connector::new(connection)?;
         let live = LiveCluster::query(&connector, &endpoints).await?;
+        if !request.endpoints.is_empty() {
+            let wanted = LiveCluster::query(&connector, &request.endpoints).await;
+            if !wanted.is_ok_and(|wanted| wanted.id == live.id) {
+                let difference = format!("is for the etcd at {}", cluster.endpoints.join(", "));
+                return Err(SetupError::ConfigDiffers { difference });
+            }
+        }
         let etcd = keep_if_member(LocalEtcd::find(&endpoints).await?, &connector, &live).await;
         let is_included = |file: &&PathBuf| cluster.include.iter().any(|dir| file.starts_with(dir));
         let omitted = etcd.include.iter().filter(|file| !is_included(file));
-        let warnings = omitted.cloned().map(SetupWarning::NotIncluded).collect();
+        let mut warnings: Vec<_> = omitted.cloned().map(SetupWarning::NotIncluded).collect();
+        warnings.extend(repository.recipients.is_empty().then_some(SetupWarning::NoEncryption));
+        warnings.extend(cluster.history.is_none().then_some(SetupWarning::NoHistory));
         Ok(Self { config, settings, cluster, etcd, live, changes, warnings })
     }
 
@@ -181,17 +180,27 @@ impl Draft {
         self.cluster.repositories.iter().filter_map(|name| self.settings.repository(name))
     }
 
+    /// Never replaces a key: the caller's may belong to a person, and the service's may be newer.
     fn plan_credentials(&mut self) {
         let is_remote = |repository: &&RepositorySettings| {
             local_repository::directory_of(&repository.url).is_none()
         };
         let Some(repository) = self.repositories().find(is_remote).cloned() else { return };
         let credentials = read_credentials(&repository.url);
-        let is_configured = |path: &Path| repository.credential_files.values().any(|f| f == path);
+        let is_new = self.changes.iter().any(Change::writes_config);
+        let is_needed = |path: &Path| {
+            repository.credential_files.values().any(|file| file == path)
+                && (is_new || !path.exists())
+        };
+        let mut files = credentials.key_files(is_needed);
+        // A service that is already running has the variables that it needs.
+        let is_running = service::property("ActiveState").is_ok_and(|state| state == "active");
+        if is_new || !is_running || !files.is_empty() {
+            files.extend(credentials.environment_file());
+            self.warnings.extend(credentials.list_warnings());
+        }
         // The config file is written last, so that it never names a file that is missing.
-        self.changes.splice(0..0, credentials.files(is_configured).into_iter().map(Change::Write));
-        self.warnings
-            .extend(credentials.is_temporary().then_some(SetupWarning::TemporaryCredentials));
+        self.changes.splice(0..0, files.into_iter().map(Change::Write));
     }
 
     fn check_locations(&mut self, request: &SetupRequest) {

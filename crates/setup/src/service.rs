@@ -145,9 +145,9 @@ mod tests {
 
     #[test]
     fn the_sandbox_is_opened_only_for_the_paths_in_use() {
-        let unneeded = "# /root/x\nurl: s3://bucket/home/tmp/\nca: /etc/root/ca.pem";
+        let unneeded = "# /tmp/x\nurl: s3://bucket/tmp/home\nca: /etc/root";
         assert_eq!(render_drop_in(UNIT_TEXT, &[], unneeded), "");
-        let configuration = "url: \"file:///tmp/a b\"\nAWS_CONFIG_FILE=\"/root/.aws/config\"";
+        let configuration = "url: \"file:///tmp/a b\"\nHOME=\"/root\"";
         assert_eq!(
             render_drop_in(UNIT_TEXT, &["/tmp/a \"b\" 5%".into()], configuration),
             "ReadWritePaths=\"-/tmp/a \\\"b\\\" 5%%\"\nProtectHome=read-only\nPrivateTmp=no\n"

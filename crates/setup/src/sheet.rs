@@ -1,6 +1,8 @@
 //! The recovery sheet: where the backups are, which key opens them, and how to restore them.
 //!
-//! It is a shell transcript with comments, so that it can be pasted. It contains no secret.
+//! It is shell code with comments, and contains no secret. People paste all of it, so the steps run
+//! in a subshell that stops at the first failure, and a command that needs a decision, or belongs
+//! on another host, is commented out.
 
 use crate::{
     KEY_FILE,
@@ -15,9 +17,9 @@ use recover::{
 use settings::{ClusterSettings, RepositorySettings, Settings};
 use std::path::Path;
 
-/// Copies the included files into place. `cp -a` would give `/` the mode of `files`.
-const COPY_FILES: &str =
-    "tar -C files -cf - . | tar -C / -xf - --no-overwrite-dir --keep-directory-symlink";
+/// Copies back the included files that are missing. A file that exists may be newer than the
+/// backup, like an encryption configuration that has since got another key.
+const COPY_FILES: &str = "tar -C files -cf - . | tar -C / -xf - --skip-old-files";
 
 const STOP_CONTROL_PLANE: &str = "crictl ps -q --label io.kubernetes.pod.namespace=kube-system \\
   --name '^(etcd|kube-(apiserver|controller-manager|scheduler))$' | xargs -r crictl stop";
@@ -54,18 +56,15 @@ pub(crate) fn render(
         lines.push(format!("# Member:   {} {}", member.name, member.peer_urls.join(",")));
     }
     lines.push(format!("# Version:  etcd {}", live.version));
-    lines.push(
-        "#\n# Run the commands as root, in a new directory that has the key as key.txt.".into(),
-    );
-    lines.push(
-        "# To undo a mistake, restore an earlier time: add --at 'time:2 hours ago'.\n".into(),
-    );
+    // Member names come from etcd, and a line break in one would end its comment.
+    let header: Vec<_> = lines.iter().map(|line| line.replace(char::is_control, " ")).collect();
     let steps = match &etcd.manager {
         Manager::Platform(platform, top) => platform_steps(*platform, top, &source),
         _ => single_member_steps(etcd, live, &source)
             .unwrap_or_else(|| cluster_steps(cluster, live, &quote(&url), identity, &source)),
     };
     let user = cluster.user.as_deref().map(|user| format!(" --user {}", quote(user)));
+    let directory = if identity.is_empty() { "" } else { " that has the key as key.txt" };
     // Without a private key on the host, `init` must not be given one.
     let resume = match &repository.recipients[..] {
         [key, ..] if repository.identities.is_empty() => {
@@ -74,9 +73,21 @@ pub(crate) fn render(
         _ => source,
     };
     format!(
-        "{}\n{steps}\n\n# Once etcd is healthy, resume the backups.\nlifeboat init --yes {resume}{}\n",
-        lines.join("\n"),
-        user.unwrap_or_default()
+        "{}
+#
+# Run this as root, in a new directory{directory}.
+# To restore an earlier time, add --at 'time:2 hours ago' to each command that names the repository.
+(
+set -e
+
+{steps}
+)
+
+# Once etcd is healthy, check `lifeboat status`. On a new host, resume the backups first:
+#      lifeboat init --yes {resume}{}
+",
+        header.join("\n"),
+        user.unwrap_or_default().replace(char::is_control, " ")
     )
 }
 
@@ -98,9 +109,16 @@ fn full_url(repository: &RepositorySettings) -> String {
 fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Option<String> {
     let data_dir = etcd.data_dir.as_deref().filter(|_| live.members.len() == 1)?;
     let (Manager::Service(service), None) = (&etcd.manager, &etcd.wal_dir) else { return None };
-    let (stop, start) = match service {
+    let copy = format!(
+        "# Copy back the certificates and configuration that are missing. Existing files are kept, so
+# on a new host, first delete the packages' defaults, such as /etc/default/etcd.
+[ ! -d files ] || {COPY_FILES}"
+    );
+    let stopping = "# Stop etcd and its clients.";
+    // The kubelet starts etcd as soon as its manifest is back, but a unit must be back to be stopped.
+    let (prepare, start) = match service {
         Service::StaticPod(_) => (
-            format!("systemctl stop kubelet\n{STOP_CONTROL_PLANE}"),
+            format!("{stopping}\nsystemctl stop kubelet\n{STOP_CONTROL_PLANE}\n\n{copy}"),
             "systemctl enable --now kubelet".to_owned(),
         ),
         Service::Systemd(unit) => {
@@ -108,11 +126,13 @@ fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Op
                 [unit].into_iter().chain(&etcd.client_units).map(|u| quote(u)).collect();
             let units = units.join(" ");
             (
-                format!("systemctl stop {units}"),
-                format!("systemctl daemon-reload && systemctl enable --now {units}"),
+                format!("{copy}\nsystemctl daemon-reload\n\n{stopping}\nsystemctl stop {units}"),
+                format!("systemctl enable --now {units}"),
             )
         }
-        Service::Command(commands) => (commands.stop.clone(), commands.start.clone()),
+        Service::Command(commands) => {
+            (format!("{stopping}\n{}\n\n{copy}", commands.stop), commands.start.clone())
+        }
     };
     let owner =
         crate::service::run("stat", &["-L", "-c", "%U:%G %u:%g", data_dir.to_str()?]).ok()?;
@@ -121,19 +141,16 @@ fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Op
     let owner = if names.contains("UNKNOWN") { numbers } else { names };
     let (data_dir, owner) = (quote_path(data_dir), quote(owner));
     Some(format!(
-        "# 1. On this host, or on a new one with the same name, address and packages:
+        "# On this host, or on a new one with the same name, address and packages:
 lifeboat restore {source} \\
   --data-dir restored --include-to files
 
-# 2. Stop etcd and its clients, and put the data in place. Old data is kept as member.~N~.
-{stop}
-mkdir -p -m 700 {data_dir} && mv --backup=numbered restored/member {data_dir}/
+{prepare}
+
+# Put the data in place and start. Old data is kept as member.~N~.
+mkdir -p -m 700 {data_dir}
+mv --backup=numbered restored/member {data_dir}/
 chown -R {owner} {data_dir}
-
-# 3. Only if certificates or configuration are lost too, copy them back.
-{COPY_FILES}
-
-# 4. Start etcd and its clients.
 {start}"
     ))
 }
@@ -153,12 +170,12 @@ fn cluster_steps(
 lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
   --discover {hosts}
 lifeboat recover run {name}.yaml --backup {url}{identity}
-lifeboat recover commit {name}
+# Check the cluster. Then run `lifeboat recover commit {name}`, or `rollback` to undo it.
 
 # B. If the hosts are lost, extract the CAs and the configuration of the host that took the
 #    backup into files/. Rebuild each host from them, without starting etcd, then follow A.
-lifeboat restore {source} \\
-  --all-members restored --include-to files"
+#      lifeboat restore {source} \\
+#        --all-members restored --include-to files"
     )
 }
 
@@ -170,7 +187,7 @@ fn platform_steps(platform: Platform, top: &Path, source: &str) -> String {
             let (program, stop, unit) = if platform == Platform::K3s {
                 ("k3s", "systemctl stop k3s", "k3s")
             } else {
-                ("rke2", "systemctl stop rke2-server && rke2-killall.sh", "rke2-server")
+                ("rke2", "systemctl stop rke2-server\nrke2-killall.sh", "rke2-server")
             };
             format!(
                 "# 2. On every server:
@@ -182,23 +199,27 @@ fn platform_steps(platform: Platform, top: &Path, source: &str) -> String {
   --etcd-s3=false --data-dir {top} --token-file \"$PWD\"/files{top}/server/token
 systemctl start {unit}
 
-# 4. On each other server, which must have `server:` set to a running one:
-mv --backup=numbered -T {top}/server/db {top}/server/db.old && systemctl start {unit}"
+# 4. On each OTHER server, which must have `server:` set to a running one:
+#      mv --backup=numbered -T {top}/server/db {top}/server/db.old && systemctl start {unit}"
             )
         }
         Platform::K0s => format!(
             "# 2. On every controller:
-systemctl stop k0scontroller && mv --backup=numbered -T {top}/etcd {top}/etcd.old
+systemctl stop k0scontroller
+[ ! -d {top}/etcd ] || mv --backup=numbered -T {top}/etcd {top}/etcd.old
 
-# 3. On one controller; then join the others with `k0s token create --role controller`:
-mv snapshot.db etcd-snapshot.db && cp -a files{top}/pki files/etc/k0s/k0s.yaml .
-tar -czf k0s-backup.tar.gz etcd-snapshot.db k0s.yaml pki
+# 3. On one controller; then join the others with `k0s token create --role controller`.
+#    If k0s ran without a config file, create k0s.yaml with `k0s config create`.
+mv snapshot.db etcd-snapshot.db
+cp -a files{top}/pki files{top}/manifests files/etc/k0s/k0s.yaml .
+tar -czf k0s-backup.tar.gz etcd-snapshot.db k0s.yaml pki manifests
 k0s restore k0s-backup.tar.gz --data-dir {top} --config-out /etc/k0s/k0s.yaml
 systemctl start k0scontroller"
         ),
         Platform::OpenShift => "# 2. Build the directory that cluster-restore.sh takes. For each of etcd, kube-apiserver,
 #    kube-controller-manager and kube-scheduler, the archive needs the revision that its manifest names.
-mkdir backup && mv snapshot.db backup/snapshot_lifeboat.db
+mkdir backup
+mv snapshot.db backup/snapshot_lifeboat.db
 (cd files/etc/kubernetes && grep -ohE 'static-pod-resources/[a-z-]+-pod-[0-9]+' manifests/* |
   sort -u | tar -czf - -T -) >backup/static_kuberesources_lifeboat.tar.gz
 
@@ -209,12 +230,19 @@ mkdir backup && mv snapshot.db backup/snapshot_lifeboat.db
              #    configuration. Follow the restore procedure of {name}."
         ),
     };
+    let revision_note = if platform == Platform::OpenShift {
+        ""
+    } else {
+        "\n\n# This restore does not bump the revision. Restart every node and controller that kept running,\n\
+         # and follow the hint if `lifeboat status` reports that the revision has fallen."
+    };
     format!(
         "# 1. Fetch the snapshot and the files. {name} restores the snapshot itself.
 lifeboat export snapshot.db {source}
 lifeboat restore {source} \\
   --all-members unused --include-to files
+[ -e /etc/lifeboat ] || cp -a files/etc/lifeboat /etc/
 
-{steps}"
+{steps}{revision_note}"
     )
 }

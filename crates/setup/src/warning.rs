@@ -11,6 +11,14 @@ pub enum SetupWarning {
     RepositoryOnEtcdDisk(PathBuf),
     /// The repository is on another disk of etcd's host.
     RepositoryOnHost(PathBuf),
+    /// The repository is in memory, or in a directory that the system cleans.
+    RepositoryIsTemporary(PathBuf),
+    /// The existing config file has no recipients.
+    NoEncryption,
+    /// The existing config file has no history.
+    NoHistory,
+    /// The repository has unencrypted backups of the cluster.
+    UnencryptedBackups,
     /// The key was created here, and no other copy is known.
     KeyOnHost,
     /// The store's credentials expire.
@@ -19,8 +27,10 @@ pub enum SetupWarning {
     OtherClusterId(ClusterName),
     /// Earlier backups are also encrypted to this key.
     RecipientOmitted(String),
-    /// The default retention would delete this many existing backups.
-    PruningDisabled(usize),
+    /// The default retention would delete existing backups or history.
+    PruningDisabled,
+    /// The service reads a credentials file that a user other than root can change.
+    CredentialsOfUser(PathBuf),
     /// A restore needs this file, but the config file does not include it.
     NotIncluded(PathBuf),
     /// No etcd of the cluster runs on this host.
@@ -41,6 +51,21 @@ impl fmt::Display for SetupWarning {
                 "{} is on etcd's own host, so the backups would be lost with it; {elsewhere}",
                 path.display()
             ),
+            Self::RepositoryIsTemporary(path) => write!(
+                f,
+                "{} is temporary storage, so a reboot can erase the backups; {elsewhere}",
+                path.display()
+            ),
+            Self::NoEncryption => {
+                write!(f, "backups are not encrypted; set `recipients` in {CONFIG_FILE}")
+            }
+            Self::NoHistory => write!(
+                f,
+                "a restore loses all writes since the last backup; set `history: true` in {CONFIG_FILE}"
+            ),
+            Self::UnencryptedBackups => {
+                write!(f, "the existing backups are not encrypted; `lifeboat rekey` encrypts them")
+            }
             Self::KeyOnHost => write!(
                 f,
                 "copy {KEY_FILE} off this host: it is on etcd's own disk, and no backup can be restored without it"
@@ -57,9 +82,15 @@ impl fmt::Display for SetupWarning {
                 f,
                 "earlier backups are also encrypted to {key}, but this host's will not be"
             ),
-            Self::PruningDisabled(count) => write!(
+            Self::CredentialsOfUser(path) => write!(
                 f,
-                "pruning is disabled, because the default retention would delete {count} of the existing backups; adjust `retention` in {CONFIG_FILE}, then remove `prune: false`"
+                "{} does not belong to root, and its owner could make the service run a program; move it to /etc/lifeboat and update {}",
+                path.display(),
+                settings::ENVIRONMENT_FILE
+            ),
+            Self::PruningDisabled => write!(
+                f,
+                "pruning is disabled, because the default retention would delete existing backups or history; adjust `retention` in {CONFIG_FILE}, then remove `prune: false`"
             ),
             Self::NotIncluded(path) => write!(
                 f,

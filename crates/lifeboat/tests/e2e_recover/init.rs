@@ -46,17 +46,48 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     first.ssh("lifeboat status && lifeboat verify");
     assert_eq!(first.ssh("ps -o user= -C lifeboat").stdout.trim(), "lifeboat");
     let set_up = first.ssh(STATE).stdout;
-    init(first, Identity::Admin, "--yes").ok().stderr_has(&["nothing to change"]);
-    init(first, Identity::Admin, "--yes --cluster other").code_is(5);
+    // Another administrator's keys must not replace those of the service.
+    init(first, Identity::ReadOnly, "--yes").ok().stderr_has(&["nothing to change"]);
+    for other in ["--cluster other", "--endpoints https://127.0.0.1:1"] {
+        init(first, Identity::Admin, &format!("--yes {other}")).code_is(5);
+    }
     assert_eq!(first.ssh(STATE).stdout, set_up);
 
     init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["another key", "--identity"]);
-    second.write("/root/key.txt", first.ssh("cat /etc/lifeboat/key.txt").stdout);
+    second.write("/srv/key.txt", first.ssh("cat /etc/lifeboat/key.txt").stdout);
     let before = first.ssh("lifeboat list").stdout.lines().count();
-    let joined = init(second, Identity::Admin, "--yes --identity key.txt --json").ok().json();
+    let joined = init(second, Identity::Admin, "--yes --identity /srv/key.txt --json").ok().json();
     assert_eq!(joined["cluster"], "prod");
     assert_eq!(second.ssh("lifeboat list").stdout.lines().count(), before + 1);
     second.ssh("lifeboat status");
+
+    // The sheet must never name a key file that cannot open the backups.
+    let (_, other_key) = codec::Identities::generate();
+    second.write("/etc/lifeboat/key.txt", other_key.as_bytes());
+    init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["no recipient that matches"]);
+}
+
+#[test]
+fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
+    let host = &hosts[0];
+    install(host);
+    let backup =
+        format!("lifeboat backup --repo /srv/old --cluster prod {}", cluster.flags_on_host());
+    for number in 0..10 {
+        cluster.client().put("key", &number.to_string());
+        host.ssh(&backup);
+    }
+    let key = age::x25519::Identity::generate().to_public();
+    let init = format!("lifeboat init --yes --repo /srv/old --recipient {key}");
+    host.ssh(&init).stderr_has(&["pruning is disabled", "prod is protected"]);
+    assert!(host.ssh("lifeboat list").stdout.lines().count() > 10);
+    assert_eq!(host.ssh("ls /etc/lifeboat").stdout, "lifeboat.yaml\n");
+
+    host.ssh("systemctl stop lifeboat etcd && rm -r /etc/lifeboat /var/lib/etcd/*/member");
+    host.ssh("systemctl start etcd");
+    host.try_ssh(&init).code_is(5).stderr_has(&["restore it first"]);
 }
 
 #[test]
@@ -65,19 +96,30 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     let cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
     let host = &hosts[0];
     install(host);
+    host.write("/etc/systemd/system/etcd.service.d/newer.conf", "# in the backup\n");
     let init = host.ssh("lifeboat init --yes --repo '/srv/etcd backups'");
     let sheet = init.stderr_has(&["/srv/etcd backups is on etcd's own disk"]).stdout;
-    host.write("/root/sheet", sheet);
+    host.write("/srv/sheet", &sheet);
     cluster.client().put("only-in-history", "1");
     let keys = cluster.client().keys_at(cluster.client().revision());
     let is_recorded = || host.try_ssh("lifeboat log history | grep only-in-history").stdout;
     until("history", || (!is_recorded().is_empty()).then_some(()), || host.journal("lifeboat"));
 
+    // This base has no files of its own.
+    host.ssh("lifeboat verify && lifeboat history base");
+
     host.ssh(
-        "cp /etc/lifeboat/key.txt . && systemctl stop lifeboat etcd && \
+        "cp /etc/lifeboat/key.txt /srv && systemctl stop lifeboat etcd && \
          rm -r /etc/lifeboat /etc/etcd /etc/default/etcd /var/lib/etcd/* /var/lib/lifeboat",
     );
-    host.ssh("sh -e sheet && lifeboat status");
+    host.write("/etc/systemd/system/etcd.service.d/newer.conf", "# newer than the backup\n");
+    // Without the key, nothing after the first command may run.
+    host.try_ssh("sh /srv/sheet").code_is(2);
+    assert!(!host.is_active("etcd"));
+    host.ssh("cd /srv && sh sheet").stderr_has(&["the included files are those of backup"]);
+    let resume = sheet.trim_end().lines().last().unwrap().trim_start_matches('#');
+    host.ssh(&format!("cd /srv && {resume} && lifeboat status"));
+    host.ssh("grep -q newer /etc/systemd/system/etcd.service.d/newer.conf");
     assert_eq!(cluster.client().keys_at(cluster.client().revision()), keys);
     assert_eq!(host.ssh("stat -c %a / /etc /etc/default").stdout, "755\n755\n755\n");
 }
