@@ -17,8 +17,8 @@ mod show;
 mod verify;
 
 pub(crate) use args::{
-    ChosenRepository, IdentityArgs, RepositoryArgs, find_settings_file, load_settings, one_cluster,
-    place, read_cluster_setting, report_waiting, setting, spool_dir,
+    ChosenRepository, IdentityArgs, RepositoryArgs, find_settings_file, join_names, load_settings,
+    one_cluster, place, read_cluster_setting, report_waiting, setting, spool_dir,
 };
 pub(crate) use backup::BackupArgs;
 pub(crate) use copy::CopyArgs;

@@ -220,7 +220,10 @@ impl Cli {
         let parsed = commands.try_get_matches_from_mut(line.arguments);
         let parsed = parsed.inspect(|matches| {
             crate::report::record_flags(&commands, matches);
-            crate::default_config::select(&commands, matches);
+            if let Err(failure) = crate::default_config::select(&commands, matches) {
+                stderr_text!("{}", failure.render());
+                std::process::exit(failure.exit as i32);
+            }
         });
         let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
         parsed.map_err(|error| error.format(&mut commands)).unwrap_or_else(|error| {

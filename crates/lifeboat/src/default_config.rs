@@ -3,7 +3,10 @@
 //! Whether a command falls back to the file is decided once, from its whole command line and before
 //! it starts, because applying the environment file restarts the process.
 
-use crate::backups::setting;
+use crate::{
+    backups::setting,
+    report::{Exit, Failure},
+};
 use clap::ArgMatches;
 use recover::spec::ClusterSpec;
 use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, Settings};
@@ -16,32 +19,14 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-/// Variables that select an identity at a store. Those of the caller and of the service never mix.
-const CREDENTIAL_VARIABLES: [&str; 20] = [
-    "ALIBABA_CLOUD_ACCESS_KEY_ID",
-    "ALIBABA_CLOUD_ACCESS_KEY_SECRET",
-    "ALIBABA_CLOUD_ROLE_ARN",
-    "ALIBABA_CLOUD_SECURITY_TOKEN",
-    "AWS_ACCESS_KEY_ID",
-    "AWS_CONFIG_FILE",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_PROFILE",
-    "AWS_ROLE_ARN",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_SHARED_CREDENTIALS_FILE",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AZURE_CLIENT_ID",
-    "AZURE_CLIENT_SECRET",
-    "AZURE_FEDERATED_TOKEN_FILE",
-    "AZURE_STORAGE_KEY",
-    "AZURE_STORAGE_SAS_TOKEN",
-    "GOOGLE_APPLICATION_CREDENTIALS",
-];
-
 /// Variables that would change what a command operates on.
-const SELECTING_VARIABLES: [&str; 3] = ["LIFEBOAT_CLUSTER", "LIFEBOAT_CONFIG", "LIFEBOAT_REPO"];
+const SELECTING_VARIABLES: [&str; 5] = [
+    "LIFEBOAT_CLUSTER",
+    "LIFEBOAT_CONFIG",
+    "LIFEBOAT_DISCOVERY_SRV",
+    "LIFEBOAT_ENDPOINTS",
+    "LIFEBOAT_REPO",
+];
 
 static IS_FALLBACK: AtomicBool = AtomicBool::new(false);
 static ARE_CREDENTIALS_UNREADABLE: AtomicBool = AtomicBool::new(false);
@@ -58,11 +43,14 @@ pub(crate) fn are_credentials_unreadable() -> bool {
 
 /// Decides whether the command uses the default file. If it does, this may restart the process with
 /// the service's variables.
-pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) {
-    let Some(line) = CommandLine::of(commands, matches) else { return };
+pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) -> Result<(), Failure> {
+    let Some(line) = CommandLine::of(commands, matches) else { return Ok(()) };
+    let destination = line.destination_url();
     let variable = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
     let is_default = match line.path("config").or_else(|| line.path("file")).or_else(variable) {
-        Some(file) => file == Path::new(DEFAULT_FILE) && !line.names_other_source(),
+        Some(file) => {
+            file == Path::new(DEFAULT_FILE) && !line.names_other_source() && destination.is_none()
+        }
         None => {
             // Set here, the variable is empty, which turns the fallback off.
             let is_fallback = env::var_os("LIFEBOAT_CONFIG").is_none()
@@ -72,9 +60,19 @@ pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) {
             is_fallback
         }
     };
-    if is_default && let Err(error) = apply_service_environment() {
-        stderr_line!("warning: cannot apply the variables in {ENVIRONMENT_FILE}: {error}");
+    if !is_default {
+        return Ok(());
     }
+    let error = match read_service_variables() {
+        Ok(added) if added.is_empty() => return Ok(()),
+        Ok(added) => {
+            destination.map_or(Ok(()), |url| check_destination(&url, &added))?;
+            restart_with(&added)
+        }
+        Err(error) => error,
+    };
+    stderr_line!("warning: cannot apply the variables in {ENVIRONMENT_FILE}: {error}");
+    Ok(())
 }
 
 /// The arguments of a command that accepts `--config`.
@@ -104,6 +102,12 @@ impl<'a> CommandLine<'a> {
 
     fn path(&self, id: &str) -> Option<PathBuf> {
         self.paths(id).pop()
+    }
+
+    /// The destination of `copy`, if it is specified as the URL of a bucket.
+    fn destination_url(&self) -> Option<String> {
+        let url = self.path("to")?.into_os_string().into_string().ok()?;
+        (!stores::credential_variables(&url).is_empty()).then_some(url)
     }
 
     /// Whether the command names a repository or a backup other than by its name in the default file.
@@ -137,28 +141,31 @@ fn is_default_repository(repo: &Path) -> bool {
     })
 }
 
-/// Restarts the process with the service's variables added, as setting them in place is unsafe.
-/// Returns if there are none to add, which is the case after the restart.
-fn apply_service_environment() -> io::Result<()> {
+/// Returns the service's variables that this process lacks. There are none after the restart.
+fn read_service_variables() -> io::Result<BTreeMap<String, String>> {
     let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
-    let has_credentials = CREDENTIAL_VARIABLES.into_iter().any(is_set);
+    // The caller's credentials for a provider replace all of the service's. The region and the
+    // endpoint still apply, because they locate the configured repository.
+    let providers = stores::identity_variables().into_iter();
+    let replaced: Vec<_> =
+        providers.filter(|names| names.iter().copied().any(is_set)).flatten().collect();
     let text = match userfile::read_text(Path::new(ENVIRONMENT_FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            ARE_CREDENTIALS_UNREADABLE.store(!has_credentials, Ordering::Relaxed);
-            return Ok(());
+            ARE_CREDENTIALS_UNREADABLE.store(replaced.is_empty(), Ordering::Relaxed);
+            return Ok(BTreeMap::new());
         }
         text => text?,
     };
     let mut added: BTreeMap<_, _> =
         etcd_launch::parse_environment_file(&text).into_iter().collect();
     added.retain(|name, value| {
-        let is_excluded = SELECTING_VARIABLES.contains(&name.as_str())
-            || (has_credentials && CREDENTIAL_VARIABLES.contains(&name.as_str()));
+        let is_excluded =
+            SELECTING_VARIABLES.contains(&name.as_str()) || replaced.contains(&name.as_str());
         !(is_excluded || value.is_empty() || is_set(name))
     });
     if added.is_empty() {
-        return Ok(());
+        return Ok(added);
     }
     // Variables such as LD_PRELOAD would give the file's author the caller's privileges.
     let file = fs::metadata(ENVIRONMENT_FILE)?;
@@ -166,7 +173,34 @@ fn apply_service_environment() -> io::Result<()> {
     if !is_trusted || file.mode() & 0o022 != 0 {
         return Err(io::Error::other("other users can write to it; give it to root, mode 0600"));
     }
+    Ok(added)
+}
+
+/// Variables apply to every store of the process, so they also reach the destination of `copy`.
+fn check_destination(url: &str, added: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let is_added = |name: &&str| added.contains_key(*name);
+    if let Some(name) = stores::redirecting_variables(url).iter().copied().find(is_added) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("{name} in {ENVIRONMENT_FILE} would also apply to the destination of --to"),
+            "specify the destination's server in its URL, as in \
+             's3://BUCKET/PREFIX?endpoint=https://s3.eu-west-1.amazonaws.com&region=eu-west-1'",
+        ));
+    }
+    let names: Vec<_> = stores::credential_variables(url).into_iter().filter(is_added).collect();
+    if !names.is_empty() {
+        let names = names.join(", ");
+        stderr_line!("note: the destination also uses {names} from {ENVIRONMENT_FILE}");
+    }
+    Ok(())
+}
+
+/// Restarts the process with more variables, as setting them in place is unsafe.
+fn restart_with(added: &BTreeMap<String, String>) -> io::Error {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_default();
-    Err(Command::new(env::current_exe()?).arg0(name).args(arguments).envs(added).exec())
+    match env::current_exe() {
+        Ok(program) => Command::new(program).arg0(name).args(arguments).envs(added).exec(),
+        Err(error) => error,
+    }
 }

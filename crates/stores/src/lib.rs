@@ -38,7 +38,9 @@ pub use credential_files::CredentialFiles;
 pub use error::{ErrorSource, StoreError, StoreOperation, StoreRequest};
 pub use options::{Credentials, StoreOptions};
 pub use userfile::Secret;
-pub use variables::{credential_variables, portable_credential_variables};
+pub use variables::{
+    credential_variables, identity_variables, portable_credential_variables, redirecting_variables,
+};
 
 /// How many small objects are worth reading at once: it hides a store's answering time, and no store minds.
 pub const REQUESTS_PARALLEL: usize = 64;

@@ -1,6 +1,6 @@
 //! The environment variables that configure access to each kind of store.
 
-use crate::options::{BucketKind, StoreLocation, StoreOptions};
+use crate::options::{BucketKind, BucketLocation, StoreLocation, StoreOptions};
 
 /// The variables of one provider.
 struct ProviderVariables {
@@ -83,6 +83,29 @@ const OSS: ProviderVariables = ProviderVariables {
     ],
 };
 
+/// Variables that locate a store or a token service, and so work with anyone's credentials.
+const IDENTITY_NEUTRAL: [&str; 19] = [
+    "AWS_REGION",
+    "AWS_DEFAULT_REGION",
+    "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT_URL_S3",
+    "AWS_EC2_METADATA_DISABLED",
+    "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+    "AWS_ROLE_SESSION_NAME",
+    "AWS_STS_REGIONAL_ENDPOINTS",
+    "GCE_METADATA_HOST",
+    "STORAGE_EMULATOR_HOST",
+    "AZURE_STORAGE_ACCOUNT",
+    "AZURE_STORAGE_ACCOUNT_NAME",
+    "AZBLOB_ACCOUNT_NAME",
+    "AZURE_TENANT_ID",
+    "AZURE_AUTHORITY_HOST",
+    "AZURE_IMDS_ENDPOINT",
+    "ALIBABA_CLOUD_ROLE_SESSION_NAME",
+    "ALIBABA_CLOUD_STS_ENDPOINT",
+    "ALIBABA_CLOUD_ECS_METADATA_DISABLED",
+];
+
 /// Returns the names of the variables that configure the credentials, region and endpoint of the
 /// store at `url`, whether they are set or not. A directory or an invalid URL has none.
 ///
@@ -96,12 +119,37 @@ pub fn portable_credential_variables(url: &str) -> &'static [&'static str] {
     find_provider(url).map_or(&[], |names| names.portable)
 }
 
+/// Returns, for each provider, the variables that select an identity. Values of one provider's
+/// variables must all come from the same user.
+pub fn identity_variables() -> [Vec<&'static str>; 4] {
+    [S3, GCS, AZBLOB, OSS].map(|provider| {
+        let names = provider.portable.iter().chain(provider.local).copied();
+        names.filter(|name| !IDENTITY_NEUTRAL.contains(name)).collect()
+    })
+}
+
+/// Returns the variables that decide which server receives the requests for `url`. There are none
+/// if the URL specifies the server.
+pub fn redirecting_variables(url: &str) -> &'static [&'static str] {
+    let Some(location) = parse_bucket(url) else { return &[] };
+    match location.kind {
+        _ if location.setting("endpoint").is_some() => &[],
+        BucketKind::S3 => &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
+        BucketKind::Gcs => &["STORAGE_EMULATOR_HOST"],
+        BucketKind::Azblob if location.setting("account").is_none() => &["AZURE_STORAGE_ACCOUNT"],
+        BucketKind::Azblob | BucketKind::Oss => &[],
+    }
+}
+
+fn parse_bucket(url: &str) -> Option<BucketLocation> {
+    match StoreLocation::parse(url, &StoreOptions::default()) {
+        Ok(StoreLocation::Remote(location)) => Some(location),
+        _ => None,
+    }
+}
+
 fn find_provider(url: &str) -> Option<&'static ProviderVariables> {
-    let Ok(StoreLocation::Remote(location)) = StoreLocation::parse(url, &StoreOptions::default())
-    else {
-        return None;
-    };
-    Some(match location.kind {
+    Some(match parse_bucket(url)?.kind {
         BucketKind::S3 => &S3,
         BucketKind::Gcs => &GCS,
         BucketKind::Azblob => &AZBLOB,

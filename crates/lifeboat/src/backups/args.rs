@@ -8,7 +8,7 @@ use crate::{
 use codec::{Identities, SecretString};
 use jiff::Timestamp;
 use repository::{ClusterName, Manifest, Repository, listing::Target};
-use settings::{RepositoryAccess, RepositorySettings, Settings, SettingsError};
+use settings::{DEFAULT_FILE, RepositoryAccess, RepositorySettings, Settings, SettingsError};
 use std::{
     io::{self, IsTerminal},
     path::{Path, PathBuf},
@@ -195,6 +195,11 @@ pub(crate) fn load_settings(flag: Option<&Path>) -> Result<Option<Settings>, Fai
     })
 }
 
+/// The default config file, if the command falls back to it.
+pub(super) fn load_fallback_settings() -> Result<Option<Settings>, Failure> {
+    default_config::fallback().map_or(Ok(None), |file| load_settings(Some(&file)))
+}
+
 /// A repository of the config file.
 pub(crate) fn open_configured(
     repository: &RepositorySettings,
@@ -316,8 +321,29 @@ impl IdentityArgs {
 }
 
 impl BackupFilter {
-    /// The clusters that are meant: those that were named, else all.
+    /// The clusters that were named, else those of the default config file, else all.
     pub(crate) async fn clusters(
+        &self,
+        repository: &Repository,
+    ) -> Result<Vec<ClusterName>, Failure> {
+        let stored = self.named_or_stored_clusters(repository).await?;
+        if self.names_clusters() {
+            return Ok(stored);
+        }
+        let own = select_own_clusters(repository, &stored)?;
+        for other in stored.iter().filter(|name| !own.contains(name)) {
+            note_skipped(other, "it is not");
+        }
+        Ok(own)
+    }
+
+    /// Whether a flag or the variable names a cluster.
+    pub(super) fn names_clusters(&self) -> bool {
+        !self.clusters.is_empty() || setting(None, "LIFEBOAT_CLUSTER").is_some()
+    }
+
+    /// The clusters that were named, else all in the repository.
+    pub(super) async fn named_or_stored_clusters(
         &self,
         repository: &Repository,
     ) -> Result<Vec<ClusterName>, Failure> {
@@ -339,6 +365,41 @@ impl BackupFilter {
     pub(crate) fn covers(&self, started: Timestamp) -> bool {
         self.since.is_none_or(|since| started >= since.0)
             && self.until.is_none_or(|until| started < until.0)
+    }
+}
+
+/// Selects the stored clusters that a command may use without `--cluster`. A repository can be
+/// shared, so under the default config file these are only the clusters that it defines.
+fn select_own_clusters(
+    repository: &Repository,
+    stored: &[ClusterName],
+) -> Result<Vec<ClusterName>, Failure> {
+    let Some(config) = load_fallback_settings()? else { return Ok(stored.to_vec()) };
+    let own: Vec<_> =
+        stored.iter().filter(|name| config.cluster(name).is_some()).cloned().collect();
+    if own.is_empty() && !stored.is_empty() {
+        let (url, stored) = (repository.store().url(), join_names(stored));
+        return Err(Failure::new(
+            Exit::Failed,
+            format!("{url} has no backups of a cluster in {DEFAULT_FILE}; it has: {stored}"),
+            "create one with `lifeboat backup`, or select another cluster with --cluster",
+        ));
+    }
+    Ok(own)
+}
+
+/// Reports a cluster that the default config file excludes.
+pub(super) fn note_skipped(cluster: &ClusterName, reason: &str) {
+    info_line!(
+        "note: skipped cluster {cluster}: {reason} in {DEFAULT_FILE}; pass --cluster {cluster} to \
+         select it"
+    );
+}
+
+pub(crate) fn join_names(clusters: &[ClusterName]) -> String {
+    match clusters {
+        [] => "none".to_owned(),
+        _ => clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", "),
     }
 }
 
@@ -368,9 +429,7 @@ fn no_such_cluster(
     unknown: &ClusterName,
     known: &[ClusterName],
 ) -> Failure {
-    let known: Vec<_> = known.iter().map(ClusterName::as_str).collect();
-    let url = repository.store().url();
-    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    let (url, known) = (repository.store().url(), join_names(known));
     Failure::new(
         Exit::Failed,
         format!("{url} has no backups of cluster {unknown}; it has: {known}"),
@@ -378,7 +437,7 @@ fn no_such_cluster(
     )
 }
 
-/// The cluster that is named, or the only one that the repository has.
+/// The cluster that is named, or the only one that [`select_own_clusters`] finds.
 pub(crate) async fn one_cluster(
     repository: &Repository,
     named: Option<&ClusterName>,
@@ -392,25 +451,22 @@ pub(crate) async fn one_cluster(
             false => Err(no_such_cluster(repository, &cluster, &clusters)),
         };
     }
-    match clusters.as_slice() {
+    match select_own_clusters(repository, &clusters)?.as_slice() {
         [cluster] => Ok(cluster.clone()),
         [] => Err(Failure::new(
             Exit::Failed,
             format!("{} has no backups", repository.store().url()),
             "create one with `lifeboat backup`",
         )),
-        several => {
-            let names: Vec<_> = several.iter().map(ClusterName::as_str).collect();
-            Err(Failure::new(
-                Exit::Usage,
-                format!(
-                    "{} has backups of several clusters: {}",
-                    repository.store().url(),
-                    names.join(", ")
-                ),
-                "select one with --cluster",
-            ))
-        }
+        several => Err(Failure::new(
+            Exit::Usage,
+            format!(
+                "{} has backups of several clusters: {}",
+                repository.store().url(),
+                join_names(several)
+            ),
+            "select one with --cluster",
+        )),
     }
 }
 

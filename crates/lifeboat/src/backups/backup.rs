@@ -5,12 +5,13 @@ mod made;
 use super::{
     args::{
         ChosenRepository, IdentityArgs, RepositoryArgs, load_settings, open_configured, place,
-        require_cluster_name, setting,
+        read_cluster_setting, require_cluster_name, setting,
     },
     encoding::{EncodingArgs, usage, warn_unencrypted},
 };
 use crate::{
     context::CommandContext,
+    default_config,
     interrupt::Interrupt,
     member_data::{RepositoryBackups, StateArgs},
     report::{Exit, Failure},
@@ -139,7 +140,13 @@ impl From<HashKv> for HashKvPolicy {
 }
 
 impl BackupArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
+        if default_config::fallback().is_some() {
+            if self.clusters.is_empty() {
+                self.clusters.extend(read_cluster_setting()?);
+            }
+            self.repos = self.choose_repos(None);
+        }
         let jobs = match load_settings(self.config.as_deref())? {
             Some(config) if self.is_by_config() => self.configured_jobs(context, &config)?,
             config => vec![self.job(context, config.as_ref())?],
@@ -194,6 +201,12 @@ impl BackupArgs {
         }
         for name in &self.clusters {
             find_configured_cluster(config, name)?;
+        }
+        if self.clusters.is_empty()
+            && let Some(name) = setting(None, "LIFEBOAT_CLUSTER")
+            && config.clusters.iter().any(|cluster| cluster.name.as_str() != name)
+        {
+            stderr_line!("warning: LIFEBOAT_CLUSTER is ignored with --config; pass --cluster");
         }
         let meant =
             |c: &&ClusterSettings| self.clusters.is_empty() || self.clusters.contains(&c.name);
@@ -346,14 +359,51 @@ pub(super) fn find_configured_cluster<'c>(
     config.cluster(name).ok_or_else(|| {
         usage(
             format!("the config file has no cluster {name}"),
-            "correct --cluster, or add the cluster to the config file",
+            "correct --cluster (LIFEBOAT_CLUSTER), or add the cluster to the config file",
         )
     })
+}
+
+/// Reports variables that specify other endpoints than the config file, which takes precedence.
+fn check_endpoint_variables(cluster: &ClusterSettings) -> Result<(), Failure> {
+    fn address(endpoint: &str) -> &str {
+        let endpoint = endpoint.trim().trim_matches(['"', '\'']).trim_end_matches('/');
+        endpoint.split_once("://").map_or(endpoint, |(_, address)| address)
+    }
+    let is_other = |given: &str| {
+        !given.is_empty() && cluster.endpoints.iter().all(|known| address(known) != given)
+    };
+    let differs = |variable: &&str| {
+        setting(None, variable).is_some_and(|list| list.split(',').map(address).any(is_other))
+    };
+    let describe = |variable| {
+        format!(
+            "{variable} differs from the endpoints of cluster {} in the config file",
+            cluster.name
+        )
+    };
+    match ["LIFEBOAT_DISCOVERY_SRV", "LIFEBOAT_ENDPOINTS"].into_iter().find(differs) {
+        // Following the variable could store another cluster's data under this cluster's name.
+        Some(variable) if default_config::fallback().is_some() => {
+            let help = format!(
+                "unset {variable}, or pass --repo URL and --cluster NAME to back up another cluster"
+            );
+            return Err(usage(describe(variable), help));
+        }
+        Some(variable) => stderr_line!("warning: {}, and is ignored", describe(variable)),
+        // Many shell profiles on etcd hosts export this one.
+        None if differs(&"ETCDCTL_ENDPOINTS") => {
+            info_line!("note: {}, and is ignored", describe("ETCDCTL_ENDPOINTS"));
+        }
+        None => {}
+    }
+    Ok(())
 }
 
 pub(super) fn connect_as_configured(
     cluster: &ClusterSettings,
 ) -> Result<(Connector, Vec<Endpoint>), Failure> {
+    check_endpoint_variables(cluster)?;
     settings::connect_to_cluster(cluster).map_err(|error| {
         let message = format!(
             "cannot connect to cluster {} with the settings in the config file",

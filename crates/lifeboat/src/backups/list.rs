@@ -105,7 +105,7 @@ impl ListArgs {
         let (url, listings, fallen) = context.block_on(async {
             let repository = self.repository.open().await?;
             let (mut listings, mut fallen) = (Vec::new(), Vec::new());
-            let clusters = self.filter.clusters(&repository).await?;
+            let clusters = self.filter.named_or_stored_clusters(&repository).await?;
             #[cfg(feature = "operator")]
             let are_all = clusters.len() == repository.clusters().await?.len();
             for cluster in clusters {

@@ -1,12 +1,13 @@
 //! `prune`: what the policy does not keep goes.
 
 use super::{
-    args::{BackupFilter, RepositoryArgs, load_settings, one_cluster},
+    args::{BackupFilter, RepositoryArgs, load_settings, note_skipped, one_cluster},
     list::warn_fallen,
     policy::PolicyArgs,
 };
 use crate::{
     context::CommandContext,
+    default_config,
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
 };
@@ -26,7 +27,10 @@ use settings::Span;
 /// Hourly to yearly rules keep the latest backup of each period; periods without
 /// a backup do not count. The latest verified backup, pinned backups and backups
 /// locked by the storage backend are always kept. Without a policy (from flags or
-/// --config), only the leftovers of interrupted backups are deleted.
+/// a config file), only the leftovers of interrupted backups are deleted.
+///
+/// With the default config file and no --cluster, only the file's clusters are
+/// pruned, except those with `prune: false`.
 ///
 /// Example:
 ///   lifeboat prune --repo s3://backups/etcd --keep-daily 7 --dry-run
@@ -127,10 +131,21 @@ impl PruneArgs {
                 return begin_anew(&repository, &self.clusters, target).await;
             }
             let mut failure = None;
+            let is_implicit = default_config::fallback().is_some() && !filter.names_clusters();
             for cluster in filter.clusters(&repository).await? {
-                let of_cluster = config.iter().flat_map(|config| &config.clusters);
-                let of_cluster = of_cluster.filter(|of| of.name == cluster);
-                let of_cluster = of_cluster.filter_map(|of| of.retention.clone()).next();
+                let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+                if is_implicit && let Some(configured) = configured {
+                    if !configured.prune {
+                        note_skipped(&cluster, "it has `prune: false`");
+                        continue;
+                    }
+                    // Backups of the same name in another repository may be someone else's.
+                    if !configured.repositories.contains(&place.name) {
+                        note_skipped(&cluster, "it does not use this repository");
+                        continue;
+                    }
+                }
+                let of_cluster = configured.and_then(|configured| configured.retention.clone());
                 let policy = self.policy.clone().over(of_cluster.or(of_place.clone()));
                 if let Err(error) = self.prune(context, &repository, &cluster, &policy).await {
                     // One cluster that fails does not keep the others; the last failure is told at the end.

@@ -6,8 +6,9 @@ use super::{
     rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, Show, place},
+    backups::{IdentityArgs, RepositoryArgs, Show, join_names, place},
     context::CommandContext,
+    default_config,
     interrupt::Interrupt,
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
@@ -179,6 +180,10 @@ impl BackupArgs {
         };
         let cluster =
             plan.other_backup.as_ref().and_then(|backup| backup.cluster.as_ref()?.parse().ok());
+        // The host's default repository is not searched unless it holds backups of this cluster.
+        if cluster.is_none() && default_config::fallback().is_some() {
+            return None;
+        }
         RepositoryBackups::if_named(&repository, cluster.as_ref(), &self.identities, &spool)
     }
 
@@ -245,7 +250,7 @@ impl BackupArgs {
                 };
                 // The repository is opened as it is named now, with its options. If it is not named, the plan has its URL.
                 // The default config file counts only for a run that was started with a config file.
-                let may_use_config = crate::default_config::fallback().is_none()
+                let may_use_config = default_config::fallback().is_none()
                     || plan.request.as_ref().is_some_and(|request| request.config.is_some());
                 match self.shared_repository(&plan.spec) {
                     Some(repo) => again.open_repository(context, &plan.spec, Some(&repo)),
@@ -334,8 +339,7 @@ impl BackupArgs {
         match self.locate_backup(spec) {
             BackupLocation::Repo(repo) => Some(repo),
             BackupLocation::Configured
-                if self.repository.config.is_none()
-                    && crate::default_config::fallback().is_none() =>
+                if self.repository.config.is_none() && default_config::fallback().is_none() =>
             {
                 self.repository.repo.clone()
             }
@@ -458,7 +462,23 @@ impl BackupArgs {
                 (Some(name), _) => Some(name.clone()),
                 (None, Some(name)) => Some(name.parse()?),
                 (None, None) => {
-                    spec.cluster.parse::<ClusterName>().ok().filter(|name| known.contains(name))
+                    let name = spec.cluster.parse().ok().filter(|name| known.contains(name));
+                    // Nobody chose this repository, so its only cluster may be unrelated.
+                    let is_named = spec.cluster != recover::spec::ClusterName::default();
+ if name.is_none() && is_named && default_config::fallback().is_some() {
+                        return Err(Failure::new(
+                            Exit::Usage,
+                            format!(
+                                "{}, this host's repository, has no backups of cluster {}; it has: {}",
+                                repository.store().url(),
+                                spec.cluster,
+                                join_names(&known)
+                            ),
+                            "pass --backup FILE or --backup REPO, or --backup-cluster NAME if the \
+                             cluster has another name in this repository",
+                        ));
+                    }
+                    name
                 }
             })
         })?;

@@ -171,7 +171,7 @@ fn the_variables_of_the_service_apply_unless_the_caller_has_its_own() {
     let script = r#"
         umask 077
         printf '%s\n' 'AWS_ACCESS_KEY_ID="of the service"' AWS_SESSION_TOKEN=t AWS_REGION=r \
-            LIFEBOAT_REPO=elsewhere >/etc/lifeboat/environment
+            AWS_CONTAINER_AUTHORIZATION_TOKEN=c LIFEBOAT_REPO=elsewhere >/etc/lifeboat/environment
         echo 'http: {listen: null}' >>/etc/lifeboat/lifeboat.yaml
         variables() {
             exec 3< <(exec env LIFEBOAT_STATE_DIR=state "$@" 2>&1)
@@ -183,6 +183,7 @@ fn the_variables_of_the_service_apply_unless_the_caller_has_its_own() {
         }
         variables "$LIFEBOAT" serve
         variables AWS_PROFILE=own "$LIFEBOAT" serve
+        variables AZURE_STORAGE_KEY=own AWS_EC2_METADATA_DISABLED=true "$LIFEBOAT" serve
         cp /etc/lifeboat/lifeboat.yaml other.yaml
         variables "$LIFEBOAT" serve --config other.yaml
         chmod 666 /etc/lifeboat/environment
@@ -190,7 +191,94 @@ fn the_variables_of_the_service_apply_unless_the_caller_has_its_own() {
     "#;
     assert_eq!(
         with_default_file(script).ok().stdout,
-        "AWS_ACCESS_KEY_ID=of the service;AWS_REGION=r;AWS_SESSION_TOKEN=t;\n\
-         AWS_PROFILE=own;AWS_REGION=r;\n\n1\n"
+        "AWS_ACCESS_KEY_ID=of the service;AWS_CONTAINER_AUTHORIZATION_TOKEN=c;AWS_REGION=r;\
+         AWS_SESSION_TOKEN=t;\n\
+         AWS_PROFILE=own;AWS_REGION=r;\n\
+         AWS_ACCESS_KEY_ID=of the service;AWS_CONTAINER_AUTHORIZATION_TOKEN=c;\
+         AWS_EC2_METADATA_DISABLED=true;AWS_REGION=r;AWS_SESSION_TOKEN=t;\n\n1\n"
     );
+}
+
+#[test]
+fn the_default_file_selects_only_its_own_clusters_in_a_shared_repository() {
+    let script = r#"
+        file=/etc/lifeboat/lifeboat.yaml
+        sed -i 's|/stored}|/stored, retention: {keep-last: 1}}|' $file
+        add() { lifeboat backup --from-file $SNAPSHOT --repo disk --cluster $1; }
+        count() { lifeboat list | grep -c "^$1,"; }
+        add other; add other
+        for command in show prune verify 'keep latest --as pin' 'history base' \
+            'history mark m' 'restore --data-dir restored' 'copy --all --to ./copied'; do
+            fails 1 'it has: other' lifeboat $command
+        done
+        lifeboat show --cluster other
+
+        add prod; add prod
+        lifeboat show | grep prod
+        lifeboat restore --data-dir restored
+        test "$(lifeboat history status | cut -d: -f1)" = prod
+        fails 0 'skipped cluster other' lifeboat copy --all --to ./copied
+        fails 1 'it has: prod' lifeboat list --repo ./copied --cluster other
+        fails 2 'several clusters' lifeboat show --config $file
+
+        sed -i 's/schedule:/prune: false, &/' $file
+        fails 0 'skipped cluster prod: it has `prune: false`' lifeboat prune
+        sed -i 's/prune: false, //' $file
+        sed -i "s|^repositories: \[|&{name: far, url: $PWD/copied, retention: {keep-last: 1}}, |" $file
+        fails 0 'does not use this repository' lifeboat prune --repo far
+        export LIFEBOAT_REPO=disk
+        test "$(count prod) $(count other)" = '2 2'
+        fails 0 'skipped cluster other' lifeboat prune
+        test "$(count prod) $(count other)" = '1 2'
+        lifeboat prune --cluster other
+        test $(count other) = 1
+    "#;
+    with_default_file(script).ok();
+}
+
+#[test]
+fn a_backup_does_not_silently_ignore_variables() {
+    let script = r#"
+        LIFEBOAT_CLUSTER=staging fails 2 'no cluster staging' lifeboat backup
+        LIFEBOAT_ENDPOINTS=127.0.0.1:2 fails 2 LIFEBOAT_ENDPOINTS lifeboat backup
+        LIFEBOAT_ENDPOINTS=127.0.0.1:2 fails 2 LIFEBOAT_ENDPOINTS lifeboat history capture
+        LIFEBOAT_ENDPOINTS=http://127.0.0.1:1, ETCDCTL_ENDPOINTS=127.0.0.1:2 \
+            fails 4 'note: ETCDCTL_ENDPOINTS' lifeboat backup
+        LIFEBOAT_CLUSTER=staging LIFEBOAT_ENDPOINTS=127.0.0.1:2 \
+            fails 4 'LIFEBOAT_CLUSTER is ignored' lifeboat backup --config /etc/lifeboat/lifeboat.yaml
+        grep 'warning: LIFEBOAT_ENDPOINTS' errors
+    "#;
+    with_default_file(script).ok();
+}
+
+#[test]
+fn a_recovery_takes_no_other_cluster_from_the_default_repository() {
+    let script = r#"
+        lifeboat backup --from-file $SNAPSHOT
+        cat >staging.yaml <<<"
+cluster: staging
+etcd: {data-dir: /var/lib/etcd, service: {systemd: etcd}}
+hosts: [{host: 127.0.0.1, member: {name: m1, peer-urls: ['http://127.0.0.1:1']}}]"
+        # Without a PATH there is no ssh, so no host is contacted.
+        plan() { PATH=/nowhere "$LIFEBOAT" recover plan staging.yaml "$@"; }
+        fails 2 'no backups of cluster staging; it has: prod' plan
+        plan --backup-cluster prod --at mark:absent 2>&1 | grep absent
+    "#;
+    with_default_file(script).ok();
+}
+
+#[test]
+fn the_endpoint_of_the_service_does_not_redirect_a_copy() {
+    let script = r#"
+        umask 077
+        export AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=own
+        echo AWS_ENDPOINT_URL=http://127.0.0.1:1 >/etc/lifeboat/environment
+        lifeboat backup --from-file $SNAPSHOT
+        fails 2 'AWS_ENDPOINT_URL in /etc/lifeboat/environment' lifeboat copy --all --to s3://b
+        fails 4 127.0.0.1:2 lifeboat copy --all --to 's3://b?endpoint=http://127.0.0.1:2&retries=0'
+        lifeboat copy --all --to ./copied
+        # With --config, only the caller's variables apply, so the URL is incomplete.
+        fails 2 region lifeboat copy --all --to s3://b --config /etc/lifeboat/lifeboat.yaml
+    "#;
+    with_default_file(script).ok();
 }
