@@ -82,7 +82,8 @@ impl InitArgs {
             if !self.yes || !crate::quiet::is_quiet() {
                 stderr_line!("{}", describe_plan(&plan));
             }
-            self.apply(&plan)?;
+            self.apply(context, &plan)?;
+            plan.save_sheet()?;
         }
         output::print_result(&match context.format {
             Format::Json => output::to_json_line(&InitJson {
@@ -122,7 +123,7 @@ impl InitArgs {
         })
     }
 
-    fn apply(&self, plan: &SetupPlan) -> Result<(), Failure> {
+    fn apply(&self, context: &CommandContext, plan: &SetupPlan) -> Result<(), Failure> {
         if plan.changes.is_empty() {
             return Ok(());
         }
@@ -134,14 +135,16 @@ impl InitArgs {
         if !self.no_service {
             info_line!("waiting for the service to take and verify a backup");
         }
-        if let Err(error) = plan.apply(&|| interrupt.is_requested()) {
+        let applied =
+            context.block_on(async { Ok(plan.apply(&|| interrupt.is_requested()).await?) });
+        if let Err(failure) = applied {
             let creates_key = plan.changes.iter().any(|step| matches!(step, Change::CreateKey(_)));
             if creates_key && Path::new(KEY_FILE).exists() {
                 info_line!("note: the setup was undone; {KEY_FILE} remains for the next attempt");
             } else if !matches!(plan.changes[..], [Change::StartService]) {
                 info_line!("note: the setup was undone");
             }
-            return Err(error.into());
+            return Err(failure);
         }
         if self.no_service {
             stderr_line!("warning: there are no backups until you run `lifeboat serve`\n");

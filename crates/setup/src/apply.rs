@@ -1,7 +1,7 @@
 //! Makes the changes of a plan, and undoes them if the service does not work.
 
 use crate::{
-    Change, FileContent, KEY_FILE, SetupError, SetupPlan,
+    Change, FileContent, KEY_FILE, SHEET_FILE, SetupError, SetupPlan,
     service::{self, BINARY, STATE_DIR, UNIT, USER, run, systemctl},
 };
 use std::{
@@ -26,12 +26,17 @@ enum Undo {
 impl SetupPlan {
     /// Makes the changes. After a failure, the files and the service are as they were before,
     /// except that the key and the service's user remain.
-    pub fn apply(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+    pub async fn apply(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
         let has_service = self.monitor.is_some();
         let was_active = has_service && service::property("ActiveState")? == "active";
         let mut undo = Vec::new();
-        let applied =
-            self.changes.iter().try_for_each(|change| self.make(change, &mut undo, is_interrupted));
+        let applied = async {
+            for change in &self.changes {
+                self.make(change, &mut undo, is_interrupted).await?;
+            }
+            Ok(())
+        };
+        let applied = applied.await;
         if applied.is_err() {
             // Without a restart, a service whose files are unchanged keeps reporting its error.
             let must_restart = was_active && !undo.is_empty();
@@ -54,7 +59,15 @@ impl SetupPlan {
         applied.map_err(|error| if is_interrupted() { SetupError::Interrupted } else { error })
     }
 
-    fn make(
+    /// Writes the recovery sheet, unless its file is up to date.
+    pub fn save_sheet(&self) -> Result<(), SetupError> {
+        if fs::read(SHEET_FILE).is_ok_and(|saved| saved == self.sheet.as_bytes()) {
+            return Ok(());
+        }
+        write(Path::new(SHEET_FILE), self.sheet.as_bytes(), 0o644, &mut Vec::new())
+    }
+
+    async fn make(
         &self,
         change: &Change,
         undo: &mut Vec<Undo>,
@@ -82,11 +95,11 @@ impl SetupPlan {
                 _ = run("chown", &["-R", &format!("{USER}:"), &format!("{}/.", path.display())]);
                 Ok(())
             }
-            Change::StartService => self.start_service(is_interrupted),
+            Change::StartService => self.start_service(is_interrupted).await,
         }
     }
 
-    fn start_service(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+    async fn start_service(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
         let monitor = self.monitor.as_ref().expect("a plan with a service has a monitor");
         systemctl(&["daemon-reload"])?;
         systemctl(&["restart", UNIT]).map_err(|error| match service::property("LoadState") {
@@ -95,7 +108,10 @@ impl SetupPlan {
             }
             _ => error,
         })?;
-        monitor.wait(is_interrupted)?;
+        monitor.wait(is_interrupted).await?;
+        if let Some(place) = &self.place {
+            place.check_new_backups().await?;
+        }
         systemctl(&["enable", UNIT]).map(drop)
     }
 }

@@ -63,7 +63,7 @@ impl fmt::Display for Change {
             Self::CreateUser => write!(f, "create the user {user}"),
             Self::OwnDirectory(path) => write!(f, "make {user} the owner of {}", path.display()),
             Self::StartService => {
-                write!(f, "start {unit}, wait for a verified backup, and enable it")
+                write!(f, "start or restart {unit}, wait for a verified backup, and enable it")
             }
         }
     }

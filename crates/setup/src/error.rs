@@ -40,6 +40,10 @@ pub enum SetupError {
     BehindBackups { cluster: ClusterName, live: Revision, stored: Revision },
     #[error("the backups of {cluster} are encrypted to another key: {}", recipients.join(", "))]
     OtherKey { cluster: ClusterName, recipients: Vec<String> },
+    #[error("another host has just started to back up {0} with a different key")]
+    ConcurrentSetup(ClusterName),
+    #[error("{CONFIG_FILE} needs the store credentials in {}, which is missing", name_of(.0))]
+    CredentialsMissing(PathBuf),
     #[error("{} contains other files, so it cannot be given to the service's user", name_of(.0))]
     DirectoryInUse(PathBuf),
     #[error("{0:?} cannot be used: it has a control character or is not UTF-8")]
@@ -83,6 +87,7 @@ impl Explain for SetupError {
             | Self::SeveralEtcds(_)
             | Self::SeveralClusters(_)
             | Self::KeyMissing
+            | Self::CredentialsMissing(_)
             | Self::KeyHasPassphrase(_)
             | Self::UnusablePath(_)
             | Self::NoStatusPort
@@ -92,6 +97,7 @@ impl Explain for SetupError {
             Self::ConfigDiffers { .. }
             | Self::KeyDiffers
             | Self::NameTaken(_)
+            | Self::ConcurrentSetup(_)
             | Self::BehindBackups { .. }
             | Self::OtherKey { .. }
             | Self::DirectoryInUse(_) => FailureKind::Refused,
@@ -142,6 +148,12 @@ impl Explain for SetupError {
             ),
             Self::OtherKey { .. } => advise!(
                 "copy the key from the first host (/etc/lifeboat/key.txt) and add `--identity FILE`, or add `--recipient` with that public key"
+            ),
+            Self::ConcurrentSetup(_) => advise!(
+                "the repository now needs both keys; start over with an empty one: set up one host first, then pass its key to the others with `--identity FILE`"
+            ),
+            Self::CredentialsMissing(_) => advise!(
+                "export the store's keys, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and use `sudo -E`; or remove `credential-files`"
             ),
             Self::DirectoryInUse(_) => advise!("use a new subdirectory for the repository"),
             Self::UnusablePath(_) => advise!("rename it"),

@@ -82,7 +82,7 @@ impl ServiceMonitor {
     }
 
     /// Waits for a service that was just started, and asks it for a backup if none is due.
-    pub(crate) fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+    pub(crate) async fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
         let process = service::property("MainPID")?;
         let (started, mut is_requested) = (Instant::now(), false);
         let mut deadline = Instant::now() + STEP_TIMEOUT;
@@ -115,7 +115,7 @@ impl ServiceMonitor {
             if Instant::now() > deadline {
                 return Err(waiting);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

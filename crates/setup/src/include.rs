@@ -68,6 +68,9 @@ pub(crate) fn with_api_server_files(mut paths: Vec<PathBuf>, root: &Path) -> Vec
     let mut existing = Vec::new();
     for path in paths {
         let Ok(target) = below(root, &path).canonicalize() else { continue };
+        if target.is_dir() && list(&target).is_empty() {
+            continue;
+        }
         // A link is stored as a link, so its target is needed too.
         if below(root, &path).is_symlink() {
             existing.push(Path::new("/").join(target.strip_prefix(root).unwrap_or(&target)));

@@ -16,9 +16,8 @@ const PARALLEL_LISTINGS: usize = 16;
 /// The name under which the cluster is backed up, and the backups that already have it.
 pub(crate) struct ClusterPlace {
     pub(crate) name: ClusterName,
+    store: Store,
     backups: Vec<ListedBackup>,
-    /// None if it does not exist yet.
-    repository: Option<Repository>,
 }
 
 impl ClusterPlace {
@@ -30,16 +29,16 @@ impl ClusterPlace {
         live: &LiveCluster,
     ) -> Result<Self, SetupError> {
         let name = given.cloned().unwrap_or(default);
-        let repository = match Repository::open(store).await {
+        let repository = match Repository::open(store.clone()).await {
             Err(RepositoryError::NotARepository { .. }) => {
-                return Ok(Self { name, backups: Vec::new(), repository: None });
+                return Ok(Self { name, store, backups: Vec::new() });
             }
             opened => opened?,
         };
         let place_of = |listing: Listing| Self {
             name: listing.cluster,
+            store: store.clone(),
             backups: listing.backups,
-            repository: Some(repository.clone()),
         };
         let named = place_of(repository.backups_by_index(&name).await?);
         if given.is_some() || named.is_of(live) {
@@ -92,13 +91,28 @@ impl ClusterPlace {
     /// Whether `policy` would delete existing backups or history. It is applied at the time of the
     /// latest backup, when a host with the same policy last pruned.
     pub(crate) async fn would_delete(&self, policy: &Policy) -> Result<bool, SetupError> {
-        let (Some(repository), Some(latest)) = (&self.repository, self.latest()) else {
-            return Ok(false);
-        };
+        let Some(latest) = self.latest() else { return Ok(false) };
+        let repository = &Repository::open(self.store.clone()).await?;
         let options = PruneOptions::default();
         let plan = PrunePlan::new(repository, &self.name, policy, latest.finished, options)
             .await
             .map_err(Box::new)?;
         Ok(plan.removals().next().is_some() || !plan.old_revisions.is_empty())
+    }
+
+    /// Fails if the backups that were added since [`Self::find`] share no key. That happens when
+    /// several hosts are set up at the same time, and each creates its own.
+    pub(crate) async fn check_new_backups(&self) -> Result<(), SetupError> {
+        let listing = Repository::open(self.store.clone()).await?.backups(&self.name).await?;
+        let is_new = |new: &&ListedBackup| self.backups.iter().all(|old| old.id() != new.id());
+        let added = listing.backups.iter().filter(is_new);
+        let keys: Vec<_> = added.filter_map(|backup| backup.manifest.encryption.as_ref()).collect();
+        let opens_all = |key: &String| keys.iter().all(|used| used.recipients.contains(key));
+        match keys.first() {
+            Some(first) if !first.recipients.iter().any(opens_all) => {
+                Err(SetupError::ConcurrentSetup(self.name.clone()))
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -40,4 +40,7 @@ pub use warning::SetupWarning;
 /// The private key, unless only public keys were given.
 pub const KEY_FILE: &str = "/etc/lifeboat/key.txt";
 
+/// The recovery sheet, which cannot be generated while etcd is down.
+pub const SHEET_FILE: &str = "/etc/lifeboat/recovery-sheet.txt";
+
 const PASSWORD_FILE: &str = "/etc/lifeboat/etcd-password";

@@ -57,6 +57,8 @@ pub struct SetupPlan {
     /// Instructions for a recovery, to keep off the machine. They contain no secret.
     pub sheet: String,
     pub(crate) monitor: Option<ServiceMonitor>,
+    /// None if the config file already existed.
+    pub(crate) place: Option<ClusterPlace>,
 }
 
 /// The config file, new or existing, with the cluster that it describes.
@@ -66,6 +68,7 @@ struct Draft {
     cluster: ClusterSettings,
     etcd: LocalEtcd,
     live: LiveCluster,
+    place: Option<ClusterPlace>,
     changes: Vec<Change>,
     warnings: Vec<SetupWarning>,
 }
@@ -84,7 +87,7 @@ impl SetupPlan {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Draft::create(request).await?,
             Err(source) => return Err(SetupError::Read { path: CONFIG_FILE.into(), source }),
         };
-        draft.plan_credentials();
+        draft.plan_credentials()?;
         draft.check_locations(request);
         let monitor = request.with_service.then(|| draft.plan_service()).transpose()?;
         draft.changes.retain(Change::is_needed);
@@ -101,6 +104,7 @@ impl SetupPlan {
             changes: draft.changes,
             warnings: draft.warnings,
             monitor,
+            place: draft.place,
         })
     }
 }
@@ -141,7 +145,7 @@ impl Draft {
         changes.push(Change::Write(FileContent::public(CONFIG_FILE, &config)));
         let settings = Settings::parse(&config)?;
         let cluster = settings.clusters[0].clone();
-        Ok(Self { config, settings, cluster, etcd, live, changes, warnings })
+        Ok(Self { config, settings, cluster, etcd, live, place: Some(place), changes, warnings })
     }
 
     async fn from_existing(request: &SetupRequest, config: String) -> Result<Self, SetupError> {
@@ -173,7 +177,7 @@ impl Draft {
         let mut warnings: Vec<_> = omitted.cloned().map(SetupWarning::NotIncluded).collect();
         warnings.extend(repository.recipients.is_empty().then_some(SetupWarning::NoEncryption));
         warnings.extend(cluster.history.is_none().then_some(SetupWarning::NoHistory));
-        Ok(Self { config, settings, cluster, etcd, live, changes, warnings })
+        Ok(Self { config, settings, cluster, etcd, live, place: None, changes, warnings })
     }
 
     fn repositories(&self) -> impl Iterator<Item = &RepositorySettings> + Clone {
@@ -181,18 +185,23 @@ impl Draft {
     }
 
     /// Never replaces a key: the caller's may belong to a person, and the service's may be newer.
-    fn plan_credentials(&mut self) {
+    fn plan_credentials(&mut self) -> Result<(), SetupError> {
         let is_remote = |repository: &&RepositorySettings| {
             local_repository::directory_of(&repository.url).is_none()
         };
-        let Some(repository) = self.repositories().find(is_remote).cloned() else { return };
+        let Some(repository) = self.repositories().find(is_remote).cloned() else { return Ok(()) };
         let credentials = read_credentials(&repository.url);
-        let is_new = self.changes.iter().any(Change::writes_config);
+        let is_new = self.place.is_some();
         let is_needed = |path: &Path| {
             repository.credential_files.values().any(|file| file == path)
                 && (is_new || !path.exists())
         };
         let mut files = credentials.key_files(is_needed);
+        let is_missing =
+            |path: &&PathBuf| !path.exists() && files.iter().all(|file| file.path != **path);
+        if let Some(path) = repository.credential_files.values().find(is_missing) {
+            return Err(SetupError::CredentialsMissing(path.clone()));
+        }
         // A service that is already running has the variables that it needs.
         let is_running = service::property("ActiveState").is_ok_and(|state| state == "active");
         if is_new || !is_running || !files.is_empty() {
@@ -201,6 +210,7 @@ impl Draft {
         }
         // The config file is written last, so that it never names a file that is missing.
         self.changes.splice(0..0, files.into_iter().map(Change::Write));
+        Ok(())
     }
 
     fn check_locations(&mut self, request: &SetupRequest) {

@@ -77,6 +77,8 @@ pub(crate) fn render(
 #
 # Run this as root, in a new directory{directory}.
 # To restore an earlier time, add --at 'time:2 hours ago' to each command that names the repository.
+# If etcd has restarted with no data, the latest point is empty too: use the --at that the warning
+# suggests, and first run `systemctl stop lifeboat` on every host.
 (
 set -e
 
@@ -165,17 +167,20 @@ fn cluster_steps(
     let hosts = live.members.iter().filter_map(|member| host_of_url(member.peer_urls.first()?));
     let (hosts, name) = (quote(&hosts.collect::<Vec<_>>().join(",")), &cluster.name);
     format!(
-        "# If the other members still have quorum, do not restore: use `lifeboat recover replace`.
-# A. If the hosts still have their configuration, from any machine with SSH access to them:
+        "# If only one member is lost, do not restore. Replace it:
+#      lifeboat recover replace {name}.yaml MEMBER --cluster {name} --discover {hosts}
+
+# If the hosts are lost, first extract the CAs and one host's configuration into files/:
+#      lifeboat restore {source} \\
+#        --all-members unused --include-to files
+# Adapt the names, addresses and certificates in files/ to each new host, and copy them there:
+#      {COPY_FILES}
+
+# Restore all members from any machine with SSH access. If etcd is running, add --allow-healthy.
 lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
   --discover {hosts}
 lifeboat recover run {name}.yaml --backup {url}{identity}
-# Check the cluster. Then run `lifeboat recover commit {name}`, or `rollback` to undo it.
-
-# B. If the hosts are lost, extract the CAs and the configuration of the host that took the
-#    backup into files/. Rebuild each host from them, without starting etcd, then follow A.
-#      lifeboat restore {source} \\
-#        --all-members restored --include-to files"
+# Check the cluster. Then run `lifeboat recover commit {name}`, or `rollback` to undo it."
     )
 }
 

@@ -1,6 +1,6 @@
 //! Risks that `init` points out.
 
-use crate::{CONFIG_FILE, KEY_FILE};
+use crate::{CONFIG_FILE, KEY_FILE, SHEET_FILE};
 use repository::ClusterName;
 use std::{fmt, path::PathBuf};
 
@@ -68,7 +68,7 @@ impl fmt::Display for SetupWarning {
             }
             Self::KeyOnHost => write!(
                 f,
-                "copy {KEY_FILE} off this host: it is on etcd's own disk, and no backup can be restored without it"
+                "copy {KEY_FILE} and {SHEET_FILE} off this host: the key is on etcd's own disk, and no backup can be restored without it"
             ),
             Self::TemporaryCredentials => write!(
                 f,

@@ -12,6 +12,11 @@ fn install(host: &Host) {
     std::fs::copy(stripped_binary(), host.path("/usr/local/bin/lifeboat")).unwrap();
 }
 
+fn init_command(repo: &str, identity: Identity) -> String {
+    let variables = identity.env().into_iter().map(|(name, value)| format!("{name}={value} "));
+    format!("{}lifeboat init --repo '{repo}'", variables.collect::<String>())
+}
+
 #[test]
 fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     let hosts = Hosts::start(2);
@@ -20,9 +25,7 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     let proxy = FaultProxy::at(hosts.gateway(), s3.endpoint(), |_| Fault::Pass);
     let repo = s3.url_through(&proxy.url(), "etcd");
     let init = |host: &Host, identity: Identity, flags: &str| {
-        let variables = identity.env().into_iter().map(|(name, value)| format!("{name}={value} "));
-        let variables: String = variables.collect();
-        let run = host.try_ssh(&format!("{variables} lifeboat init --repo '{repo}' {flags}"));
+        let run = host.try_ssh(&format!("{} {flags}", init_command(&repo, identity)));
         let text = format!("{}{}", run.stdout, run.stderr);
         assert!(!text.contains(identity.secret()) && !text.contains("AGE-SECRET"), "{run}");
         run
@@ -45,6 +48,12 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     init(first, Identity::Admin, "--yes --cluster prod").ok().stderr_has(&["off this host"]);
     first.ssh("lifeboat status && lifeboat verify");
     assert_eq!(first.ssh("ps -o user= -C lifeboat").stdout.trim(), "lifeboat");
+    let as_service = "nsenter -m -t $(systemctl show -P MainPID lifeboat) runuser -u lifeboat --";
+    first.ssh(&format!("{as_service} touch /var/lib/lifeboat/own"));
+    for change in ["touch /var/lib/lifeboat/bin/x", "mv /var/lib/lifeboat/bin /var/lib/lifeboat/x"]
+    {
+        first.try_ssh(&format!("{as_service} {change}")).code_is(1);
+    }
     let set_up = first.ssh(STATE).stdout;
     // Another administrator's keys must not replace those of the service.
     init(first, Identity::ReadOnly, "--yes").ok().stderr_has(&["nothing to change"]);
@@ -67,6 +76,33 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["no recipient that matches"]);
 }
 
+/// The prompt holds the second host between its plan and its changes, while the first is set up.
+#[test]
+fn two_hosts_cannot_both_succeed_with_their_own_keys() {
+    let hosts = Hosts::start(2);
+    let _cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let s3 = S3::start();
+    let proxy = FaultProxy::at(hosts.gateway(), s3.endpoint(), |_| Fault::Pass);
+    let init = init_command(&s3.url_through(&proxy.url(), "etcd"), Identity::Admin);
+    let (first, second) = (&hosts[0], &hosts[1]);
+    install(first);
+    install(second);
+    second.write("/srv/init", init.as_str());
+    std::thread::scope(|scope| {
+        let on_terminal =
+            "mkfifo /srv/answer && script -qefc 'sh /srv/init' /srv/log <>/srv/answer";
+        let held = scope.spawn(|| second.try_ssh(on_terminal));
+        let log = || second.try_ssh("cat /srv/log").stdout;
+        until("the prompt", || log().contains("Continue?").then_some(()), log);
+        let set_up = first.try_ssh(&format!("{init} --yes"));
+        second.ssh("echo y >/srv/answer");
+        set_up.ok();
+        let refused = held.join().unwrap().code_is(5);
+        assert!(refused.stdout.contains("with a different key"), "{refused}");
+    });
+    assert!(!second.is_active("lifeboat"));
+}
+
 #[test]
 fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
     let hosts = Hosts::start(1);
@@ -83,7 +119,7 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
     let init = format!("lifeboat init --yes --repo /srv/old --recipient {key}");
     host.ssh(&init).stderr_has(&["pruning is disabled", "prod is protected"]);
     assert!(host.ssh("lifeboat list").stdout.lines().count() > 10);
-    assert_eq!(host.ssh("ls /etc/lifeboat").stdout, "lifeboat.yaml\n");
+    assert_eq!(host.ssh("ls /etc/lifeboat").stdout, "lifeboat.yaml\nrecovery-sheet.txt\n");
 
     host.ssh("systemctl stop lifeboat etcd && rm -r /etc/lifeboat /var/lib/etcd/*/member");
     host.ssh("systemctl start etcd");
@@ -105,8 +141,8 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     let is_recorded = || host.try_ssh("lifeboat log history | grep only-in-history").stdout;
     until("history", || (!is_recorded().is_empty()).then_some(()), || host.journal("lifeboat"));
 
-    // This base has no files of its own.
-    host.ssh("lifeboat verify && lifeboat history base");
+    // A stopping capture records the hash that a base needs. The base has no files of its own.
+    host.ssh("systemctl stop lifeboat && lifeboat history base | grep ^created");
 
     host.ssh(
         "cp /etc/lifeboat/key.txt /srv && systemctl stop lifeboat etcd && \
