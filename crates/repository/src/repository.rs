@@ -233,7 +233,11 @@ impl Repository {
         known: Option<&str>,
     ) -> Result<Self, RepositoryError> {
         match read_json(&store, MARKER).await {
-            Ok(marker) => return Ok(Self { store, marker, state: MarkerState::Stored }),
+            Ok(marker) => {
+                // One backup written to an empty mount point would pass for an unmarked repository.
+                store.require_object(Some(MARKER));
+                return Ok(Self { store, marker, state: MarkerState::Stored });
+            }
             Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
             Err(error) => return Err(error),
         }
@@ -241,6 +245,7 @@ impl Repository {
         let Some(unmarked) = find_unmarked(&store).await? else {
             return Err(RepositoryError::NotARepository { url: store.url().to_owned() });
         };
+        store.require_object(None);
         let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(now));
         let marker = RepositoryMarker { format: FORMAT, id, created: now };
         Ok(Self { store, marker, state: MarkerState::Missing })
@@ -286,6 +291,7 @@ impl Repository {
             && create_json(&self.store, MARKER, &self.marker).await.or_else(accept_existing).is_ok()
             && let Ok(stored) = read_json(&self.store, MARKER).await
         {
+            self.store.require_object(Some(MARKER));
             return stored;
         }
         self.marker.clone()

@@ -1,7 +1,7 @@
 //! Recognises a repository whose marker was deleted, as a bucket's lifecycle rule does.
 //!
 //! Only a backup or a history segment counts. An empty mount point has neither, and a writer that
-//! loses its disk during a backup leaves only claims and an abandoned run there.
+//! loses its disk cannot store one there: see [`stores::StoreBackend::require_object`].
 
 use crate::{
     BackupId, ClusterName,

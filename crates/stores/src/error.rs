@@ -85,6 +85,9 @@ pub enum StoreError {
         "{at}: nothing is mounted on {mount_point}, which is a mount point in /etc/fstab or a mount unit"
     )]
     NotMounted { at: StoreRequest, mount_point: String },
+    /// The directory has lost the object that identifies it.
+    #[error("{at}: {required} has disappeared, so the disk may no longer be mounted")]
+    Disappeared { at: StoreRequest, required: &'static str },
     /// The bucket or container is not there.
     #[error("{at}: no such bucket")]
     NoSuchBucket { at: StoreRequest, source: ErrorSource },
@@ -114,7 +117,13 @@ pub enum StoreError {
 impl StoreError {
     /// Whether the store is out of service, be it silent or failing; the reason for exit code 4.
     pub fn is_unreachable(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Failing { .. } | Self::NotMounted { .. })
+        matches!(
+            self,
+            Self::Unreachable { .. }
+                | Self::Failing { .. }
+                | Self::NotMounted { .. }
+                | Self::Disappeared { .. }
+        )
     }
 
     /// Whether credentials or permissions are what is missing.
@@ -139,6 +148,7 @@ impl StoreError {
             Self::Unreachable { .. }
                 | Self::Failing { .. }
                 | Self::NoSpace { .. }
+                | Self::Disappeared { .. }
                 | Self::Io { .. }
         )
     }
@@ -147,9 +157,10 @@ impl StoreError {
 impl Explain for StoreError {
     fn kind(&self) -> FailureKind {
         match self {
-            Self::Unreachable { .. } | Self::Failing { .. } | Self::NotMounted { .. } => {
-                FailureKind::StoreUnreachable
-            }
+            Self::Unreachable { .. }
+            | Self::Failing { .. }
+            | Self::NotMounted { .. }
+            | Self::Disappeared { .. } => FailureKind::StoreUnreachable,
             Self::Denied { .. } | Self::NoCredentials { .. } | Self::ClockSkew { .. } => {
                 FailureKind::StoreDenied
             }
@@ -198,6 +209,7 @@ impl Explain for StoreError {
             Self::Unreachable { .. } => {
                 advise!("check the endpoint, the network and the CA certificate, then try again")
             }
+            Self::Disappeared { .. } => advise!("check that the disk is mounted, and try again"),
             Self::NotMounted { .. } => {
                 advise!(
                     "mount it and try again; to use a plain directory, remove it from /etc/fstab or disable the mount unit"

@@ -65,6 +65,9 @@ pub trait StoreBackend: Send + Sync + 'static {
     fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async { Ok(()) })
     }
+    /// Makes a directory refuse to create other objects while this one is missing, which shows that
+    /// its disk was unmounted. `None` lifts that. A bucket needs no such guard.
+    fn require_object(&self, _path: Option<&'static str>) {}
     /// What the store tells of the lock of an object; without one, of what [`probe`](Self::probe) leaves behind.
     fn object_lock<'a>(
         &'a self,

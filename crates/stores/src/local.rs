@@ -15,7 +15,7 @@
 //! * A claim keeps apart the writers of one machine, but not always those of two. A store that has needed one no longer says
 //!   that it is create-only.
 //! * Symbolic links below the root are not listed, so that no listing leaves it.
-//! * A root that is not there is an empty store. Creating makes it.
+//! * A root that is not there is an empty store. Creating makes it, unless an object is required.
 
 mod aside;
 mod mounts;
@@ -39,7 +39,7 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -66,7 +66,8 @@ impl FolderStore {
         let path = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let url = url::Url::from_file_path(&path)
             .map_or_else(|()| path.display().to_string(), String::from);
-        Self { root: Arc::new(FolderRoot { path, url, needs_claims: Arc::default() }) }
+        let (needs_claims, required) = Default::default();
+        Self { root: Arc::new(FolderRoot { path, url, needs_claims, required }) }
     }
 
     /// Does `work` where it may block.
@@ -110,6 +111,10 @@ impl StoreBackend for FolderStore {
                 }
             }
         })
+    }
+
+    fn require_object(&self, path: Option<&'static str>) {
+        *self.root.required.lock().unwrap_or_else(PoisonError::into_inner) = path;
     }
 
     fn object_lock<'a>(
@@ -279,6 +284,8 @@ struct FolderRoot {
     url: String,
     /// Set once the file system has turned out to have neither links nor renames that replace nothing.
     needs_claims: Arc<AtomicBool>,
+    /// See [`StoreBackend::require_object`]. Unlike a device or inode number, it survives a remount.
+    required: Arc<Mutex<Option<&'static str>>>,
 }
 
 /// What lies in a folder.
@@ -294,6 +301,19 @@ impl FolderRoot {
 
     fn failed(&self, operation: StoreOperation, path: &str, error: io::Error) -> StoreError {
         failed(self.at(operation, path), error)
+    }
+
+    /// Fails if the required object is missing, unless `path` is that object.
+    fn check_required(&self, operation: StoreOperation, path: &str) -> Result<(), StoreError> {
+        let required = *self.required.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(required) = required.filter(|required| *required != path) else { return Ok(()) };
+        match fs::symlink_metadata(self.path.join(required)) {
+            Ok(_) => Ok(()),
+            Err(e) if is_absent(&e) => {
+                Err(StoreError::Disappeared { at: self.at(operation, path), required })
+            }
+            Err(e) => Err(self.failed(operation, path, e)),
+        }
     }
 
     /// Opens an object, and tells its size.

@@ -133,3 +133,28 @@ async fn only_backups_or_segments_show_that_a_known_repository_is_still_there() 
     assert!(matches!(open().await, Err(RepositoryError::Gone { .. })));
     assert_eq!(list_paths(store).await, before);
 }
+
+#[tokio::test]
+async fn nothing_is_written_to_the_mount_point_of_a_disk_that_disappears() {
+    let archive = Archive::new("3.6.14").await;
+    let (root, store) = (archive.folder.path(), &archive.target.store);
+    let segment = archive.store(360, 380).await;
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    let (blocks, _) = repository.read_segment(cluster, segment).await.unwrap();
+    let mut objects = Objects::default();
+    objects.add_new(&archive).await;
+    let upload = store.writer("prod/started").await.unwrap();
+
+    fs::remove_dir_all(root).unwrap();
+    fs::create_dir(root).unwrap();
+    assert!(upload.finish().await.unwrap_err().is_unreachable());
+    let known = Some(repository.id());
+    let opened = Repository::open_or_create_unless_known(store.clone(), time_of(0), known).await;
+    assert!(matches!(opened, Err(RepositoryError::Gone { .. })));
+    assert!(repository.write_segment(cluster, &blocks).await.unwrap_err().is_unreachable());
+    assert_eq!(root.read_dir().unwrap().count(), 0);
+
+    // The disk returns with other inodes.
+    objects.write_to(root, |_, _| true);
+    archive.store(380, 400).await;
+}

@@ -46,6 +46,7 @@ pub(super) struct FileAside {
 impl FileAside {
     /// A new one, to become the object `path`. Also removes those of processes that are no more.
     pub(super) fn new(root: &FolderRoot, path: &str) -> Result<Self, StoreError> {
+        root.check_required(StoreOperation::Create, path)?;
         let folder = root.path.join(HIDDEN);
         let made = make_folders(&folder).and_then(|()| {
             remove_abandoned_files(&folder);
@@ -84,6 +85,8 @@ impl FileAside {
         let target = root.path.join(path);
         let folder = target.parent().expect("the root, at least");
         self.file.sync_all().map_err(|e| failed(at(), e))?;
+        // If the disk goes after this check, the file goes with it and cannot be renamed.
+        root.check_required(StoreOperation::Finish, path)?;
         let mut attempts_left = FOLDER_ATTEMPTS_MAX;
         let place = || {
             make_folders(folder)?;
