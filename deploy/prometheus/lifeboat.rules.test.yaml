@@ -341,3 +341,19 @@ tests:
         description: >-
           Damaged history may go unnoticed. Schedule `verify` at least weekly, and run `lifeboat
           history status`.
+
+# A missing included path alerts until a backup has it again.
+- interval: 5m
+  input_series:
+  - {series: 'lifeboat_backup_missing_includes{cluster="c", repository="r"}', values: 2x20 0x10}
+  alert_rule_test:
+  - eval_time: 65m
+    alertname: LifeboatIncludeMissing
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: c, repository: r}
+      exp_annotations:
+        summary: The latest backup of c in r lacks 2 included paths
+        description: >-
+          Retention will delete the backups that have them. `lifeboat status` lists the paths.
+          Restore them or correct `include`, then send the daemon SIGUSR1.
+  - {eval_time: 2h, alertname: LifeboatIncludeMissing}

@@ -36,6 +36,15 @@ groups:
         The cluster was reinitialised, empty or from an old copy, or the backup came from a
         partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
         earlier ones, which may hold data that the cluster has lost.
+  - alert: LifeboatIncludeMissing
+    expr: lifeboat_backup_missing_includes > 0
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'The latest backup of {{ $labels.cluster }} in {{ $labels.repository }} lacks {{ $value }} included paths'
+      description: >-
+        Retention will delete the backups that have them. `lifeboat status` lists the paths. Restore
+        them or correct `include`, then send the daemon SIGUSR1.
   - alert: LifeboatNewRepository
     expr: |
       round(increase(lifeboat_repositories_created_total[1h])) > 0

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository, RepositoryError,
     checks::{CheckRecord, CheckShare, DamageNote},
+    history::ChecksummedRange,
     listing::{ListedBackup, Listing, State},
 };
 use std::{num::NonZeroU32, path::Path};
@@ -25,6 +26,8 @@ pub enum CheckSelection {
     All,
     /// The next of so many equal shares that has any.
     Share(NonZeroU32),
+    /// The same, in the separate rotation of checks without the key.
+    KeylessShare(NonZeroU32),
 }
 
 /// The backups that are checked, and the share of all that they are; none if they are no share.
@@ -49,8 +52,9 @@ impl CheckSelection {
                 return Ok(SelectedBackups { share: None, backups });
             }
             Self::All => CheckShare::ALL,
-            Self::Share(of) => {
-                let due = CheckShare::due(of, &repository.read_checks(&listing.cluster).await?);
+            Self::Share(of) | Self::KeylessShare(of) => {
+                let checks = repository.read_checks(&listing.cluster).await?;
+                let due = CheckShare::due(of, matches!(self, Self::KeylessShare(_)), &checks);
                 // Of few backups some shares have none, and to read nothing proves nothing.
                 let has_any =
                     |share: &CheckShare| listing.backups.iter().any(|b| share.covers(b.id()));
@@ -79,6 +83,19 @@ pub struct CheckRun<'a> {
     pub allow_keyless: bool,
     /// Whether what is found is noted in the repository.
     pub record: bool,
+    /// The result for history, if that was checked first.
+    pub history: HistoryCheck,
+}
+
+/// What the record of a check includes about history.
+#[derive(Debug, Default)]
+pub struct HistoryCheck {
+    /// Whether history could not be checked.
+    pub is_incomplete: bool,
+    /// Whether damage was found.
+    pub is_damaged: bool,
+    /// What a check without the key has read.
+    pub checksummed: Vec<ChecksummedRange>,
 }
 
 /// What was found of one backup.
@@ -210,6 +227,10 @@ impl CheckRun<'_> {
         }
         let mut check = CheckRecord::new(begun, share, sound.clone(), damaged.clone());
         check.checksummed.clone_from(checksummed);
+        check.keyless = self.allow_keyless && self.identities.is_empty();
+        check.incomplete = !unknown.is_empty() || self.history.is_incomplete;
+        check.history_damaged = self.history.is_damaged;
+        check.history_checksummed.clone_from(&self.history.checksummed);
         self.repository.record_check(self.cluster, &check).await
     }
 }

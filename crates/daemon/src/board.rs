@@ -129,6 +129,7 @@ impl StatusBoard {
         self.metrics.store_bytes.get_or_create(&place).set(gauge(survey.stored_bytes));
         self.metrics.store_backups.get_or_create(&place).set(gauge(survey.backups));
         self.metrics.create_only.get_or_create(&place).set(i64::from(survey.create_only));
+        self.metrics.missing_includes.get_or_create(&place).set(gauge(survey.missing_includes));
         if let Some(newest) = &survey.newest {
             self.record_newest(&place, newest);
         }
@@ -402,22 +403,25 @@ impl StatusBoard {
         self.metrics.repositories_made.get_or_create(&metric_labels(cluster, repository)).inc();
     }
 
-    /// Whether the place has become stale just now. `since` counts where there never was a success.
+    /// Returns the age limit if the place has become stale just now. `since` counts where there
+    /// never was a success. `stale_after` gives the limit for the time of the last success.
     pub fn record_staleness(
         &self,
         cluster: &ClusterName,
         repository: &str,
         (now, since): (Timestamp, Timestamp),
-        after: SignedDuration,
-    ) -> bool {
+        stale_after: impl Fn(Timestamp) -> Option<SignedDuration>,
+    ) -> Option<SignedDuration> {
         let place = metric_labels(cluster, repository);
         let mut places = self.places();
         let state = places.entry(place.clone()).or_default();
         let since = *state.expected_since.get_or_insert(since);
-        let stale = now.duration_since(state.last_success.unwrap_or(since)) > after;
+        let last = state.last_success.unwrap_or(since);
+        let after = stale_after(last)?;
+        let stale = now.duration_since(last) > after;
         let before = std::mem::replace(&mut state.stale, stale);
         self.metrics.stale.get_or_create(&place).set(i64::from(stale));
-        stale && !before
+        (stale && !before).then_some(after)
     }
 
     /// Records the state of a capture, or that it has ended.
@@ -548,8 +552,8 @@ mod tests {
     fn a_reload_does_not_postpone_staleness_where_no_backup_ever_succeeded() {
         let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
         let hour = |hour: i64| Timestamp::from_second(hour * 3600).unwrap();
-        let after = SignedDuration::from_hours(48);
-        assert!(!board.record_staleness(&prod, "disk", (hour(1), hour(0)), after));
-        assert!(board.record_staleness(&prod, "disk", (hour(49), hour(48)), after));
+        let after = |_| Some(SignedDuration::from_hours(48));
+        assert!(board.record_staleness(&prod, "disk", (hour(1), hour(0)), after).is_none());
+        assert!(board.record_staleness(&prod, "disk", (hour(49), hour(48)), after).is_some());
     }
 }

@@ -157,6 +157,8 @@ pub struct StoreSurvey {
     pub stored_bytes: u64,
     /// When a verification last found everything sound, as the repository has noted.
     pub last_verified: Option<Timestamp>,
+    /// How many configured `include` paths the latest backup lacks.
+    pub missing_includes: u64,
     /// Which earlier backup has a higher revision than the newest, if one has.
     pub fallen: Option<FallenRevision>,
     /// Whether the store refuses a second creation; without, two daemons are kept apart as well as can be, no better.

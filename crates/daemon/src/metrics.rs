@@ -72,6 +72,7 @@ pub struct Metrics {
     pub(crate) backups: Family<PlaceLabels, Counter>,
     pub(crate) failures: Family<Failed, Counter>,
     pub(crate) stale: Family<PlaceLabels, Gauge>,
+    pub(crate) missing_includes: Family<PlaceLabels, Gauge>,
     pub(crate) differing: Family<ClusterLabels, Gauge>,
     pub(crate) verified: Family<PlaceLabels, Counter>,
     pub(crate) damaged: Family<PlaceLabels, Counter>,
@@ -130,6 +131,11 @@ impl Metrics {
             backups: plain(&mut r, "backups", "Backups created by this daemon"),
             failures: plain(&mut r, "backup_failures", "Failed backup attempts, by reason"),
             stale: plain(&mut r, "backup_stale", "1 if a successful backup is overdue"),
+            missing_includes: plain(
+                &mut r,
+                "backup_missing_includes",
+                "Configured include paths that the latest backup lacks",
+            ),
             differing: plain(
                 &mut r,
                 "hashkv_differing_members",
@@ -260,6 +266,7 @@ impl Metrics {
             &self.size,
             &self.stored_size,
             &self.stale,
+            &self.missing_includes,
             &self.locked,
             &self.store_up,
             &self.store_bytes,

@@ -3,6 +3,8 @@
 
 #[path = "offline/expiry.rs"]
 mod expiry;
+#[path = "offline/keyless.rs"]
+mod keyless;
 #[path = "offline/upkeep.rs"]
 mod upkeep;
 

@@ -3,16 +3,19 @@
 //! ```text
 //!   <cluster>/checks/20261122T020000Z-3of7.json       a share of all backups
 //!   <cluster>/checks/20261122T093000Z-named.json      backups that someone named
+//!   <cluster>/checks/20261122T043000Z-keyless-3of7.json   the same kinds, by checksums only
 //!   <cluster>/snapshots/<id>/damaged.json             this one was found damaged: it never counts again
 //! ```
 //!
 //! * The share that a backup belongs to is a hash of its name, the same for every version and machine. So a round of
 //!   shares covers every backup that was there when it began, whatever comes and goes meanwhile.
 //! * Which share is due follows from the newest record of the same division; nothing is kept in between.
+//! * Checks without the key have their own rotation and records, so they displace no full check.
 //! * Damage is noted before the record of the check, so that a check cut short has not hidden it.
 
 use crate::{
     BackupId, ClusterName,
+    history::ChecksummedRange,
     layout::backup_folder,
     repository::{FORMAT, Repository, RepositoryError, create_json, read_json},
 };
@@ -20,7 +23,7 @@ use futures::stream::{self, StreamExt};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeMap, fmt, num::NonZeroU32, str::FromStr};
+use std::{collections::BTreeMap, fmt, num::NonZeroU32, ops::Not, str::FromStr};
 use stores::{REQUESTS_PARALLEL, StoreError};
 
 /// The name of the note of damage in a backup's folder.
@@ -55,8 +58,9 @@ impl CheckShare {
     }
 
     /// The one that follows the newest check of the same division; the first if there was none.
-    pub fn due(of: NonZeroU32, checks: &[CheckRecord]) -> Self {
-        let same = checks.iter().filter_map(|check| Some((check.at, check.share?)));
+    pub fn due(of: NonZeroU32, keyless: bool, checks: &[CheckRecord]) -> Self {
+        let same = checks.iter().filter(|check| check.keyless == keyless);
+        let same = same.filter_map(|check| Some((check.at, check.share?)));
         let newest = same.filter(|(_, share)| share.of == of).max();
         let index = newest.map_or(1, |(_, share)| share.index % of.get() + 1);
         Self { index, of }
@@ -130,6 +134,18 @@ pub struct CheckRecord {
     /// Backups that were found damaged.
     #[serde(default)]
     pub damaged: Vec<BackupId>,
+    /// Whether the check had no key for encrypted data.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub keyless: bool,
+    /// Whether a backup or the history could not be checked.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub incomplete: bool,
+    /// Whether the check found damaged history.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub history_damaged: bool,
+    /// The history whose checksums this check or an earlier one has read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history_checksummed: Vec<ChecksummedRange>,
 }
 
 impl CheckRecord {
@@ -140,12 +156,30 @@ impl CheckRecord {
         verified: Vec<BackupId>,
         damaged: Vec<BackupId>,
     ) -> Self {
-        Self { format: FORMAT, at, share, verified, checksummed: Vec::new(), damaged }
+        Self {
+            format: FORMAT,
+            at,
+            share,
+            verified,
+            checksummed: Vec::new(),
+            damaged,
+            keyless: false,
+            incomplete: false,
+            history_damaged: false,
+            history_checksummed: Vec::new(),
+        }
+    }
+
+    /// Whether it was complete, read at least one backup, with or without a key, and found no damage.
+    pub fn is_success(&self) -> bool {
+        let has_read = !self.verified.is_empty() || !self.checksummed.is_empty();
+        has_read && self.damaged.is_empty() && !self.incomplete && !self.history_damaged
     }
 
     /// Where it belongs among others: a share, or the named ones.
     fn kind(&self) -> String {
-        self.share.map_or_else(|| "named".to_owned(), |share| share.to_string())
+        let kind = self.share.map_or_else(|| "named".to_owned(), |share| share.to_string());
+        if self.keyless { format!("keyless-{kind}") } else { kind }
     }
 }
 
@@ -164,6 +198,11 @@ impl DamageNote {
     pub fn new(at: Timestamp, findings: Vec<String>) -> Self {
         Self { format: FORMAT, at, findings }
     }
+}
+
+/// When the latest successful check started.
+pub fn find_last_success(checks: &[CheckRecord]) -> Option<Timestamp> {
+    checks.iter().filter(|check| check.is_success()).map(|check| check.at).max()
 }
 
 /// When each backup was last read back whole.
@@ -273,13 +312,15 @@ impl Repository {
 }
 
 /// Paths of records that newer ones of the same kind have made needless. Records are sorted, the oldest first.
+/// The latest success stays, however many failures follow it.
 fn find_needless(records: &[(String, CheckRecord)]) -> Vec<&str> {
+    let success = records.iter().rfind(|(_, check)| check.is_success()).map(|(path, _)| path);
     let mut seen = BTreeMap::new();
-    let needless = records.iter().rev().filter(|(_, check)| {
+    let needless = records.iter().rev().filter(|(path, check)| {
         let seen = seen.entry(check.kind()).or_insert(0);
         *seen += 1;
         let kept = if check.share.is_some() { RECORDS_KEPT } else { NAMED_RECORDS_KEPT };
-        *seen > kept
+        *seen > kept && Some(path) != success
     });
     needless.map(|(path, _)| path.as_str()).collect()
 }
@@ -319,11 +360,11 @@ mod tests {
     fn shares_follow_one_another_and_begin_again() {
         let seven = NonZeroU32::new(7).unwrap();
         let check = |n, text| CheckRecord::new(seconds(n), Some(share(text)), vec![], vec![]);
-        assert_eq!(CheckShare::due(seven, &[]), share("1of7"));
+        assert_eq!(CheckShare::due(seven, false, &[]), share("1of7"));
         let named = CheckRecord::new(seconds(9), None, vec![], vec![]);
         let checks = [check(2, "3of7"), check(1, "6of7"), check(3, "1of4"), named];
-        assert_eq!(CheckShare::due(seven, &checks), share("4of7"));
-        assert_eq!(CheckShare::due(seven, &[check(1, "7of7")]), share("1of7"));
+        assert_eq!(CheckShare::due(seven, false, &checks), share("4of7"));
+        assert_eq!(CheckShare::due(seven, false, &[check(1, "7of7")]), share("1of7"));
         let round: Vec<_> = share("2of3").all_from_here().map(|share| share.to_string()).collect();
         assert_eq!(round, ["2of3", "3of3", "1of3"]);
     }
@@ -356,6 +397,28 @@ mod tests {
         assert_eq!(checks.len(), 6, "two of each of three shares");
         assert!(checks.iter().all(|check| check.at == seconds(4)));
         assert_eq!(last_verified(&checks)[&id], seconds(4));
+    }
+
+    #[tokio::test]
+    async fn keyless_and_failed_checks_displace_no_full_check() {
+        let root = tempfile::tempdir().unwrap();
+        let repository =
+            Repository::open_or_create(Store::local(root.path()), seconds(0)).await.unwrap();
+        let (prod, two) = ("prod".parse().unwrap(), NonZeroU32::new(2).unwrap());
+        let id = BackupId::new(7, seconds(0));
+        let full = CheckRecord::new(seconds(0), Some(share("1of2")), vec![id], vec![]);
+        repository.record_check(&prod, &full).await.unwrap();
+        for n in 1..=10 {
+            let due = CheckShare::due(two, true, &repository.read_checks(&prod).await.unwrap());
+            assert_eq!(due, share(if n % 2 == 1 { "1of2" } else { "2of2" }));
+            let mut check = CheckRecord::new(seconds(n), Some(due), vec![], vec![]);
+            (check.keyless, check.checksummed, check.incomplete) = (true, vec![id], n > 3);
+            repository.record_check(&prod, &check).await.unwrap();
+        }
+        let checks = repository.read_checks(&prod).await.unwrap();
+        assert_eq!(CheckShare::due(two, false, &checks), share("2of2"));
+        assert_eq!(last_verified(&checks)[&id], seconds(0));
+        assert_eq!(find_last_success(&checks), Some(seconds(3)));
     }
 
     #[tokio::test]

@@ -12,6 +12,7 @@
 
 mod block;
 mod catalog;
+mod checksums;
 mod copy;
 mod mark;
 mod merge;
@@ -32,6 +33,7 @@ pub use block::{AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, read_
 pub use catalog::{
     BASE_SKEW_MAX, HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict,
 };
+pub use checksums::{ChecksummedRange, SegmentFindings};
 pub use copy::{CopiedHistory, HistoryCopy};
 pub use mark::Mark;
 pub use merge::SEGMENT_BYTES_MAX;

@@ -4,6 +4,10 @@ use crate::{ClusterSettings, HistorySettings, Span};
 use data_dir::StoppedMember;
 use history::capture::CaptureOptions;
 use repository::retention::Size;
+use std::time::Duration;
+
+/// How much more than `segment-age` history may lag. The alert rules allow the same.
+pub const HISTORY_LAG_ALLOWED: Duration = Duration::from_mins(2);
 
 impl ClusterSettings {
     /// The name of the repository that gets the cluster's history, if any is recorded.

@@ -30,6 +30,7 @@ pub use access::{
     AccessError, RepositoryAccess, backup_options, connect_options, connect_to_cluster,
     read_identities, spool_folder,
 };
+pub use capture::HISTORY_LAG_ALLOWED;
 pub use check::{Problem, RequiredFiles};
 pub use help::in_settings;
 pub use log_filter::{LogFilterError, parse_log_filter};

@@ -154,6 +154,23 @@ impl Schedule {
         }
     }
 
+    /// The age at which a backup that finished at `last` is stale: the `configured` age, or else the
+    /// two intervals that follow its slot. They differ in an uneven schedule.
+    pub fn stale_after(
+        &self,
+        configured: Option<Duration>,
+        last: Timestamp,
+    ) -> Option<SignedDuration> {
+        if let Some(configured) = configured {
+            return Some(SignedDuration::try_from(configured).unwrap_or(SignedDuration::MAX));
+        }
+        let first = self.after(last)?;
+        let second = self.after(first)?;
+        // A manual backup late in a long pause must not extend the limit by that pause.
+        let delay = last.duration_since(self.at_or_before(last)?).min(second.duration_since(first));
+        second.duration_since(last).checked_add(delay)
+    }
+
     /// The time between the slot before an instant and the one after it.
     pub fn period(&self, instant: Timestamp) -> Option<SignedDuration> {
         Some(self.after(instant)?.duration_since(self.at_or_before(instant)?))
@@ -199,6 +216,20 @@ mod tests {
         let found =
             slots("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", "2026-10-26T12:00:00Z");
         assert_eq!(found, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
+    }
+
+    #[test]
+    fn a_backup_is_stale_only_after_a_missed_slot_of_an_uneven_schedule() {
+        let schedule = Schedule::new("0 9 * * 1-5", "UTC").unwrap();
+        // 2026-01-05 is a Monday.
+        for (last, stale) in [
+            ("2026-01-05T09:01:00Z", "2026-01-07T09:01:00Z"),
+            ("2026-01-08T09:01:00Z", "2026-01-12T09:01:00Z"),
+            ("2026-01-09T09:01:00Z", "2026-01-13T09:01:00Z"),
+            ("2026-01-11T20:00:00Z", "2026-01-14T09:00:00Z"),
+        ] {
+            assert_eq!(at(last) + schedule.stale_after(None, at(last)).unwrap(), at(stale));
+        }
     }
 
     #[test]

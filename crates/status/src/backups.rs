@@ -7,6 +7,7 @@ use repository::{
     listing::{ListedBackup, Listing, UnfitReason},
     retention::Soundness,
 };
+use std::path::PathBuf;
 use units::ago;
 
 /// How far a writer's clock may be ahead, as when a restore selects a backup.
@@ -53,7 +54,22 @@ pub(crate) fn check_age(
     })
 }
 
-/// Checks everything but the age.
+/// A backup skips a missing path, and retention eventually deletes the backups that had it.
+pub(crate) fn check_includes(last: &ListedBackup, configured: &[PathBuf]) -> Option<Finding> {
+    let missing = last.manifest.list_missing_includes(configured);
+    (!missing.is_empty()).then(|| {
+        let paths: Vec<_> = missing.iter().map(|path| format!("{path:?}")).collect();
+        Finding::problem(
+            FindingKind::IncludeMissing,
+            format!("the last backup lacks included paths: {}", paths.join(", ")),
+            advise!(
+                "restore the paths or correct `include` in the config file, then run `lifeboat backup`"
+            ),
+        )
+    })
+}
+
+/// Checks the state of the backups and the data in them.
 pub(crate) fn check(
     listing: &Listing,
     last: Option<&ListedBackup>,

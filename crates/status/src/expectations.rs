@@ -1,14 +1,11 @@
 //! What a cluster's protection is measured against.
 
 use jiff::{SignedDuration, Timestamp};
-use settings::{ClusterSettings, Schedule};
-use std::time::Duration;
+use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, Schedule};
+use std::{path::PathBuf, time::Duration};
 
 /// The age at which a backup is stale if no schedule is known: one day, and time to finish.
 const STALE_AFTER_DEFAULT: SignedDuration = SignedDuration::from_hours(26);
-
-/// How much more than `segment-age` history may lag. The daemon and the alert rules allow the same.
-const LAG_ALLOWED: SignedDuration = SignedDuration::from_mins(2);
 
 /// The highest `segment-age` that a capture accepts.
 const SEGMENT_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
@@ -24,6 +21,8 @@ pub(crate) struct Expectations {
     /// How old the latest point of history may be.
     pub(crate) history_lag: SignedDuration,
     pub(crate) verify: Option<Schedule>,
+    /// The paths that the last backup must include.
+    pub(crate) include: Vec<PathBuf>,
 }
 
 /// Whether history should be recorded.
@@ -44,8 +43,11 @@ impl Expectations {
             accepts_idle: stale_after.is_none(),
             history: ExpectedHistory::Unknown,
             // In a repository that `lifeboat copy` fills, history is as old as the last copy.
-            history_lag: stale_after.unwrap_or_default().max(SEGMENT_AGE_MAX + LAG_ALLOWED),
+            history_lag: stale_after
+                .unwrap_or_default()
+                .max(SEGMENT_AGE_MAX + to_signed(HISTORY_LAG_ALLOWED)),
             verify: None,
+            include: Vec::new(),
         }
     }
 
@@ -54,21 +56,23 @@ impl Expectations {
         cluster: &ClusterSettings,
         repository: &str,
         stale_after: Option<Duration>,
-        now: Timestamp,
+        last_backup: Timestamp,
     ) -> Self {
-        let of_schedule = || cluster.schedule.schedule().ok()?.period(now)?.checked_mul(2);
-        let stale_after = stale_after.or(cluster.stale_after.map(|span| span.0)).map(to_signed);
+        let stale_after = stale_after.or(cluster.stale_after.map(|span| span.0));
+        let schedule = cluster.schedule.schedule().ok();
+        let stale_after = schedule.and_then(|it| it.stale_after(stale_after, last_backup));
         let is_history_here = cluster.history_repository() == Some(repository);
         let (history, segment_age) = match cluster.history.as_ref().filter(|_| is_history_here) {
             Some(history) => (ExpectedHistory::Enabled, to_signed(history.segment_age.0)),
             None => (ExpectedHistory::Disabled, SEGMENT_AGE_MAX),
         };
         Self {
-            stale_after: stale_after.or_else(of_schedule).unwrap_or(STALE_AFTER_DEFAULT),
+            stale_after: stale_after.unwrap_or(STALE_AFTER_DEFAULT),
             accepts_idle: false,
             history,
-            history_lag: segment_age.saturating_add(LAG_ALLOWED),
+            history_lag: segment_age.saturating_add(to_signed(HISTORY_LAG_ALLOWED)),
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
+            include: cluster.include.clone(),
         }
     }
 }

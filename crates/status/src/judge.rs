@@ -7,7 +7,7 @@ use crate::{
 use advice::advise;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
-    checks::CheckRecord,
+    checks::{CheckRecord, find_last_success},
     history::{HistoryCatalog, HistoryStatus, find_latest},
     listing::{ListedBackup, Listing, Target},
 };
@@ -34,9 +34,7 @@ pub(crate) fn judge(
     let ClusterFacts { listing, catalog, checks } = facts;
     let recorded = HistoryStatus::new(catalog, listing);
     let last = backups::find_last(listing, now);
-    let clean = checks.iter().filter(|check| check.damaged.is_empty());
-    let last_verification =
-        clean.filter(|check| !check.verified.is_empty()).map(|check| check.at).max();
+    let last_verification = find_last_success(checks);
 
     // A capture without a schedule creates no further backups while nothing is written.
     let is_idle = |last: &ListedBackup| {
@@ -51,6 +49,7 @@ pub(crate) fn judge(
         if !is_idle(last) {
             attention.extend(backups::check_age(last, expected.stale_after, now));
         }
+        attention.extend(backups::check_includes(last, &expected.include));
         let since = find_start(facts).unwrap_or(now);
         attention.extend(history::check(catalog, &recorded, since, expected, now));
         if let Some(schedule) = &expected.verify {

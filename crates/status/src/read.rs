@@ -2,7 +2,7 @@
 
 use crate::{
     ClusterStatus, Finding, FindingKind, Severity, StatusReport, UnconfiguredCluster,
-    backups::report_no_backup,
+    backups::{find_last, report_no_backup},
     expectations::Expectations,
     judge::{ClusterFacts, judge},
 };
@@ -185,8 +185,9 @@ impl StatusReader<'_> {
             return None;
         }
         let (now, stale_after) = (Timestamp::now(), self.options.stale_after);
+        let last = find_last(&facts.listing, now).map_or(now, |last| last.manifest.finished);
         let expected = match source.configured.iter().find(|cluster| cluster.name == *name) {
-            Some(cluster) => Expectations::configured(cluster, &source.name, stale_after, now),
+            Some(cluster) => Expectations::configured(cluster, &source.name, stale_after, last),
             None => Expectations::unconfigured(stale_after),
         };
         Some(judge(&facts, &source.name, &expected, now))

@@ -121,6 +121,8 @@ pub enum FindingKind {
     BackupDamaged,
     /// The last backup was stored without verification, so restores skip it.
     BackupUnverified,
+    /// The last backup lacks a configured `include` path.
+    IncludeMissing,
     /// The last backup has a lower revision than an earlier one.
     RevisionFell,
     /// The last backup has fewer than half of the keys of an earlier one.
@@ -146,6 +148,7 @@ impl FindingKind {
             Self::BackupStale => "backup_stale",
             Self::BackupDamaged => "backup_damaged",
             Self::BackupUnverified => "backup_unverified",
+            Self::IncludeMissing => "include_missing",
             Self::RevisionFell => "revision_fell",
             Self::KeyLoss => "key_loss",
             Self::VerificationOverdue => "verification_overdue",

@@ -85,12 +85,13 @@ impl Stored {
 
     /// Judges `prod` with an hourly schedule and these further settings, or without settings.
     async fn status(&self, more: Option<&str>) -> ClusterStatus {
+        let facts = read_facts(&self.repository, &"prod".parse().unwrap()).await.unwrap();
+        let last = backups::find_last(&facts.listing, before(0)).map(|it| it.manifest.finished);
         let expected = more.map_or(Expectations::unconfigured(None), |more| {
             let yaml = format!("clusters: [{}]\nrepositories: []", cluster("prod", "disk", more));
             let cluster = &Settings::parse(&yaml).unwrap().clusters[0];
-            Expectations::configured(cluster, "disk", None, before(0))
+            Expectations::configured(cluster, "disk", None, last.unwrap_or(before(0)))
         });
-        let facts = read_facts(&self.repository, &"prod".parse().unwrap()).await.unwrap();
         judge(&facts, "disk", &expected, before(0))
     }
 
@@ -208,6 +209,39 @@ async fn verification_is_overdue_after_two_missed_runs() {
     stored.verified(pruned, DAY).await;
     assert_eq!(stored.findings(verify).await, OK);
     assert_eq!(stored.status(verify).await.last_verification, Some(before(DAY)));
+}
+
+#[tokio::test]
+async fn a_keyless_verification_counts_and_an_incomplete_one_does_not() {
+    for (incomplete, history_damaged) in [(false, false), (true, false), (false, true)] {
+        let stored = Stored::new().await;
+        stored.backup(10, 3 * DAY);
+        let mut record = CheckRecord::new(before(HOUR), None, Vec::new(), Vec::new());
+        record.checksummed.push(stored.backup(20, 1));
+        (record.incomplete, record.history_damaged) = (incomplete, history_damaged);
+        stored.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
+        let findings = stored.findings(Some("verify: {cron: '0 3 * * *'}")).await;
+        assert_eq!(findings == ["verification_overdue"], incomplete || history_damaged);
+    }
+}
+
+#[tokio::test]
+async fn the_last_backup_must_have_every_included_path() {
+    let stored = Stored::new().await;
+    let id = stored.backup(10, 1);
+    assert_eq!(stored.findings(Some("include: [/pki]")).await, ["include_missing"]);
+    let path = stored.root.path().join(format!("prod/snapshots/{id}/manifest.json"));
+    let mut manifest: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    manifest["include"] = json!({
+        "object": {"name": "include.tar.zst", "bytes": 1, "sha256": "00"},
+        "tar": {"bytes": 1, "sha256": "00"}, "paths": ["/pki/"],
+    });
+    std::fs::write(path, manifest.to_string()).unwrap();
+    stored.write(&format!("snapshots/{id}/include.tar.zst"), "x");
+    assert_eq!(stored.findings(Some("include: [/pki]")).await, OK);
+    let status = stored.status(Some("include: [/pki, /lost]")).await;
+    assert_eq!(status.attention[0].message, r#"the last backup lacks included paths: "/lost""#);
 }
 
 #[tokio::test]

@@ -10,9 +10,6 @@ use std::{
 };
 use units::Revision;
 
-/// By how much more than the age of a segment history may be behind. The alert rules allow the same.
-const LAG_ALLOWED: Duration = Duration::from_mins(2);
-
 /// The state of a capture, for metrics and statuses.
 #[derive(Clone, Debug, Serialize)]
 pub struct CaptureSummary {
@@ -80,7 +77,7 @@ impl CaptureSummary {
 
     fn is_recent(&self, time: Timestamp, now: Timestamp) -> bool {
         Duration::try_from(now.duration_since(time)).unwrap_or_default()
-            <= self.segment_age + LAG_ALLOWED
+            <= self.segment_age + settings::HISTORY_LAG_ALLOWED
     }
 }
 

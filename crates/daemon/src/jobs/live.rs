@@ -12,7 +12,7 @@ use crate::{capture::BASE_PATIENCE, known::KnownRepositories};
 use advice::{Explain, advise};
 use backup::{
     BackupError, TargetError, TargetResult, Watcher,
-    check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups},
+    check::{CheckRun, CheckSelection, CheckVerdict, HistoryCheck, SelectedBackups},
 };
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{
@@ -21,6 +21,8 @@ use futures::{
 };
 use repository::{
     BackupId, ClusterName, Manifest, Repository, RepositoryError,
+    checks::find_last_success,
+    history::SegmentFindings,
     lease::{self, Clock, Holder, LeaseError, Terms},
     listing::ListedBackup,
     prune::{PruneError, PruneOptions, PrunePlan},
@@ -174,15 +176,15 @@ impl LiveJobs {
         let listing = repository.backups_by_index(cluster).await.map_err(|e| Failure::from(&e))?;
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
         let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
-        let sound = checks.iter().filter(|check| {
-            check.damaged.is_empty() && check.verified.len() + check.checksummed.len() > 0
-        });
+        let include = &self.cluster(cluster)?.include;
+        let missing = newest.map(|newest| newest.manifest.list_missing_includes(include).len());
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
             newest: newest.map(describe_newest),
             backups: listing.backups.len() as u64,
             stored_bytes: listing.stored_bytes(),
-            last_verified: sound.map(|check| check.at).max(),
+            last_verified: find_last_success(&checks),
+            missing_includes: missing.unwrap_or(0) as u64,
             fallen: listing.fallen_revision(self.clock.now()),
             create_only,
         })
@@ -277,28 +279,44 @@ impl LiveJobs {
         };
         let begun = self.clock.now();
         let listing = repository.backups(cluster).await.map_err(failed)?;
+        let is_keyless = place.is_keyless
+            && (place.encoding.is_encrypted()
+                || listing.backups.iter().any(|backup| backup.manifest.encryption.is_some()));
+        let SelectedBackups { share, backups } = match scope {
+            VerifyScope::Share(of) => {
+                let of = NonZeroU32::new(of).unwrap_or(NonZeroU32::MIN);
+                let selection = if is_keyless {
+                    CheckSelection::KeylessShare(of)
+                } else {
+                    CheckSelection::Share(of)
+                };
+                selection.of(&repository, &listing).await.map_err(failed)?
+            }
+            VerifyScope::Backup(id) => {
+                SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
+            }
+        };
+        // This comes first, because the record of the check includes its result.
+        let history = match scope {
+            VerifyScope::Share(_) => self.verify_history(repository.clone(), cluster, name).await,
+            VerifyScope::Backup(_) => Ok(SegmentFindings::default()),
+        };
         let checking = CheckRun {
             repository: &repository,
             cluster,
             identities: &place.identities,
             spool_dir: &self.spool,
             quick: false,
-            allow_keyless: place.is_keyless,
+            allow_keyless: is_keyless,
             record: true,
-        };
-        let SelectedBackups { share, backups } = match scope {
-            VerifyScope::Share(of) => {
-                let of = NonZeroU32::new(of).unwrap_or(NonZeroU32::MIN);
-                CheckSelection::Share(of).of(&repository, &listing).await.map_err(failed)?
-            }
-            VerifyScope::Backup(id) => {
-                SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
-            }
-        };
-        // This comes first, because it needs the time of the previous verification.
-        let history = match scope {
-            VerifyScope::Share(_) => self.verify_history(repository.clone(), cluster, name).await,
-            VerifyScope::Backup(_) => Ok(Vec::new()),
+            history: match &history {
+                Ok(found) => HistoryCheck {
+                    is_incomplete: false,
+                    is_damaged: !found.damaged.is_empty(),
+                    checksummed: found.checksummed.clone(),
+                },
+                Err(_) => HistoryCheck { is_incomplete: true, ..HistoryCheck::default() },
+            },
         };
         let mut unknown = None;
         let tell = |backup: &ListedBackup, verdict: CheckVerdict| match verdict {
@@ -317,7 +335,7 @@ impl LiveJobs {
         if let (VerifyScope::Backup(id), 0) = (scope, sound) {
             unknown.get_or_insert_with(|| missing_backup(id));
         }
-        let damaged_history = history.unwrap_or_else(|failure| {
+        let damaged_history = history.map(|found| found.damaged).unwrap_or_else(|failure| {
             unknown.get_or_insert(failure);
             Vec::new()
         });

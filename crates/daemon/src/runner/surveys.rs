@@ -2,7 +2,6 @@
 
 use super::{ClusterRunner, WAKE};
 use crate::hooks::HookMessage;
-use jiff::{SignedDuration, Timestamp};
 use settings::HookEvent;
 use std::time::Duration;
 
@@ -52,10 +51,12 @@ impl ClusterRunner {
 
     fn check_staleness(&self) {
         let now = self.shared.clock.now();
-        let Some(after) = self.stale_after(now) else { return };
-        let cluster = &self.plan.cluster;
+        let limit = |last| self.plan.schedule.stale_after(self.plan.stale_after, last);
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         for repository in &self.plan.repositories {
-            if self.shared.board.record_staleness(cluster, repository, (now, self.started), after) {
+            if let Some(after) =
+                board.record_staleness(cluster, repository, (now, self.started), limit)
+            {
                 tracing::error!(%cluster, repository, longer_than = %after, "backup overdue: no recent backup succeeded");
                 let event = HookMessage {
                     repository: Some(repository.clone()),
@@ -78,13 +79,6 @@ impl ClusterRunner {
                 };
                 self.shared.hooks.tell(HookEvent::Stale, &event);
             }
-        }
-    }
-
-    fn stale_after(&self, now: Timestamp) -> Option<SignedDuration> {
-        match self.plan.stale_after {
-            Some(after) => SignedDuration::try_from(after).ok(),
-            None => self.plan.schedule.period(now)?.checked_mul(2),
         }
     }
 }

@@ -232,6 +232,7 @@ impl VerifyArgs {
             spool_dir: &spool_dir(self.spool_dir.as_ref(), &self.repository)?,
             quick: self.quick,
             allow_keyless: false,
+            history: backup::check::HistoryCheck::default(),
             record: !self.no_record,
         };
         let watch = |backup: &ListedBackup| Show::reading(backup.manifest.db.bytes).watcher();

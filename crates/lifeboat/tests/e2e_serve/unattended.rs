@@ -42,6 +42,19 @@ fn wait_for_history(daemon: &Daemon, cluster: &Cluster) {
     });
 }
 
+fn unmount(settings: &Settings) {
+    fs::rename(settings.path("repo"), settings.path("away")).unwrap();
+}
+
+/// A write that was in progress at the unmount can leave empty directories, which a mount hides.
+fn mount(settings: &Settings) {
+    let replace = || {
+        let _ = fs::remove_dir_all(settings.path("repo"));
+        fs::rename(settings.path("away"), settings.path("repo")).ok()
+    };
+    until("the repository's return", replace, String::new);
+}
+
 fn has(error: &Value, words: &str) -> bool {
     error.as_str().is_some_and(|error| error.contains(words))
 }
@@ -51,18 +64,23 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
     let cluster = Cluster::builder(Etcd::V3_4).security(Security::Plain).members(1).start();
     let cron = minutes_ago(60);
     let yaml = |verify: &str| {
-        let more = format!("{HISTORY}, verify: {{cron: '{verify}', sample: 1/1}}");
+        let more =
+            format!("{HISTORY}, verify: {{cron: '{verify}', sample: 1/1}}, include: [FOLDER/pki]");
         yaml(&cluster, &cron, &more, &format!("recipients: [{RECIPIENT}]"))
     };
     let settings = Settings::new(&yaml(&cron));
+    fs::write(settings.path("pki"), "key").unwrap();
     let mut daemon = Daemon::start(&settings);
     wait_for_status(&daemon, "the first verification", |it| it["verifications_made"] == 1);
     wait_for_history(&daemon, &cluster);
     daemon.wait_for_metric(r#"lifeboat_store_backups{cluster="c",repository="r"} 1"#);
     assert_eq!(listed(text(&settings.path("repo")), None).len(), 1, "{}", daemon.said());
+    daemon.wait_for_metric(r#"lifeboat_backup_missing_includes{cluster="c",repository="r"} 0"#);
 
+    fs::remove_file(settings.path("pki")).unwrap();
     daemon.signal("USR1");
     let status = wait_for_status(&daemon, "the request", |it| it["verifications_made"] == 2);
+    daemon.wait_for_metric(r#"lifeboat_backup_missing_includes{cluster="c",repository="r"} 1"#);
     assert_eq!((&status["backups_made"], status.get("error")), (&2.into(), Some(&Value::Null)));
     daemon.wait_for_log("verified stored sizes and checksums only");
     let id = status["backup"].as_str().unwrap();
@@ -72,7 +90,7 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
     assert!(record["checksummed"][0] == id && record["verified"][0].is_null(), "{record}");
 
     // A new capture could not start now.
-    fs::rename(settings.path("repo"), settings.path("away")).unwrap();
+    unmount(&settings);
     wait_for_status(&daemon, "the failed upload", |it| {
         cluster.put("key", "value");
         it["store_up"] == false && it["history"]["error"].is_string()
@@ -83,7 +101,7 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
     let mut stored = fs::read(&snapshot).unwrap();
     stored[0] ^= 1;
     fs::write(&snapshot, stored).unwrap();
-    fs::rename(settings.path("away"), settings.path("repo")).unwrap();
+    mount(&settings);
     wait_for_history(&daemon, &cluster);
     assert_eq!(daemon.said().matches("history: watching").count(), 1, "{}", daemon.said());
 
@@ -114,10 +132,10 @@ fn a_backup_whose_attempts_failed_is_created_when_etcd_and_the_store_return() {
     let backups = listed(text(&settings.path("repo")), None);
     assert!(backups[0]["manifest"]["scheduled_for"].is_string(), "{backups:?}");
 
-    fs::rename(settings.path("repo"), settings.path("away")).unwrap();
+    unmount(&settings);
     daemon.signal("USR1");
     daemon.wait_for_log("cannot list the backups");
-    fs::rename(settings.path("away"), settings.path("repo")).unwrap();
+    mount(&settings);
     let status = wait_for_status(&daemon, "the request", |it| it["verifications_made"] == 1);
     assert!(status["error"].is_null() && status["store_up"] == true, "{status}");
     daemon.stop();

@@ -1,11 +1,11 @@
 //! Runs of revisions, and sets of them.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use units::Revision;
 
 /// The changes that lead from the state at one revision to that at another. There are none if both are the same.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RevisionRange {
     /// The revision before the first change.
     pub after: Revision,

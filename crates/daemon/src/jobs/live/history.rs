@@ -12,16 +12,12 @@ use history::{
     HistoryAccess, ProofOptions, ProofOutcome,
     capture::{CaptureJob, CaptureOptions},
 };
-use jiff::SignedDuration;
-use repository::{ClusterName, Repository, RepositoryError};
+use repository::{ClusterName, Repository, history::SegmentFindings};
 use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::AtomicBool},
 };
-
-/// The longest `segment-age`.
-const UPLOAD_DELAY_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 impl LiveJobs {
     pub(super) async fn capture_history(
@@ -55,11 +51,15 @@ impl LiveJobs {
         repository: Repository,
         cluster: &ClusterName,
         name: &str,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<SegmentFindings, Failure> {
         let place = self.place(name)?;
         if place.encoding.is_encrypted() && place.is_keyless {
-            let damaged = verify_new_segments(&repository, cluster).await;
-            return damaged.map_err(|error| Failure::from(&error));
+            let found = repository.verify_new_segments(cluster).await;
+            let found = found.map_err(|error| Failure::from(&error))?;
+            for warning in &found.warnings {
+                tracing::warn!(%cluster, repository = name, "{warning}");
+            }
+            return Ok(found);
         }
         let access = HistoryAccess {
             repository,
@@ -81,39 +81,8 @@ impl LiveJobs {
                 _ => tracing::info!(%cluster, repository = name, "{text}"),
             }
         }
-        Ok(damaged)
+        Ok(SegmentFindings { damaged, ..SegmentFindings::default() })
     }
-}
-
-/// Verifies the checksums of the segments stored since the last scheduled verification, which needs
-/// no key, and describes what is damaged.
-async fn verify_new_segments(
-    repository: &Repository,
-    cluster: &ClusterName,
-) -> Result<Vec<String>, RepositoryError> {
-    let checks = repository.read_checks(cluster).await?;
-    let since = checks.iter().filter(|check| check.share.is_some()).map(|check| check.at).max();
-    // A segment's time is that of its last change, which is earlier than its upload.
-    let since = since.and_then(|since| since.checked_sub(UPLOAD_DELAY_MAX).ok());
-    let mut segments = Vec::new();
-    for timeline in repository.history(cluster).await?.timelines {
-        segments.extend(timeline.segments.iter().map(|segment| segment.name));
-    }
-    segments.retain(|segment| Some(segment.until) > since);
-    let mut damaged = Vec::new();
-    for segment in segments {
-        match repository.read_segment(cluster, segment).await {
-            Ok((_, Some(why))) => damaged.push(format!(
-                "history is damaged in {} of timeline {}: {why}",
-                segment.revisions, segment.timeline.number
-            )),
-            Ok((_, None)) => {}
-            // It was merged or pruned after the listing.
-            Err(RepositoryError::Store(error)) if error.is_not_found() => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(damaged)
 }
 
 /// The capture of one cluster of the settings.
