@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
+    path::{Path, PathBuf},
 };
 use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use window::SearchWindow;
@@ -185,6 +186,25 @@ impl fmt::Display for State {
 }
 
 impl Listing {
+    /// The configured `include` paths that `last` lacks. A history base without files stands for its
+    /// predecessor's, as in a restore.
+    pub fn list_missing_includes<'p>(
+        &self,
+        last: &ListedBackup,
+        configured: &'p [PathBuf],
+    ) -> Vec<&'p PathBuf> {
+        let manifests = self.backups.iter().map(|backup| &backup.manifest);
+        let own = manifests
+            .filter(|it| it.finished <= last.manifest.finished)
+            .filter(|it| it.include.is_some() || !it.is_history_base());
+        let include = own.max_by_key(|it| it.finished).and_then(|it| it.include.as_ref());
+        let stored = include.map_or(&[][..], |include| &include.paths);
+        configured
+            .iter()
+            .filter(|path| stored.iter().all(|it| Path::new(it) != path.as_path()))
+            .collect()
+    }
+
     /// A sentence for each manifest and each pin that cannot be read.
     pub fn describe_unreadable(&self) -> Vec<String> {
         let backups = self

@@ -24,7 +24,6 @@ use codec::{ContentDigest, Encoding, ExpectedObject, FRAME_BYTES};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::path::{Path, PathBuf};
 use units::Revision;
 
 /// The format that this version writes, and the newest that it reads.
@@ -430,12 +429,6 @@ impl Manifest {
     pub fn include_path(&self) -> Option<String> {
         let include = self.include.as_ref()?;
         Some(object_path(&self.cluster, self.id, &include.object.name))
-    }
-
-    /// The configured `include` paths that this backup lacks.
-    pub fn list_missing_includes<'p>(&self, configured: &'p [PathBuf]) -> Vec<&'p PathBuf> {
-        let stored = || self.include.iter().flat_map(|include| &include.paths).map(Path::new);
-        configured.iter().filter(|path| stored().all(|stored| stored != path.as_path())).collect()
     }
 
     /// What the snapshot's object must turn out to be when it is read back.

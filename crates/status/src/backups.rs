@@ -55,8 +55,12 @@ pub(crate) fn check_age(
 }
 
 /// A backup skips a missing path, and retention eventually deletes the backups that had it.
-pub(crate) fn check_includes(last: &ListedBackup, configured: &[PathBuf]) -> Option<Finding> {
-    let missing = last.manifest.list_missing_includes(configured);
+pub(crate) fn check_includes(
+    listing: &Listing,
+    last: &ListedBackup,
+    configured: &[PathBuf],
+) -> Option<Finding> {
+    let missing = listing.list_missing_includes(last, configured);
     (!missing.is_empty()).then(|| {
         let paths: Vec<_> = missing.iter().map(|path| format!("{path:?}")).collect();
         Finding::problem(

@@ -49,7 +49,7 @@ pub(crate) fn judge(
         if !is_idle(last) {
             attention.extend(backups::check_age(last, expected.stale_after, now));
         }
-        attention.extend(backups::check_includes(last, &expected.include));
+        attention.extend(backups::check_includes(listing, last, &expected.include));
         let since = find_start(facts).unwrap_or(now);
         attention.extend(history::check(catalog, &recorded, since, expected, now));
         if let Some(schedule) = &expected.verify {

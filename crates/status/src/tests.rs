@@ -240,6 +240,11 @@ async fn the_last_backup_must_have_every_included_path() {
     std::fs::write(path, manifest.to_string()).unwrap();
     stored.write(&format!("snapshots/{id}/include.tar.zst"), "x");
     assert_eq!(stored.findings(Some("include: [/pki]")).await, OK);
+    let base =
+        stored.root.path().join(format!("prod/snapshots/{}/manifest.json", stored.backup(20, 0)));
+    let text = std::fs::read_to_string(&base).unwrap().replacen('{', r#"{"history_base":true,"#, 1);
+    std::fs::write(base, text).unwrap();
+    assert_eq!(stored.findings(Some("include: [/pki]")).await, OK, "a base needs no files");
     let status = stored.status(Some("include: [/pki, /lost]")).await;
     assert_eq!(status.attention[0].message, r#"the last backup lacks included paths: "/lost""#);
 }

@@ -177,7 +177,7 @@ impl LiveJobs {
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
         let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
         let include = &self.cluster(cluster)?.include;
-        let missing = newest.map(|newest| newest.manifest.list_missing_includes(include).len());
+        let missing = newest.map(|newest| listing.list_missing_includes(newest, include).len());
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
             newest: newest.map(describe_newest),
