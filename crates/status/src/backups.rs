@@ -137,8 +137,9 @@ fn check_state(last: &ListedBackup) -> Option<Finding> {
 fn check_keys(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
     let started = last.manifest.started;
     let earlier = listing.backups.iter().filter(|backup| {
-        backup.timeline == last.timeline
-            && backup.manifest.started < started
+        // A restore can lose keys too, so only an acknowledged reset ends the comparison.
+        backup.manifest.started < started
+            && !listing.began_anew_after(backup.manifest.started)
             && backup.unfit_reason().is_none()
     });
     let previous = earlier.clone().max_by_key(|backup| backup.manifest.started);

@@ -208,7 +208,15 @@ pub(crate) async fn read_facts(
 fn report_error(error: RepositoryError) -> Finding {
     match error {
         RepositoryError::NotARepository { url } => {
-            report_no_backup(&format!("there is no repository at {url}"))
+            // Suggesting a backup would create a repository in an empty mount point.
+            let help = advice::advise!(
+                "check the location, and that its disk is mounted; on a new host, run `lifeboat init`"
+            );
+            Finding::problem(
+                FindingKind::NoBackup,
+                format!("there is no repository at {url}"),
+                help,
+            )
         }
         _ => Finding {
             failure: error.kind(),

@@ -177,6 +177,15 @@ async fn damage_is_a_problem_until_there_is_a_later_backup() {
 }
 
 #[tokio::test]
+async fn a_restore_of_an_empty_state_is_a_key_loss() {
+    let mut stored = Stored::new().await;
+    stored.backup(100, HOUR);
+    (stored.cluster_id, stored.keys) = ("bb", 1);
+    stored.backup(1_000_000_100, 5);
+    assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
+}
+
+#[tokio::test]
 async fn lost_keys_are_a_warning_and_a_fallen_revision_is_a_problem() {
     let mut stored = Stored::new().await;
     stored.backup(100, 3 * DAY);
