@@ -34,7 +34,7 @@ pub use capture::HISTORY_LAG_ALLOWED;
 pub use check::{Problem, RequiredFiles};
 pub use help::in_settings;
 pub use log_filter::{LogFilterError, parse_log_filter};
-pub use probe::{Obstacle, ProbeScope};
+pub use probe::{Obstacle, ProbeScope, local_directory};
 pub use scalar::{Share, Span};
 pub use schedule::{Schedule, ScheduleError};
 pub use summary::{ClusterSummary, KeptBackups, RepositorySummary, SettingsSummary};

@@ -187,7 +187,8 @@ async fn query_member(connector: &Connector, endpoint: &Endpoint) -> Result<u64,
     Ok(candidates.first().map_or(0, |member| member.status.header.cluster_id.0))
 }
 
-fn local_directory(url: &str) -> Option<PathBuf> {
+/// Returns the directory of a store, given its [URL](stores::StoreBackend::url), if it is local.
+pub fn local_directory(url: &str) -> Option<PathBuf> {
     url::Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
 }
 

@@ -4,9 +4,9 @@ use crate::{
     SetupError,
     service::{self, UNIT},
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::Deserialize;
-use settings::{ClusterSettings, Settings};
+use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, Settings};
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
@@ -24,9 +24,6 @@ const CATCH_UP_DELAY: Duration = Duration::from_secs(10);
 /// How long the service may take to start, and to record history. Backups have no time limit,
 /// because the service reports a store or a member that stalls.
 const STEP_TIMEOUT: Duration = Duration::from_mins(3);
-
-/// How much older than `segment-age` the latest restorable point may be, as in the alert rules.
-const HISTORY_LAG: SignedDuration = SignedDuration::from_mins(2);
 
 /// One cluster in one repository, as the daemon's `/status` has it.
 #[derive(Debug, Deserialize)]
@@ -160,7 +157,7 @@ impl ServiceMonitor {
             };
         }
         let Some(settings) = &self.cluster.history else { return Ok(None) };
-        let oldest = Timestamp::now() - HISTORY_LAG - settings.segment_age.0;
+        let oldest = Timestamp::now() - HISTORY_LAG_ALLOWED - settings.segment_age.0;
         let history = all.iter().find_map(|status| status.history.as_ref());
         let error = history.and_then(|history| history.error.clone());
         let latest = history.and_then(|history| history.latest.as_ref());

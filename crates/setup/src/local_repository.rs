@@ -19,8 +19,7 @@ pub(crate) fn directory_of(url: &str) -> Option<PathBuf> {
         return None;
     }
     let store = Store::open(url, &StoreOptions::default()).ok()?;
-    let path = url::Url::parse(store.url()).ok()?.to_file_path().ok()?;
-    Some(path.components().collect())
+    Some(settings::local_directory(store.url())?.components().collect())
 }
 
 /// Returns the change that lets the user `service_uid` write to `directory`, if one is needed.

@@ -120,7 +120,7 @@ impl RepositoryArgs {
             (None, Some(repo)) => place(repo),
             (None, None) => Err(usage(
                 "no repository specified",
-                "pass --repo URL or set LIFEBOAT_REPO; a local directory also works",
+                "pass --repo DIR|URL or set LIFEBOAT_REPO; on an etcd host, `lifeboat init` sets a default",
             )),
         }
     }
@@ -225,16 +225,19 @@ pub(crate) fn open_configured(
 
 /// Warns a user who can read the service's config file, but not its backups or its credentials.
 fn suggest_sudo(repository: &RepositorySettings, store: &Store) {
-    let denied = match store.url().strip_prefix("file://") {
-        Some(directory) => std::fs::read_dir(directory)
+    let denied = match settings::local_directory(store.url()) {
+        Some(directory) => std::fs::read_dir(&directory)
             .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
             .then_some(directory),
         None => (default_config::are_credentials_unreadable()
             && repository.credential_files.is_empty())
-        .then_some(settings::ENVIRONMENT_FILE),
+        .then(|| settings::ENVIRONMENT_FILE.into()),
     };
     if let Some(path) = denied {
-        stderr_line!("warning: no permission to read {path}; run the command with sudo");
+        stderr_line!(
+            "warning: no permission to read {}; run the command with sudo",
+            path.display()
+        );
     }
 }
 

@@ -327,7 +327,7 @@ impl BackupArgs {
         if repos.is_empty() {
             return Err(usage(
                 "no repository specified",
-                "pass --repo URL or set LIFEBOAT_REPO; a local directory also works",
+                "pass --repo DIR|URL or set LIFEBOAT_REPO; on an etcd host, `lifeboat init` sets a default",
             ));
         }
         if !is_configured {
