@@ -1,4 +1,5 @@
-//! A repository in a directory: whether the service can use it, and whether it outlives etcd's disk.
+//! A repository in a directory: whether the service can use it, and whether it outlives etcd's
+//! disk.
 
 use crate::{Change, SetupError, SetupWarning, include::list};
 use std::{

@@ -115,7 +115,7 @@ impl Draft {
         let store = Store::open(url, &StoreOptions::default())?;
         let url = match local_repository::directory_of(url) {
             Some(directory) => check_path(&directory)?.to_owned(),
-            None => url.to_owned(),
+            None => check_path(Path::new(url))?.to_owned(),
         };
         let key = KeyChoice::for_new_config(request)?;
         let found = LocalEtcd::find(&request.endpoints).await?;

@@ -117,7 +117,8 @@ fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Op
 [ ! -d files ] || {COPY_FILES}"
     );
     let stopping = "# Stop etcd and its clients.";
-    // The kubelet starts etcd as soon as its manifest is back, but a unit must be back to be stopped.
+    // The kubelet starts etcd as soon as its manifest is back, but a unit must be back to be
+    // stopped.
     let (prepare, start) = match service {
         Service::StaticPod(_) => (
             format!("{stopping}\nsystemctl stop kubelet\n{STOP_CONTROL_PLANE}\n\n{copy}"),
@@ -209,15 +210,16 @@ systemctl start {unit}
             )
         }
         Platform::K0s => format!(
-            "# 2. On every controller:
-systemctl stop k0scontroller
-[ ! -d {top}/etcd ] || mv --backup=numbered -T {top}/etcd {top}/etcd.old
-
-# 3. On one controller; then join the others with `k0s token create --role controller`.
-#    If k0s ran without a config file, create k0s.yaml with `k0s config create`.
+            "# 2. Build the archive. If k0s ran without a config file, run `k0s config create` for k0s.yaml.
 mv snapshot.db etcd-snapshot.db
 cp -a files{top}/pki files{top}/manifests files/etc/k0s/k0s.yaml .
 tar -czf k0s-backup.tar.gz etcd-snapshot.db k0s.yaml pki manifests
+
+# 3. On every controller:
+systemctl stop k0scontroller
+[ ! -d {top}/etcd ] || mv --backup=numbered -T {top}/etcd {top}/etcd.old
+
+# 4. On one controller; then join the others with `k0s token create --role controller`.
 k0s restore k0s-backup.tar.gz --data-dir {top} --config-out /etc/k0s/k0s.yaml
 systemctl start k0scontroller"
         ),
@@ -250,4 +252,49 @@ lifeboat restore {source} \\
 
 {steps}{revision_note}"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    /// Runs a sheet with every program replaced by one that records its arguments.
+    fn record_commands(manager: Manager, lifeboat_exit: u8) -> String {
+        let settings = Settings::parse(
+            "clusters: [{name: c, endpoints: [e], repositories: [r], schedule: '@daily'}]\n\
+             repositories: [{name: r, url: \"/a b/$(echo ran)'\"}]",
+        )
+        .unwrap();
+        let member = etcd_live::Member { name: "m\necho ran".to_owned(), ..Default::default() };
+        let live = LiveCluster { members: vec![member], ..LiveCluster::default() };
+        let etcd = LocalEtcd { manager, ..LocalEtcd::default() };
+        let sheet = render(&settings, &settings.clusters[0], &etcd, &live);
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(directory.path().join("files/etc/kubernetes")).unwrap();
+        std::fs::create_dir(directory.path().join("backup")).unwrap();
+        let programs = "systemctl k3s rke2 rke2-killall.sh k0s mv cp tar mkdir grep sort";
+        let script = format!(
+            "PATH=; lifeboat() {{ printf '<%s>' lifeboat \"$@\"; return {lifeboat_exit}; }}\n\
+             for name in {programs}; do eval \"$name() {{ echo '<$name>'; }}\"; done\n{sheet}"
+        );
+        let run = Command::new("bash").args(["-c", &script]).current_dir(&directory).output();
+        let run = run.unwrap();
+        assert_eq!(run.status.code(), Some(lifeboat_exit.into()), "{run:?}\n{sheet}");
+        String::from_utf8(run.stdout).unwrap()
+    }
+
+    #[test]
+    fn a_sheet_keeps_text_as_text_and_stops_at_the_first_failure() {
+        use Platform::{K0s, K3s, Kops, MicroK8s, OpenShift, Rke2};
+        let platforms = [K3s, Rke2, K0s, OpenShift, Kops, MicroK8s];
+        let managers = platforms.map(|platform| Manager::Platform(platform, "/top dir".into()));
+        for manager in managers.into_iter().chain([Manager::Unknown]) {
+            let all = record_commands(manager.clone(), 0);
+            assert!(all.contains("</a b/$(echo ran)'>") && !all.contains("ran\n"), "{all}");
+            let stopped = record_commands(manager, 4);
+            assert_eq!(stopped.matches("<lifeboat>").count(), 1, "{stopped}");
+            assert!(!stopped.contains('\n'), "another program ran: {stopped}");
+        }
+    }
 }
