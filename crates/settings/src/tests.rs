@@ -436,10 +436,8 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
 }
 
 const DEFAULT_FILE_DOCS: &str = "\
-Commands read `/etc/lifeboat/lifeboat.yaml` unless they are given another config file, a repository
-URL or path, or a backup to read. They then also use the variables in `/etc/lifeboat/environment`;
-your own variables and store credentials take precedence. An empty `LIFEBOAT_CONFIG` turns this off,
-and the etcdctl-compatible commands never do it.
+Without `--config`, commands use the [default config file](commands.md#default-config-file),
+`/etc/lifeboat/lifeboat.yaml`.
 
 A command requires only the files that it uses, so `list` and `restore` work after etcd's
 certificates are lost. `serve` starts with a warning if an included path, an identity or a hook's

@@ -345,7 +345,7 @@ async fn a_restored_cluster_is_protected_on_its_new_timeline() {
     stored.segment(stored.timeline(2, 1), [BUMPED, BUMPED + 5], [1, 0]);
     assert_eq!(stored.findings(HISTORY).await, OK, "the base is still being created");
     stored.backup(BUMPED, 1);
-    assert_eq!(stored.findings(HISTORY).await, OK);
+    assert_eq!(stored.findings(HISTORY).await, ["(key_loss)"], "only a warning");
     let point = stored.status(HISTORY).await.restorable_until.unwrap();
     assert_eq!(point.revision.to_string(), (BUMPED + 5).to_string());
 }
