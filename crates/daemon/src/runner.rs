@@ -55,8 +55,8 @@ const CAPTURE_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Lets a runner's backups serve as the bases of the cluster's history capture.
 ///
-/// A base must start after its timeline. So the first backup waits for the capture to start, and the
-/// capture takes no base while a backup is pending.
+/// A base must start after its timeline. So the first backup waits for the capture to start, and
+/// the capture takes no base while a backup is pending.
 #[derive(Clone, Debug)]
 pub struct CaptureLink {
     /// The repository that stores the history.

@@ -110,7 +110,8 @@ impl<'a> CommandLine<'a> {
         (!stores::credential_variables(&url).is_empty()).then_some(url)
     }
 
-    /// Whether the command names a repository or a backup other than by its name in the default file.
+    /// Whether the command names a repository or a backup other than by its name in the default
+    /// file.
     fn names_other_source(&self) -> bool {
         let mut repos = [self.paths("repo"), self.paths("repos")].concat();
         if repos.is_empty() && (self.accepts("repo") || self.accepts("repos")) {

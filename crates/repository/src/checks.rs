@@ -170,7 +170,8 @@ impl CheckRecord {
         }
     }
 
-    /// Whether it was complete, read at least one backup, with or without a key, and found no damage.
+    /// Whether it was complete, read at least one backup, with or without a key, and found no
+    /// damage.
     pub fn is_success(&self) -> bool {
         let has_read = !self.verified.is_empty() || !self.checksummed.is_empty();
         has_read && self.damaged.is_empty() && !self.incomplete && !self.history_damaged

@@ -186,8 +186,8 @@ impl fmt::Display for State {
 }
 
 impl Listing {
-    /// The configured `include` paths that `last` lacks. A history base without files stands for its
-    /// predecessor's, as in a restore.
+    /// The configured `include` paths that `last` lacks. A history base without files stands for
+    /// its predecessor's, as in a restore.
     pub fn list_missing_includes<'p>(
         &self,
         last: &ListedBackup,

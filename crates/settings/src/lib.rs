@@ -55,7 +55,8 @@ use userfile::{Lines, YamlError, name_of, parse_yaml, read_text};
 /// The config file that commands read when they are given neither a repository nor a config file.
 pub const DEFAULT_FILE: &str = "/etc/lifeboat/lifeboat.yaml";
 
-/// The service's variables, such as store credentials, in the syntax of systemd's `EnvironmentFile=`.
+/// The service's variables, such as store credentials, in the syntax of systemd's
+/// `EnvironmentFile=`.
 pub const ENVIRONMENT_FILE: &str = "/etc/lifeboat/environment";
 
 /// Top-level settings.
@@ -122,7 +123,8 @@ pub struct ClusterSettings {
     /// Backup schedule. `schedule: '0 2 * * *'` is short for a section with only `cron`.
     #[serde(deserialize_with = "short_form::schedule")]
     pub schedule: Timetable,
-    /// Continuous backup. `true` or an empty section enables it with the defaults. Default: `false`.
+    /// Continuous backup. `true` or an empty section enables it with the defaults.
+    /// Default: `false`.
     #[serde(default, deserialize_with = "short_form::history")]
     pub history: Option<HistorySettings>,
     /// Scheduled verification of stored backups and new history. `verify: '30 4 * * *'` is short
@@ -176,8 +178,8 @@ pub struct ClientTls {
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Timetable {
     /// Cron expression (minute, hour, day, month, weekday) as in a CronJob, `@hourly`, `@daily`,
-    /// `@weekly`, `@monthly` or `@every 6h`. `@every` counts from 1970-01-01 00:00 UTC, so all hosts
-    /// agree on the times. A `CRON_TZ=ZONE` or `TZ=ZONE` prefix replaces `time-zone`.
+    /// `@weekly`, `@monthly` or `@every 6h`. `@every` counts from 1970-01-01 00:00 UTC, so all
+    /// hosts agree on the times. A `CRON_TZ=ZONE` or `TZ=ZONE` prefix replaces `time-zone`.
     pub cron: String,
     /// Time zone, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(default = "default_time_zone", deserialize_with = "emptied::or_utc")]

@@ -155,7 +155,8 @@ impl Settings {
     }
 }
 
-/// Loads the cluster's credentials and queries each member. One usable member is enough for a backup.
+/// Loads the cluster's credentials and queries each member. One usable member is enough for a
+/// backup.
 async fn probe_cluster(cluster: &ClusterSettings, scope: ProbeScope) -> Vec<Obstacle> {
     let at = format!("clusters.{}", cluster.name);
     let (connector, endpoints) = match connect_to_cluster(cluster) {

@@ -154,8 +154,8 @@ impl Schedule {
         }
     }
 
-    /// The age at which a backup that finished at `last` is stale: the `configured` age, or else the
-    /// two intervals that follow its slot. They differ in an uneven schedule.
+    /// The age at which a backup that finished at `last` is stale: the `configured` age, or else
+    /// the two intervals that follow its slot. They differ in an uneven schedule.
     pub fn stale_after(
         &self,
         configured: Option<Duration>,

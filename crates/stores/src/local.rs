@@ -284,7 +284,8 @@ struct FolderRoot {
     url: String,
     /// Set once the file system has turned out to have neither links nor renames that replace nothing.
     needs_claims: Arc<AtomicBool>,
-    /// See [`StoreBackend::require_object`]. Unlike a device or inode number, it survives a remount.
+    /// See [`StoreBackend::require_object`]. Unlike a device or inode number, it survives a
+    /// remount.
     required: Arc<Mutex<Option<&'static str>>>,
 }
 

@@ -117,7 +117,8 @@ impl LiveJobs {
             interrupt: watch::channel(false).0,
             certificates,
         };
-        // Loads the certificates while they are usable. The first backup reports it if they are not.
+        // Loads the certificates while they are usable. The first backup reports it if they are
+        // not.
         for cluster in &settings.clusters {
             let _ = jobs.connect(cluster);
         }

@@ -30,7 +30,8 @@ impl Dependency {
 }
 
 impl ClusterRunner {
-    /// Probes until the dependency is available. If it is so at once, the failure had another cause.
+    /// Probes until the dependency is available. If it is so at once, the failure had another
+    /// cause.
     pub(super) async fn await_recovery(&self, index: usize, dependency: Dependency) -> RunnerStep {
         let (cluster, repository) = (&self.plan.cluster, &self.plan.repositories[index]);
         let mut was_down = false;

@@ -11,8 +11,8 @@
 //! Those that are due at the same time share one snapshot. One that is busy for long, as its store does not answer, misses
 //! slots; the others do not.
 //!
-//! A request (SIGUSR1) is served by the next backup that this daemon creates, scheduled or not. When
-//! an outage ends, the backup that it prevented gets a new set of attempts.
+//! A request (SIGUSR1) is served by the next backup that this daemon creates, scheduled or not.
+//! When an outage ends, the backup that it prevented gets a new set of attempts.
 
 use crate::jobs::Failure;
 use jiff::Timestamp;

@@ -35,7 +35,8 @@ impl ClusterRunner {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         let repositories = || self.plan.repositories.iter();
         let now = self.shared.clock.now();
-        // What was done under earlier settings is known, so that reading them again does not do it again.
+        // What was done under earlier settings is known, so that reading them again does not do it
+        // again.
         let done = repositories().map(|name| board.verification_slot(cluster, name)).min();
         let slot = match schedule.due(cluster.as_str(), done.flatten(), now) {
             Due::Now(slot) => slot,

@@ -35,7 +35,8 @@ impl<T> Default for LastUsable<T> {
 }
 
 impl<T: Clone> LastUsable<T> {
-    /// Returns what was just read or, with a warning, the last usable value. Fails if there is none.
+    /// Returns what was just read or, with a warning, the last usable value. Fails if there is
+    /// none.
     pub fn update<E: Error + 'static>(
         &mut self,
         read: Result<T, E>,

@@ -307,7 +307,8 @@ impl BackupArgs {
         }
     }
 
-    /// The repositories from the flags, else from the variable, else those of the configured cluster.
+    /// The repositories from the flags, else from the variable, else those of the configured
+    /// cluster.
     fn choose_repos(&self, configured: Option<&ClusterSettings>) -> Vec<String> {
         let mut repos = self.repos.clone();
         if repos.is_empty() {

@@ -249,7 +249,8 @@ impl BackupArgs {
                     ..self.clone_args()
                 };
                 // The repository is opened as it is named now, with its options. If it is not named, the plan has its URL.
-                // The default config file counts only for a run that was started with a config file.
+                // The default config file counts only for a run that was started with a config
+                // file.
                 let may_use_config = default_config::fallback().is_none()
                     || plan.request.as_ref().is_some_and(|request| request.config.is_some());
                 match self.shared_repository(&plan.spec) {

@@ -276,8 +276,9 @@ impl Scene {
     }
 }
 
-/// The binary for the hosts: a build for debugging is much larger than the one for users, so what only
-/// a debugger needs is left out. All tests share one copy, which has the time of the build that it was made of.
+/// The binary for the hosts: a build for debugging is much larger than the one for users, so what
+/// only a debugger needs is left out. All tests share one copy, which has the time of the build
+/// that it was made of.
 fn stripped_binary() -> PathBuf {
     let built = PathBuf::from(env!("CARGO_BIN_EXE_lifeboat"));
     let stripped = built.with_file_name("lifeboat-stripped");

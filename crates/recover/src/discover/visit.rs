@@ -1,4 +1,5 @@
-//! Visits hosts over ssh, or this machine. Each runs `gather.sh`, and again as long as its answer refers to files that it does not have.
+//! Visits hosts over ssh, or this machine. Each runs `gather.sh`, and again as long as its answer
+//! refers to files that it does not have.
 
 use super::finding::Finding;
 use super::gather::{ANSWER_BYTES_MAX, HostInventory, gather_script};

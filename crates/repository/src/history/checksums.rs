@@ -93,8 +93,8 @@ impl Repository {
         Ok(is_recorded)
     }
 
-    /// The revisions of a segment's intact blocks, and its damage. `None` if it was merged or pruned
-    /// after the listing.
+    /// The revisions of a segment's intact blocks, and its damage. `None` if it was merged or
+    /// pruned after the listing.
     async fn read_ranges(
         &self,
         cluster: &ClusterName,

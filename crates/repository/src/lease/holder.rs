@@ -66,7 +66,8 @@ impl Holder {
 
     /// Whether its process ran on this machine, in this container, and does no more.
     ///
-    /// Without the boot ID in /proc/sys the answer is always no, and the claim ends when it expires.
+    /// Without the boot ID in /proc/sys the answer is always no, and the claim ends when it
+    /// expires.
     pub(super) fn is_known_dead(&self) -> bool {
         let Some(theirs) = &self.process else { return false };
         let Some(ours) = HolderProcess::read(std::process::id()) else { return false };
