@@ -85,7 +85,7 @@ set -e
 {steps}
 )
 
-# Once etcd is healthy, check `lifeboat status`. On a new host, resume the backups first:
+# Once etcd is healthy, check `lifeboat status`. If the service is not running, resume it first:
 #      lifeboat init --yes {resume}{}
 ",
         header.join("\n"),
