@@ -28,6 +28,13 @@ const HOME_FILES: [(&str, &str); 3] = [
     ("GOOGLE_APPLICATION_CREDENTIALS", ".config/gcloud/application_default_credentials.json"),
 ];
 
+/// Returns each entry of `credential-files` with its variable, for the store at `url`.
+pub(crate) fn key_variables(url: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let names = stores::credential_variables(url);
+    let provider = KEY_VARIABLES.into_iter().find(|provider| names.contains(&provider[0]));
+    FILE_NAMES.into_iter().zip(provider.into_iter().flatten())
+}
+
 /// How the caller accesses a store.
 pub(crate) struct StoreCredentials {
     /// Values by their name in `credential-files`.
@@ -129,6 +136,8 @@ mod tests {
         let text = credentials.add_variables("AWS_REGION=edited".to_owned());
         assert_eq!(text, "AWS_REGION=edited\nAWS_PROFILE=\"a\\\"b\"\n");
         assert_eq!(credentials.add_variables(text.clone()), text);
+        assert_eq!(key_variables("s3://b").next(), Some(("access-key-id", "AWS_ACCESS_KEY_ID")));
+        assert_eq!(key_variables("gcs://b").next(), None);
         assert!(read("/srv/backups", &variables).key_files(|_| true).is_empty());
     }
 

@@ -5,7 +5,6 @@
 //! on another host, is commented out.
 
 use crate::{
-    KEY_FILE,
     cluster::LiveCluster,
     host::{LocalEtcd, Manager},
 };
@@ -43,14 +42,24 @@ pub(crate) fn render(
     lines.extend(used.map(|repository| format!("# Backups:  {}", full_url(repository))));
     if !stores::credential_variables(&url).is_empty() {
         lines.push(
-            "#           Set the store's credentials first. They are not on this sheet.".into(),
+            "#           Export the store's credentials first. They are not on this sheet.".into(),
         );
+    }
+    let variables = crate::credentials::key_variables(&url);
+    for (name, variable) in variables {
+        if let Some(file) = repository.credential_files.get(name) {
+            lines.push(format!(
+                "#           On this host: export {variable}=$(cat {})",
+                quote_path(file)
+            ));
+        }
     }
     for key in &repository.recipients {
         lines.push(format!("# Key:      the private key for {key}"));
     }
-    if repository.identities.iter().any(|file| file == Path::new(KEY_FILE)) {
-        lines.push(format!("#           It is in {KEY_FILE}. Keep a copy with this sheet."));
+    for file in &repository.identities {
+        lines
+            .push(format!("#           It is in {}. Keep a copy with this sheet.", file.display()));
     }
     for member in &live.members {
         lines.push(format!("# Member:   {} {}", member.name, member.peer_urls.join(",")));
@@ -168,7 +177,7 @@ fn cluster_steps(
     let hosts = live.members.iter().filter_map(|member| host_of_url(member.peer_urls.first()?));
     let (hosts, name) = (quote(&hosts.collect::<Vec<_>>().join(",")), &cluster.name);
     format!(
-        "# If only one member is lost, do not restore. Replace it:
+        "# If only one member is lost, do not restore. Replace it, in a new directory:
 #      lifeboat recover replace {name}.yaml MEMBER --cluster {name} --discover {hosts}
 
 # If the hosts are lost, first extract the CAs and one host's configuration into files/:
@@ -178,7 +187,7 @@ fn cluster_steps(
 #      {COPY_FILES}
 
 # Restore all members from any machine with SSH access. If etcd is running, add --allow-healthy.
-lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
+[ -e {name}.yaml ] || lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
   --discover {hosts}
 lifeboat recover run {name}.yaml --backup {url}{identity}
 # Check the cluster. Then run `lifeboat recover commit {name}`, or `rollback` to undo it."
