@@ -1,0 +1,1 @@
+//! Lists, reads and compares the keys and Kubernetes objects of a point.

@@ -1,0 +1,1 @@
+//! Kubernetes encryption at rest: configuration, ciphers and KMS plugins.

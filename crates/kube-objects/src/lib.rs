@@ -1,0 +1,1 @@
+//! Decodes the Kubernetes objects that are stored in etcd.

@@ -1,0 +1,1 @@
+//! Recreates deleted Kubernetes objects and etcd keys.
