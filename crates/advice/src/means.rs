@@ -81,4 +81,6 @@ means! {
     FromMember,
     /// Replacing a member that is not known to be lost.
     EvenThoughHealthy,
+    /// The EncryptionConfiguration of a Kubernetes API server.
+    EncryptionConfig,
 }

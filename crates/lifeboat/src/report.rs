@@ -201,6 +201,7 @@ pub(crate) fn in_flags(advice: &Advice) -> String {
             Means::StateDir => "--state-dir",
             Means::FromMember => "--from-member",
             Means::EvenThoughHealthy => "--even-though-healthy",
+            Means::EncryptionConfig => if_accepted("--encryption-config")?,
         })
     })
 }

@@ -44,6 +44,7 @@ fn field(means: Means) -> Option<&'static str> {
         | Means::OneMember
         | Means::StateDir
         | Means::FromMember
+        | Means::EncryptionConfig
         | Means::EvenThoughHealthy => return None,
     })
 }

@@ -41,6 +41,7 @@ pub fn in_settings(advice: &Advice) -> String {
             | Means::BumpRevision
             | Means::StateDir
             | Means::FromMember
+            | Means::EncryptionConfig
             | Means::EvenThoughHealthy => return None,
         })
     })
