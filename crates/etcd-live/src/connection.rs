@@ -4,10 +4,14 @@ mod compaction;
 mod hashes;
 mod history;
 mod http;
+mod keys;
 mod membership;
+mod transaction;
 
 pub use hashes::FULL_HASH_BYTES_MAX;
 pub use history::AuthFingerprint;
+pub use keys::{KeyPages, KeyRange, LiveKey};
+pub use transaction::Transaction;
 
 use std::fmt;
 use std::sync::Arc;
@@ -153,7 +157,8 @@ impl Connection {
     /// Proves that the cluster takes writes: writes `value` under `key`, and reads it back. Returns the revision of the write, if
     /// what was read is what was written. What the key held before is lost, so it must be one that nobody else uses.
     pub async fn probe(&self, key: &str, value: &str) -> Result<Option<Revision>, LiveError> {
-        self.ask(Request::Put, PutRequest { key: key.into(), value: value.into() }).await?;
+        self.ask(Request::Put, PutRequest { key: key.into(), value: value.into(), lease: 0 })
+            .await?;
         let read = self.ask(Request::Range, read_of(key)).await?;
         let pair = read.kvs.iter().find(|pair| pair.value == value.as_bytes());
         Ok(pair.map(|pair| Revision(pair.mod_revision)))

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use etcd_schema::ClusterId;
 use tonic::{Code, Status};
+use units::Revision;
 
 use crate::choice::{PassedOver, Reason};
 use crate::dial::{DialError, DialFailure, seconds};
@@ -52,6 +53,9 @@ pub enum LiveError {
     /// The connection was lost in the middle of a snapshot.
     #[error("the snapshot stream was interrupted after {received} bytes of {total}")]
     Interrupted { received: u64, total: u64, source: Box<LiveError> },
+    /// A paged read lost its revision to a compaction.
+    #[error("{endpoint} compacted revision {revision} before all of its keys were read")]
+    CompactedWhileReading { endpoint: Endpoint, revision: Revision },
     /// The endpoints do not belong together.
     #[error(
         "the endpoints belong to different clusters: {first} to {first_cluster}, {second} to {second_cluster}"
@@ -85,6 +89,7 @@ pub enum Request {
     Range,
     Put,
     DeleteRange,
+    Txn,
     Snapshot,
     Watch,
     LeaseTimeToLive,
@@ -106,6 +111,7 @@ impl fmt::Display for Request {
             Self::Range => "Range",
             Self::Put => "Put",
             Self::DeleteRange => "DeleteRange",
+            Self::Txn => "Txn",
             Self::Snapshot => "Snapshot",
             Self::Watch => "Watch",
             Self::LeaseTimeToLive => "LeaseTimeToLive",
@@ -153,6 +159,15 @@ pub enum Refusal {
     /// The member has not come to that revision yet.
     #[error("the revision is in the future")]
     FutureRevision,
+    /// A transaction exceeds the server's `--max-txn-ops`.
+    #[error("the transaction has too many operations")]
+    TooManyOperations,
+    /// A request exceeds the server's `--max-request-bytes`.
+    #[error("the request is too large")]
+    TooLarge,
+    /// The lease of a put has expired or was revoked.
+    #[error("the lease was not found")]
+    LeaseNotFound,
     /// Anything else, as the server put it.
     #[error("{message} ({code})")]
     Other { code: Code, message: String },
@@ -186,6 +201,11 @@ impl Refusal {
             | "leader changed" => Self::NoAgreement(text.to_owned()),
             "mvcc: required revision has been compacted" => Self::Compacted,
             "mvcc: required revision is a future revision" => Self::FutureRevision,
+            "too many operations in txn request" => Self::TooManyOperations,
+            "request is too large" => Self::TooLarge,
+            // gRPC itself rejects what exceeds etcd's limit by more than 512 KiB.
+            _ if text.starts_with("grpc: received message larger than max") => Self::TooLarge,
+            "requested lease not found" => Self::LeaseNotFound,
             _ => Self::Other { code: status.code(), message: message.to_owned() },
         })
     }
@@ -325,7 +345,10 @@ impl LiveError {
             }),
             Self::Stream { source, .. } => source.is_broken(),
             Self::Interrupted { source, .. } => source.is_unreachable(),
-            Self::Setup(_) | Self::DifferentClusters { .. } | Self::NoEndpoints => false,
+            Self::Setup(_)
+            | Self::CompactedWhileReading { .. }
+            | Self::DifferentClusters { .. }
+            | Self::NoEndpoints => false,
         }
     }
 
@@ -371,6 +394,9 @@ impl Explain for LiveError {
             Self::Tls { source, .. } => source.advice(),
             Self::Refused { request, refusal, .. } => refusal.advice(*request),
             Self::Stream { source, .. } => source.advice(),
+            Self::CompactedWhileReading { .. } => {
+                advise!("try again", "read fewer keys, or take a backup and read that instead")
+            }
             Self::DifferentClusters { .. } => advise!("specify endpoints of a single cluster"),
             Self::NoEndpoints => advise!("specify at least one endpoint" => Endpoints),
             Self::Interrupted { .. } => {
@@ -406,6 +432,9 @@ impl Refusal {
             Self::FutureRevision => {
                 advise!("request an older revision, or wait until the member has caught up")
             }
+            Self::TooManyOperations => advise!("increase etcd's max-txn-ops setting"),
+            Self::TooLarge => advise!("increase etcd's max-request-bytes setting"),
+            Self::LeaseNotFound => advise!("try again"),
             Self::Other { .. } => advise!("check the member's log"),
         }
     }

@@ -52,7 +52,10 @@ mod watch;
 
 pub use choice::{Candidate, Choice, Flaw, LAG_ENTRIES_MAX, PassedOver, Reason, Why, choose};
 pub use cluster::members_of;
-pub use connection::{AuthFingerprint, Connection, Connector, FULL_HASH_BYTES_MAX, Health};
+pub use connection::{
+    AuthFingerprint, Connection, Connector, FULL_HASH_BYTES_MAX, Health, KeyPages, KeyRange,
+    LiveKey, Transaction,
+};
 pub use dial::DialError;
 pub use discovery::{DiscoveryError, SrvDiscovery};
 pub use endpoint::{DEFAULT_PORT, Endpoint, EndpointError};

@@ -37,6 +37,13 @@ impl Client {
         Self { grpc: Grpc::new(channel), login: Arc::default() }
     }
 
+    /// A client with the same login that accepts responses of up to `bytes`, instead of 4 MiB.
+    #[must_use]
+    pub fn with_response_limit(&self, bytes: usize) -> Self {
+        let grpc = self.grpc.clone().max_decoding_message_size(bytes);
+        Self { grpc, login: Arc::clone(&self.login) }
+    }
+
     /// Logs in. From then on each request carries the token, which is renewed when the server has forgotten it.
     pub async fn log_in(&self, user: &str, password: &Secret) -> Result<(), Status> {
         let request =

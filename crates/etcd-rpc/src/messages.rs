@@ -77,10 +77,14 @@ pub struct RangeRequest {
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub range_end: Vec<u8>,
+    #[prost(int64, tag = "3")]
+    pub limit: i64,
     #[prost(int64, tag = "4")]
     pub revision: i64,
     #[prost(bool, tag = "7")]
     pub serializable: bool,
+    #[prost(bool, tag = "8")]
+    pub keys_only: bool,
 }
 
 /// A `RangeRequest` for one key at an earlier revision.
@@ -100,6 +104,8 @@ pub struct RangeResponse {
     pub header: Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub kvs: Vec<KeyValue>,
+    #[prost(bool, tag = "3")]
+    pub more: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -108,6 +114,8 @@ pub struct PutRequest {
     pub key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub value: Vec<u8>,
+    #[prost(int64, tag = "3")]
+    pub lease: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -130,9 +138,31 @@ pub struct DeleteRangeResponse {
     pub header: Option<ResponseHeader>,
 }
 
-/// A transaction without conditions, all of whose operations are carried out.
+/// `result` is left at `EQUAL`, the only comparison that Lifeboat uses.
+#[derive(Clone, PartialEq, Message)]
+pub struct Compare {
+    #[prost(int32, tag = "2")]
+    pub target: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    pub key: Vec<u8>,
+    /// Part of a oneof in etcd, so 0 must be sent too.
+    #[prost(int64, optional, tag = "6")]
+    pub mod_revision: Option<i64>,
+}
+
+impl Compare {
+    /// Holds if the key was last modified at this revision. A missing key has revision 0.
+    pub fn mod_revision_is(key: Vec<u8>, revision: i64) -> Self {
+        const TARGET_MOD: i32 = 2;
+        Self { target: TARGET_MOD, key, mod_revision: Some(revision) }
+    }
+}
+
+/// The operations are applied if all comparisons hold.
 #[derive(Clone, PartialEq, Message)]
 pub struct TxnRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
     pub success: Vec<RequestOp>,
 }

@@ -93,7 +93,7 @@ impl Worker {
             let operations = self.transaction(transactions % DELETE_EVERY == DELETE_EVERY - 1);
             let success =
                 operations.into_iter().map(|request| RequestOp { request: Some(request) });
-            let request = TxnRequest { success: success.collect() };
+            let request = TxnRequest { compare: Vec::new(), success: success.collect() };
             client.call(request).await.context("the server refused")?;
             transactions += 1;
         }
@@ -120,7 +120,7 @@ impl Worker {
             };
             let value = self.value();
             bytes += u64::try_from(value.len()).expect("a length fits 64 bits");
-            operations.push(Operation::Put(PutRequest { key: self.key(key), value }));
+            operations.push(Operation::Put(PutRequest { key: self.key(key), value, lease: 0 }));
             self.written.puts += 1;
         }
         self.written.bytes += bytes;

@@ -48,7 +48,7 @@ impl Puts {
         for number in (first..self.requests).step_by(WRITERS as usize) {
             let puts =
                 (0..self.batch).map(|sub| self.make_put(u64::from(number) * self.batch + sub));
-            let request = TxnRequest { success: puts.collect() };
+            let request = TxnRequest { compare: Vec::new(), success: puts.collect() };
             if let Some(rate) = self.rate {
                 sleep_until(began + Duration::from_secs(number.into()) / rate.get()).await;
             }
@@ -71,6 +71,6 @@ impl Puts {
         }
         value.truncate(self.value_size);
         let key = format!("/registry/pods/{:06}", number % KEYS).into_bytes();
-        RequestOp { request: Some(Operation::Put(PutRequest { key, value })) }
+        RequestOp { request: Some(Operation::Put(PutRequest { key, value, lease: 0 })) }
     }
 }

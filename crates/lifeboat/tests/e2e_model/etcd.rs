@@ -57,7 +57,7 @@ impl Member {
     /// Sends one transaction. After a timeout it may or may not be applied, but not after this returns.
     pub(crate) fn transact(&self, operations: Vec<Operation>) {
         let success = operations.into_iter().map(|one| RequestOp { request: Some(one) }).collect();
-        if self.call(TxnRequest { success }).is_err() {
+        if self.call(TxnRequest { compare: Vec::new(), success }).is_err() {
             let barrier = DeleteRangeRequest { key: b"absent".to_vec(), range_end: Vec::new() };
             until("a write", || self.call(barrier.clone()).ok(), || self.log());
         }

@@ -131,7 +131,7 @@ impl World {
 
     pub(crate) fn put(&mut self, key: u64) -> Operation {
         let value = format!("{:016x}", self.random.draw()).repeat(1 << self.random.below(6));
-        Operation::Put(PutRequest { key: key_name(key), value: value.into_bytes() })
+        Operation::Put(PutRequest { key: key_name(key), value: value.into_bytes(), lease: 0 })
     }
 
     /// Draws a transaction. Most touch the same few keys, so that all lives change and delete them.
