@@ -14,6 +14,7 @@
 //! * [`CutStream`]: a connection that breaks half way.
 //! * [`FaultProxy`]: an HTTP server's requests delayed, reset, answered with errors, cut, or done in secret.
 //! * [`KubeApi`]: the API server of Kubernetes, without nodes.
+//! * [`KmsPlugin`]: a KMS plugin for Kubernetes encryption at rest.
 //! * [`Tool`]: the `lifeboat` binary, run under its own or a borrowed name.
 //! * [`until`]: waits for what takes its time; [`Port`]: a port that nobody else has.
 //! * [`Workload`]: seeded requests of every kind; [`DiskImage`]: a member's files, and what a power cut leaves of them.
@@ -30,6 +31,7 @@ mod etcd;
 mod fault_proxy;
 pub mod fixtures;
 mod hosts;
+mod kms_plugin;
 mod kube_api;
 pub mod load;
 
@@ -56,6 +58,7 @@ pub use emulator::Emulator;
 pub use etcd::{Etcd, from_environment};
 pub use fault_proxy::{Fault, FaultProxy, Request};
 pub use hosts::{EtcdOnHosts, EtcdOnHostsBuilder, Host, Hosts, HostsBuilder, UnitStyle};
+pub use kms_plugin::{KmsBehavior, KmsPlugin};
 pub use kube_api::KubeApi;
 pub use long_log::write_long_log;
 pub use mock_store::MockStore;
