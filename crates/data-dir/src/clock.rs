@@ -6,10 +6,10 @@
 //! | the id of a request | that it came after the member's start: ids count up from the time of that |
 //! | the time of a segment | that all of its entries are older, and those of the next one newer |
 
-use crate::kubernetes::read_renewal_time;
 use etcd_apply::{Applied, ApplyError, Change, request_id};
 use etcd_raftfiles::wal::EntryRef;
 use jiff::Timestamp;
+use kube_objects::read_renewal_time;
 use std::fmt;
 use units::Revision;
 
@@ -67,7 +67,7 @@ impl Clock {
     /// Takes in the next change, with its entry if it is from the log.
     pub(crate) fn observe(&mut self, change: &Change<'_>, entry: Option<&EntryRef<'_>>) {
         let revision = change.revision();
-        if let Some(time) = read_renewal_time(&change.kv).map(Timestamp::as_millisecond)
+        if let Some(time) = read_renewal_time(change.kv.value).map(Timestamp::as_millisecond)
             && self.renewals.last().is_none_or(|(_, last)| time.abs_diff(*last) >= 500)
         {
             self.renewals.push((revision, time));

@@ -3,8 +3,8 @@
 //! Kubernetes deletes in steps: it sets `metadata.deletionTimestamp` (the deletion mark), removes
 //! what belongs to the object, and then deletes the key. The deletion starts at the mark.
 
-use crate::kubernetes::is_being_deleted;
 use etcd_schema::{KeyValue, bucket};
+use kube_objects::is_being_deleted;
 use units::Revision;
 
 /// How many updates of an encrypted value a warning lists.
@@ -31,8 +31,7 @@ impl DeletionMark {
             return Self::Absent;
         }
         if !kv.value.starts_with(b"k8s:enc:") {
-            let is_marked = is_being_deleted(kv.value) || is_marked_cbor(kv.value);
-            return if is_marked { Self::Present } else { Self::Absent };
+            return if is_being_deleted(kv.value) { Self::Present } else { Self::Absent };
         }
         match self {
             Self::Present => Self::Present,
@@ -43,13 +42,6 @@ impl DeletionMark {
             Self::Unknown | Self::Absent => Self::Encrypted(vec![revision]),
         }
     }
-}
-
-/// Looks for the field name in a custom resource stored as CBOR: a byte string of 17 bytes,
-/// followed by the header of a 20-byte time.
-fn is_marked_cbor(value: &[u8]) -> bool {
-    const FIELD: &[u8] = b"\x51deletionTimestamp\x54";
-    value.starts_with(b"\xd9\xd9\xf7") && value.windows(FIELD.len()).any(|bytes| bytes == FIELD)
 }
 
 /// Scans changes, in their order, for the last change of a key or the start of its last deletion.

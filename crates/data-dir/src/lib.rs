@@ -17,7 +17,6 @@ mod error;
 mod files;
 mod glance;
 mod key_search;
-mod kubernetes;
 mod log;
 mod member;
 mod point;

@@ -9,10 +9,10 @@ mod auth;
 pub(crate) mod message;
 mod operation;
 
-use etcd_raftfiles::fields::{Fields, Value};
 use etcd_raftfiles::known::Known;
 use etcd_raftfiles::raftpb::{ConfChange, EntryType};
 use etcd_raftfiles::wal::EntryRef;
+use etcd_schema::wire::{Fields, Value};
 
 use crate::error::ApplyError;
 pub(crate) use auth::{AuthChange, Caller, Password};

@@ -6,9 +6,8 @@
 //! where older ones write a zero, and puts the members of a `oneof` last. So the fields are listed,
 //! and their numbers compared.
 
+use etcd_schema::wire::{Fields, Value};
 use prost::Message;
-
-use crate::fields::{Fields, Value};
 
 /// The number of a field that holds a message, and [`Known::knows`] of that message.
 pub type MessageField = (u64, fn(&[u8]) -> bool);
@@ -36,7 +35,7 @@ pub trait Known: Message + Default {
             let inner = Self::MESSAGES.iter().find(|(message, _)| *message == number);
             let known = match (inner, value) {
                 (Some((_, knows)), Value::Bytes(bytes)) => knows(bytes),
-                (Some(_), Value::Varint(_)) => false,
+                (Some(_), _) => false,
                 (None, _) => Self::PLAIN.contains(&number),
             };
             if !known {

@@ -19,7 +19,6 @@
 //! **Invariant:** any input is safe. Nothing here panics on bytes from outside, recurses over them,
 //! or allocates more than a small multiple of their length.
 
-pub mod fields;
 pub mod ids;
 pub mod known;
 pub mod raftpb;

@@ -2,7 +2,7 @@
 
 use crate::{
     SchemaError,
-    wire::{Field, next_field, put_bytes, put_varint},
+    wire::{Fields, Value, put_bytes, put_varint},
 };
 
 /// One revision of one user key, borrowed from the file.
@@ -29,15 +29,15 @@ impl<'a> KeyValue<'a> {
     /// Parses a record's value. Fields that etcd may add later are skipped.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, SchemaError> {
         let mut kv = Self::default();
-        let mut input = bytes;
-        while let Some((number, field)) = next_field(&mut input).map_err(|e| message(&e))? {
+        let mut fields = Fields(bytes);
+        while let Some((number, field)) = fields.read_field().map_err(|e| message(&e))? {
             match (number, field) {
-                (1, Field::Bytes(bytes)) => kv.key = bytes,
-                (2, Field::Varint(n)) => kv.create_revision = n.cast_signed(),
-                (3, Field::Varint(n)) => kv.mod_revision = n.cast_signed(),
-                (4, Field::Varint(n)) => kv.version = n.cast_signed(),
-                (5, Field::Bytes(bytes)) => kv.value = bytes,
-                (6, Field::Varint(n)) => kv.lease = n.cast_signed(),
+                (1, Value::Bytes(bytes)) => kv.key = bytes,
+                (2, Value::Varint(n)) => kv.create_revision = n.cast_signed(),
+                (3, Value::Varint(n)) => kv.mod_revision = n.cast_signed(),
+                (4, Value::Varint(n)) => kv.version = n.cast_signed(),
+                (5, Value::Bytes(bytes)) => kv.value = bytes,
+                (6, Value::Varint(n)) => kv.lease = n.cast_signed(),
                 (1..=6, _) => return Err(message(&format!("field {number} has the wrong type"))),
                 _ => {}
             }
@@ -48,9 +48,9 @@ impl<'a> KeyValue<'a> {
     /// The user's key alone, which etcd writes first; cheaper than [`parse`](Self::parse).
     #[inline]
     pub fn parse_key(bytes: &'a [u8]) -> Result<&'a [u8], SchemaError> {
-        let mut input = bytes;
-        match next_field(&mut input).map_err(|e| message(&e))? {
-            Some((1, Field::Bytes(key))) => Ok(key),
+        let mut fields = Fields(bytes);
+        match fields.read_field().map_err(|e| message(&e))? {
+            Some((1, Value::Bytes(key))) => Ok(key),
             _ => Self::parse(bytes).map(|kv| kv.key),
         }
     }

@@ -32,7 +32,7 @@ mod meta;
 mod record;
 mod revision;
 mod slices;
-mod wire;
+pub mod wire;
 
 pub use alarm::{AlarmMember, AlarmType};
 pub use auth::{AUTH_ENABLED, AUTH_REVISION, Permission, PermissionType, Role, User, UserOptions};

@@ -1,7 +1,7 @@
 //! Requests that change users and roles, and who has sent a request.
 
-use etcd_raftfiles::fields::{Fields, Value};
 use etcd_raftfiles::wal::EntryRef;
+use etcd_schema::wire::{Fields, Value};
 use etcd_schema::{Permission, UserOptions};
 use prost::Message;
 

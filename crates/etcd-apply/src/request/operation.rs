@@ -1,8 +1,8 @@
 //! Puts, deletions and transactions. They are nearly all of a log, so they are decoded by hand, and borrow their keys and values.
 
-use etcd_raftfiles::fields::Fields;
-use etcd_raftfiles::fields::Value::{Bytes, Varint};
 use etcd_schema::KeyValue;
+use etcd_schema::wire::Fields;
+use etcd_schema::wire::Value::{Bytes, Varint};
 
 use crate::change::Change;
 use crate::range::KeyRange;
@@ -194,7 +194,7 @@ impl<'a> Compare<'a> {
         let (number, value) = match operand.filter(|(kind, _)| *kind == target) {
             Some((_, Varint(number))) => (number.cast_signed(), &[][..]),
             Some((_, Bytes(value))) => (0, value),
-            None => (0, &[][..]),
+            _ => (0, &[][..]),
         };
         let target = match target {
             0 => Target::Version(number),

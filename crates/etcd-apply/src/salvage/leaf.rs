@@ -4,7 +4,7 @@
 //! such a page may hold zeros, an earlier version of the leaf, or part of another leaf.
 
 use bolt::{Leaf, LeafPair};
-use etcd_raftfiles::fields::Fields;
+use etcd_schema::wire::Fields;
 use etcd_schema::{KeyValue, RecordDefect, RevisionKey};
 
 use super::value;

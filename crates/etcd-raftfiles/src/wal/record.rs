@@ -7,8 +7,9 @@
 //! Type and CRC are always there, even when zero; the data is absent when Go holds nil. Records are
 //! decoded by hand so that the data, which is most of a log, is borrowed.
 
+use etcd_schema::wire::{Fields, Value, push_varint};
+
 use super::entries::EntryRef;
-use crate::fields::{Fields, Value};
 use crate::raftpb::EntryType;
 
 /// What a record is.
@@ -111,9 +112,9 @@ pub(super) fn head_agrees(head: &[u8], length: u64) -> bool {
     }
     let before_data = fields.0;
     let taken = |rest: &[u8]| u64::try_from(head.len() - rest.len()).unwrap_or(u64::MAX);
-    match (fields.next_varint(), fields.next_varint()) {
-        (Some(0x1a), Some(data)) => taken(fields.0).checked_add(data) == Some(length),
-        (Some(_), Some(_)) => false,
+    match (fields.read_varint(), fields.read_varint()) {
+        (Ok(0x1a), Ok(data)) => taken(fields.0).checked_add(data) == Some(length),
+        (Ok(_), Ok(_)) => false,
         _ => cut_within_head(before_data) || taken(before_data) == length,
     }
 }
@@ -141,14 +142,6 @@ impl<'a> EntryRef<'a> {
         let entry_type = EntryType::try_from(i32::try_from(entry_type).ok()?).ok()?;
         Some(Self { entry_type, term, index, data })
     }
-}
-
-fn push_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(u8::try_from(value & 0x7f).expect("7 bits") | 0x80);
-        value >>= 7;
-    }
-    out.push(u8::try_from(value).expect("7 bits"));
 }
 
 #[cfg(test)]
