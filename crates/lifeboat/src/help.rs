@@ -10,12 +10,11 @@ use clap::{
 };
 
 /// The commands that the overview describes, by task. All others are listed by name.
-const TASKS: [(&str, &[&str]); 5] = [
+const TASKS: [(&str, &[&str]); 4] = [
     ("Set up and monitor", &["init", "status", "serve", "config"]),
-    ("Back up", &["backup", "history"]),
-    ("Restore", &["restore", "recover", "repair", "log", "export"]),
-    ("Manage backups", &["list", "show", "verify", "prune"]),
-    ("Kubernetes", &["operator", "crds"]),
+    ("Back up", &["backup", "history", "list", "show", "verify", "prune"]),
+    ("Look inside", &["inspect", "kubectl", "diff", "log"]),
+    ("Restore", &["undelete", "restore", "recover", "repair", "export"]),
 ];
 
 /// The commands that etcd's tools have, too.
@@ -49,12 +48,8 @@ fn render_overview(root: &Command) -> String {
     let about = |command: &Command| command.get_about().cloned().unwrap_or_default();
     let mut text = format!("{}\n\n{{usage-heading}} {{usage}}\n", about(root));
     for (task, names) in TASKS {
-        // A build without the operator has no Kubernetes commands.
-        let commands: Vec<_> = names.iter().filter_map(|name| root.find_subcommand(name)).collect();
-        if !commands.is_empty() {
-            text += &format!("\n{header}{task}:{header:#}\n");
-        }
-        for command in commands {
+        text += &format!("\n{header}{task}:{header:#}\n");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             text += &format!("  {literal}{:10}{literal:#}{}\n", command.get_name(), about(command));
         }
     }

@@ -37,6 +37,7 @@ mod etcd_version;
 mod exit_codes;
 mod help;
 mod init;
+mod inspect;
 mod interrupt;
 #[cfg(feature = "operator")]
 mod kubernetes;

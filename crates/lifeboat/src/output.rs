@@ -9,11 +9,12 @@
 //!
 //! Scripts parse these outputs, so they equal those of the tools that Lifeboat replaces, down to Go's
 //! way of escaping a string or writing a duration. Everything here turns values into text, and only [`print_result()`]
-//! writes it.
+//! and `stream` write it.
 
 mod duration;
 mod json;
 mod quote;
+mod stream;
 mod table;
 
 use std::io::{self, Write};
@@ -28,7 +29,8 @@ pub(crate) use crate::control_characters::escape_to_one_line;
 pub(crate) use duration::{format_go_duration, parse_go_duration};
 pub(crate) use json::{is_default, to_compatible_json_line, to_json_line};
 pub(crate) use quote::quote;
-pub(crate) use table::{draw_table, draw_wide_table};
+pub(crate) use stream::{print_columns, print_lines, print_value};
+pub(crate) use table::{align_columns, draw_table, draw_wide_table};
 pub(crate) use units::humanize_bytes;
 
 /// The shape of a result on stdout
@@ -99,12 +101,16 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
     if crate::quiet::append_to_report(text) {
         return Ok(());
     }
+    write_stdout(escape_control_characters(text).as_bytes()).map(drop)
+}
+
+/// Returns false if the reader has gone.
+fn write_stdout(bytes: &[u8]) -> Result<bool, Failure> {
     crate::stderr::clear_live_table();
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(escape_control_characters(text).as_bytes()).and_then(|()| stdout.flush())
-    {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure::new(
             Exit::Failed,
             format!("the command succeeded, but its result cannot be written to stdout: {error}"),

@@ -1,4 +1,4 @@
-//! The flags that name a source and a point in it, shared by `restore` and `export`.
+//! The flags that name a source and a point in it, shared by all commands that read one.
 
 mod opened;
 mod report;
@@ -24,13 +24,17 @@ const HEADING: &str = "Data directory";
 #[derive(Debug, clap::Args)]
 pub(crate) struct SourceArgs {
     /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
-    /// before:KEY@REVISION or a backup name
+    /// before:KEY@REVISION or a backup name [default: latest]
     ///
     /// If history does not cover the revision or time, the nearest earlier backup is used. A backup
     /// selected by name is restored without later history. Points that name a key require history,
     /// etcd-backup-restore deltas or --from-data-dir.
-    #[arg(long, value_name = "POINT", default_value = "latest")]
-    pub(crate) at: PointArg,
+    #[arg(long, value_name = "POINT")]
+    pub(crate) at: Option<PointArg>,
+
+    /// The API server's EncryptionConfiguration [default: the one included in the backup]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_config: Option<PathBuf>,
 
     /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
@@ -92,6 +96,11 @@ impl From<RestorePoint> for PointArg {
 }
 
 impl SourceArgs {
+    /// The value of `--at`, or its default.
+    pub(crate) fn at(&self) -> PointArg {
+        self.at.clone().unwrap_or_else(|| RestorePoint::Latest.into())
+    }
+
     pub(crate) fn names_data_dir(&self) -> bool {
         self.data_dir.is_some()
     }
@@ -102,7 +111,7 @@ impl SourceArgs {
         external: Option<&str>,
         spool: PathBuf,
     ) -> Result<OpenedSource, Failure> {
-        let (at, cluster) = (self.at.point.clone(), self.cluster.as_ref());
+        let (at, cluster) = (self.at().point, self.cluster.as_ref());
         match (external, &self.data_dir) {
             (Some(external), _) => {
                 let rule =

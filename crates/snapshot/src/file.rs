@@ -466,7 +466,7 @@ impl<S> Snapshot<S> {
     }
 
     /// The file without its digest.
-    fn database(&self) -> &[u8] {
+    pub fn database(&self) -> &[u8] {
         split_digest(&self.mapped).0
     }
 

@@ -1,5 +1,6 @@
 use advice::{Advice, Explain, FailureKind, advise};
 use history::{HistoryError, RestorePoint};
+use units::Revision;
 
 /// Why a source cannot be opened at a point.
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +16,19 @@ pub enum SourceError {
     /// A data directory cannot be read.
     #[error(transparent)]
     DataDir(#[from] Box<data_dir::OfflineError>),
+    /// A snapshot is damaged.
+    #[error(transparent)]
+    Snapshot(#[from] snapshot::SnapshotError),
+    /// A snapshot has compacted the revision, or ends before it.
+    #[error("revision {revision} not found: the snapshot covers revisions {first} to {last}")]
+    RevisionNotInSnapshot {
+        /// The requested revision.
+        revision: Revision,
+        /// The first revision that can be read.
+        first: Revision,
+        /// The last one.
+        last: Revision,
+    },
 }
 
 impl Explain for SourceError {
@@ -23,6 +37,8 @@ impl Explain for SourceError {
             Self::NeedsRepository(_) => FailureKind::Settings,
             Self::History(error) => error.kind(),
             Self::DataDir(error) => error.kind(),
+            Self::Snapshot(error) => error.kind(),
+            Self::RevisionNotInSnapshot { .. } => FailureKind::Failed,
         }
     }
 
@@ -33,6 +49,10 @@ impl Explain for SourceError {
             ),
             Self::History(error) => error.advice(),
             Self::DataDir(error) => error.advice(),
+            Self::Snapshot(error) => error.advice(),
+            Self::RevisionNotInSnapshot { .. } => {
+                advise!("choose a revision in that range, or use another snapshot")
+            }
         }
     }
 }

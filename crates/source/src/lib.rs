@@ -11,6 +11,7 @@
 mod data_dir;
 mod error;
 mod external;
+mod keys;
 mod notice;
 mod pin;
 mod repository;
@@ -18,6 +19,7 @@ mod resolved;
 
 pub use self::repository::RepositoryPoint;
 pub use error::SourceError;
+pub use keys::{KeyView, StoredChange};
 pub use notice::{Notice, Notices};
 pub use pin::{Drift, PinnedPoint};
 pub use resolved::{LoadedPoint, ResolvedPoint};
@@ -31,7 +33,7 @@ use snapshot::DigestRule;
 use std::path::PathBuf;
 
 /// Where etcd data is read from.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Source {
     /// The backups and the history of one cluster.
     Repository(Repository, ClusterName),

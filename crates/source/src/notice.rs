@@ -30,7 +30,7 @@ pub enum Notice {
     },
     /// What the state of a data directory was built from.
     MemberState(Box<StateReport>),
-    /// Damage in a member's database.
+    /// Damage in a snapshot, or in a member's database.
     Damage(Finding),
 }
 
@@ -56,7 +56,8 @@ impl Notices {
         Self(Arc::new(receive))
     }
 
-    pub(crate) fn emit(&self, notice: Notice) {
+    /// Passes a notice to the receiver.
+    pub fn emit(&self, notice: Notice) {
         (self.0)(notice);
     }
 }

@@ -119,7 +119,7 @@ impl RestoreArgs {
         point: LoadedPoint,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        let (at, given_bump) = (&self.source_args.at, self.new_cluster.given_bump());
+        let (at, given_bump) = (&self.source_args.at(), self.new_cluster.given_bump());
         planned.pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
         let bump = point.bump(given_bump);
         self.new_cluster.restore(context, planned, point.snapshot, point.rule, bump, interrupt)
@@ -147,7 +147,7 @@ impl RestoreArgs {
         let predecessor = with_files(&others).find(|other| other.started <= manifest.started);
         let files = predecessor.filter(|_| manifest.is_history_base()).unwrap_or(manifest);
         let rooms = self.rooms(&planned, chosen, files, &mut problems)?;
-        let is_relative = is_relative_time(&self.source_args.at.text);
+        let is_relative = is_relative_time(&self.source_args.at().text);
         let pinned = point.pin(given_bump, is_relative, Timestamp::now());
         problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned).err());
         let plan = Plan {

@@ -290,7 +290,7 @@ impl LogArgs {
             (true, _) => rows.insert(0, headers.iter().map(ToString::to_string).collect()),
             (false, _) => {}
         }
-        align_columns(&rows)
+        output::align_columns(&rows)
     }
 }
 
@@ -324,30 +324,6 @@ fn list_cells(change: &ListedChange) -> [String; HEADERS.len()] {
         name_lease(change).unwrap_or_else(|| "-".to_owned()),
         escape_bytes(change.value.as_deref().unwrap_or_default()),
     ]
-}
-
-/// Pads cells to the width of their column. One very long key does not widen all lines.
-fn align_columns(rows: &[Vec<String>]) -> String {
-    const PADDED_MAX: usize = 80;
-    let width_of = |column: usize| {
-        rows.iter()
-            .map(|row| row[column].chars().count())
-            .filter(|width| *width <= PADDED_MAX)
-            .max()
-    };
-    let widths: Vec<_> = (1..rows.first().map_or(0, Vec::len))
-        .map(|column| width_of(column - 1).unwrap_or(0))
-        .chain([0])
-        .collect();
-    let line = |row: &Vec<String>| {
-        row.iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect::<Vec<_>>()
-            .join("  ")
-            + "\n"
-    };
-    rows.iter().map(line).collect()
 }
 
 fn name_change(change: &ListedChange) -> &'static str {

@@ -50,6 +50,30 @@ pub(crate) fn draw_wide_table(headers: &[&str], rows: &[Vec<String>]) -> String 
     draw(&ASCII, headers, rows, TableCell::on_one_line)
 }
 
+/// Pads cells to the width of their column. One very long key does not widen all lines.
+pub(crate) fn align_columns(rows: &[Vec<String>]) -> String {
+    const PADDED_MAX: usize = 80;
+    let width_of = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .filter(|width| *width <= PADDED_MAX)
+            .max()
+    };
+    let widths: Vec<_> = (1..rows.first().map_or(0, Vec::len))
+        .map(|column| width_of(column - 1).unwrap_or(0))
+        .chain([0])
+        .collect();
+    let line = |row: &Vec<String>| {
+        row.iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:width$}"))
+            .collect::<Vec<_>>()
+            .join("  ")
+            + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
 /// Draws a table as etcdctl 3.7 does.
 ///
 /// # Panics

@@ -5,14 +5,19 @@ use crate::{
     backups::{ChosenRepository, IdentityArgs, Show, one_cluster},
     report::Failure,
 };
-use backup::fetch::From as FetchFrom;
+use backup::{Watcher, fetch::From as FetchFrom};
 use codec::Identities;
 use data_dir::StoppedMember;
 use history::RestorePoint;
+use inspect::Inspector;
+use kube_encryption::Keyring;
 use repository::{ClusterName, Repository};
 use snapshot::DigestRule;
 use source::{ReadOptions, ResolvedPoint, Source};
-use std::path::PathBuf;
+use std::{
+    path::PathBuf,
+    sync::{Arc, LazyLock},
+};
 
 /// A source and a point. Identities that are certainly needed have been read, so that their
 /// passphrase is asked for before signals are watched.
@@ -62,17 +67,7 @@ impl OpenedSource {
     /// returned next to the point, so that a plan can list it among its problems.
     pub(crate) async fn resolve(self) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
         let Self { location, identities, at, spool_dir } = self;
-        let (source, configured) = match location {
-            Location::Repository(place, cluster, identity_args) => {
-                let repository = Repository::open(place.store.clone()).await?;
-                let cluster = one_cluster(&repository, cluster.as_ref()).await?;
-                (Source::Repository(repository, cluster), Some((place, identity_args)))
-            }
-            Location::External(location, rule) => {
-                (Source::External { location, rule, watcher: Show::reading(0).watcher() }, None)
-            }
-            Location::DataDir(member) => (Source::DataDir(member), None),
-        };
+        let (source, configured) = location.open(|| Show::reading(0).watcher()).await?;
         let mut identity_failure = None;
         let load_identities = || match configured.filter(|_| identities.is_empty()) {
             Some((place, args)) => place.configured_identities(&args).unwrap_or_else(|failure| {
@@ -84,5 +79,53 @@ impl OpenedSource {
         let options = ReadOptions { spool_dir, notices: print_notices() };
         let point = source.resolve(&at, load_identities, &options).await?;
         Ok((point, identity_failure))
+    }
+
+    /// Prepares to read any number of points. Configured identities are read on first use.
+    pub(crate) async fn into_inspector(
+        self,
+        keyring: Option<Arc<Keyring>>,
+        etcd_prefix: Option<String>,
+    ) -> Result<Inspector, Failure> {
+        let Self { location, identities, spool_dir, .. } = self;
+        let (source, configured) = location.open(Watcher::none).await?;
+        let identities =
+            LazyLock::new(move || match configured.filter(|_| identities.is_empty()) {
+                Some((place, args)) => {
+                    place.configured_identities(&args).unwrap_or_else(|failure| {
+                        failure.warn();
+                        Identities::none()
+                    })
+                }
+                None => identities,
+            });
+        Ok(Inspector {
+            source,
+            options: ReadOptions { spool_dir, notices: print_notices() },
+            identities: Arc::new(move || Identities::clone(&identities)),
+            watch: Arc::new(|bytes| Show::reading(bytes).watcher()),
+            keyring,
+            etcd_prefix,
+        })
+    }
+}
+
+impl Location {
+    /// Returns the source, and for a repository where its identities are configured.
+    async fn open(
+        self,
+        watch: impl FnOnce() -> Watcher,
+    ) -> Result<(Source, Option<(Box<ChosenRepository>, IdentityArgs)>), Failure> {
+        Ok(match self {
+            Self::Repository(place, cluster, identity_args) => {
+                let repository = Repository::open(place.store.clone()).await?;
+                let cluster = one_cluster(&repository, cluster.as_ref()).await?;
+                (Source::Repository(repository, cluster), Some((place, identity_args)))
+            }
+            Self::External(location, rule) => {
+                (Source::External { location, rule, watcher: watch() }, None)
+            }
+            Self::DataDir(member) => (Source::DataDir(member), None),
+        })
     }
 }

@@ -1,0 +1,70 @@
+//! Opens views of one source.
+
+use crate::{InspectError, View, keyring::choose_keyring};
+use backup::Watcher;
+use codec::Identities;
+use data_dir::HistoryPoint;
+use history::{ChainError, HistoryError, RestorePoint};
+use kube_encryption::Keyring;
+use source::{KeyView, Notice, ReadOptions, RepositoryPoint, ResolvedPoint, Source, SourceError};
+use std::sync::Arc;
+
+/// A source that can be opened at any number of points.
+#[derive(Clone)]
+pub struct Inspector {
+    /// Where the data is read from.
+    pub source: Source,
+    /// The directory for temporary files, and the receiver of notices.
+    pub options: ReadOptions,
+    /// Returns the identities. It is called only if a backup may need decrypting.
+    pub identities: Arc<dyn Fn() -> Identities + Send + Sync>,
+    /// Is given the size of a download, or 0, and returns the receiver of its progress.
+    pub watch: Arc<dyn Fn(u64) -> Watcher + Send + Sync>,
+    /// The encryption-at-rest keys that the user has specified.
+    pub keyring: Option<Arc<Keyring>>,
+    /// The API server's etcd prefix. By default it is detected.
+    pub etcd_prefix: Option<String>,
+}
+
+impl Inspector {
+    /// Fetches, verifies and indexes a point.
+    pub async fn view(&self, at: &RestorePoint) -> Result<View, InspectError> {
+        let (keys, point) = match (self.open_keys(at).await, at) {
+            // A plain snapshot has no history, except the revisions that it has not compacted.
+            (
+                Err(SourceError::History(HistoryError::Chain(ChainError::NoChain(_)))),
+                RestorePoint::Past(HistoryPoint::Revision(revision)),
+            ) => (self.open_keys(&RestorePoint::Latest).await?.0.at_revision(*revision)?, None),
+            (opened, _) => opened?,
+        };
+        let keyring = choose_keyring(self, &keys, point.as_ref()).await;
+        View::new(keys, point, keyring, self.etcd_prefix.as_deref())
+    }
+
+    async fn open_keys(
+        &self,
+        at: &RestorePoint,
+    ) -> Result<(KeyView, Option<RepositoryPoint>), SourceError> {
+        let (options, identities) = (&self.options, || (self.identities)());
+        let mut source = self.source.clone();
+        if let Source::External { watcher, .. } = &mut source {
+            *watcher = (self.watch)(0);
+        }
+        let resolved = match source {
+            // `resolve` would also count the keys, which only a restore needs.
+            Source::Repository(repository, cluster) => ResolvedPoint::Repository(Box::new(
+                RepositoryPoint::choose(repository, cluster, at, identities, options).await?,
+            )),
+            source => source.resolve(at, identities, options).await?,
+        };
+        let ((snapshot, rule), point) = match resolved {
+            ResolvedPoint::Repository(point) => {
+                let watcher = (self.watch)(point.chosen.backup.manifest.db.bytes);
+                (point.fetch_database(watcher).await?, Some(*point))
+            }
+            ResolvedPoint::Loaded(point) => ((point.snapshot, point.rule), None),
+        };
+        let mut on_finding = |finding| options.notices.emit(Notice::Damage(finding));
+        Ok((KeyView::open(snapshot, rule, &mut on_finding)?, point))
+    }
+}

@@ -1,0 +1,126 @@
+//! Selects keys and objects, in the same way for every command.
+
+use crate::{InspectError, View};
+use etcd_schema::KeyValue;
+use kube_objects::{Catalog, LabelSelector, Resource};
+use std::sync::Arc;
+
+/// The user's choice of keys or objects. All parts must match; the default selects everything.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// `KIND`, `KIND/NAME` or an etcd key.
+    pub target: Option<String>,
+    /// A prefix of etcd keys.
+    pub prefix: Option<String>,
+    /// A namespace.
+    pub namespace: Option<String>,
+    /// A label selector.
+    pub labels: Option<LabelSelector>,
+}
+
+/// A [`Selection`] whose target has been looked up. It also applies to other points of the source.
+#[derive(Clone, Debug, Default)]
+pub struct Filter {
+    /// The prefix of the keys, which may be empty.
+    pub prefix: Vec<u8>,
+    /// The only key.
+    pub key: Option<Vec<u8>>,
+    /// The only resource.
+    pub resource: Option<Resource>,
+    /// The object name.
+    pub name: Option<String>,
+    /// The namespace. It is not set for a cluster-scoped resource.
+    pub namespace: Option<String>,
+    /// The label selector.
+    pub labels: Option<LabelSelector>,
+    /// Set if only Kubernetes objects can match.
+    pub catalog: Option<Arc<Catalog>>,
+}
+
+impl Selection {
+    /// Looks up the target. It is an etcd key if it starts with `/`, if that key exists, or if the
+    /// view has no Kubernetes objects.
+    pub fn resolve(&self, view: &View) -> Result<Filter, InspectError> {
+        let mut filter = Filter {
+            prefix: self.prefix.clone().unwrap_or_default().into_bytes(),
+            namespace: self.namespace.clone(),
+            labels: self.labels.clone(),
+            ..Filter::default()
+        };
+        let is_key = |target: &str| {
+            target.starts_with('/')
+                || view.keys().get(target.as_bytes()).is_some()
+                || matches!(view.catalog(), Err(InspectError::NotKubernetes))
+        };
+        match self.target.as_deref() {
+            Some(key) if is_key(key) => filter.key = Some(key.into()),
+            Some(target) => {
+                let (kind, name) = target.split_once('/').unzip();
+                let resource = view.catalog()?.find(kind.unwrap_or(target))?;
+                filter.name = name.map(str::to_owned);
+                filter.namespace.take_if(|_| !resource.namespaced);
+                filter.resource = Some(resource.clone());
+            }
+            None => {}
+        }
+        if filter.resource.is_some() || filter.namespace.is_some() || filter.labels.is_some() {
+            filter.catalog = Some(Arc::clone(view.catalog()?));
+        }
+        Ok(filter)
+    }
+}
+
+impl Filter {
+    /// Returns true if the key matches everything but the label selector.
+    pub fn matches_key(&self, key: &[u8]) -> bool {
+        if !key.starts_with(&self.prefix) || self.key.as_ref().is_some_and(|only| only != key) {
+            return false;
+        }
+        let Some(catalog) = &self.catalog else { return true };
+        catalog.locate(key).is_some_and(|object| {
+            let is_same = |only: &Resource| {
+                only.plural == object.resource.plural && only.group == object.resource.group
+            };
+            self.resource.as_ref().is_none_or(is_same)
+                && self.name.as_ref().is_none_or(|name| name == object.name)
+                && self.namespace.as_deref().is_none_or(|only| object.namespace == Some(only))
+        })
+    }
+
+    /// Selects all keys that start with the target key, as a listing does.
+    pub fn with_key_as_prefix(mut self) -> Self {
+        if let Some(key) = self.key.take_if(|key| key.starts_with(&self.prefix)) {
+            self.prefix = key;
+        }
+        self
+    }
+
+    /// Returns a prefix that all matching keys have.
+    pub fn common_prefix(&self) -> Vec<u8> {
+        let of_resource = self.catalog.as_ref().zip(self.resource.as_ref());
+        let of_resource = of_resource
+            .map(|(catalog, resource)| catalog.key_prefix(resource, self.namespace.as_deref()));
+        self.key.clone().or(of_resource).unwrap_or_else(|| self.prefix.clone())
+    }
+}
+
+impl View {
+    /// Iterates over the matching keys, in key order. An item is an error if its labels are needed
+    /// and cannot be read.
+    pub fn select<'a>(
+        &'a self,
+        filter: &'a Filter,
+    ) -> impl Iterator<Item = Result<KeyValue<'a>, InspectError>> {
+        let keys = self.keys().range(&filter.common_prefix());
+        keys.filter(|kv| filter.matches_key(kv.key)).filter_map(|kv| {
+            self.matches_labels(filter, &kv).map(|is_match| is_match.then_some(kv)).transpose()
+        })
+    }
+
+    /// Returns true if the filter has no label selector, or if the object matches it.
+    pub fn matches_labels(&self, filter: &Filter, kv: &KeyValue<'_>) -> Result<bool, InspectError> {
+        let Some(selector) = &filter.labels else { return Ok(true) };
+        let object = self.metadata(kv).map_err(|error| error.for_key(kv.key))?;
+        Ok(object.is_some_and(|object| selector.matches(&object["metadata"]["labels"])))
+    }
+}

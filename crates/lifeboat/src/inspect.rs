@@ -1,0 +1,36 @@
+//! `lifeboat inspect`: the keys and Kubernetes objects of a point.
+
+mod args;
+mod list;
+mod read;
+mod render;
+mod size;
+
+use crate::{context::CommandContext, report::Failure};
+
+/// List and read the keys and Kubernetes objects in a backup
+///
+/// Works on any point of a repository, and on snapshot files. Neither etcd nor
+/// an API server is needed.
+///
+/// Example:
+///   lifeboat inspect ls --namespace shop --at time:1h --repo s3://backups/etcd
+#[derive(Debug, clap::Subcommand)]
+#[command(verbatim_doc_comment)]
+pub(crate) enum InspectCommand {
+    Ls(list::ListArgs),
+    Get(read::GetArgs),
+    Size(size::SizeArgs),
+    Dump(read::DumpArgs),
+}
+
+impl InspectCommand {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        match self {
+            Self::Ls(args) => args.run(context),
+            Self::Get(args) => args.run(context),
+            Self::Size(args) => args.run(context),
+            Self::Dump(args) => args.run(context),
+        }
+    }
+}

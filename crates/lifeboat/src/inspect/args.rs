@@ -1,0 +1,98 @@
+//! The flags of every command that looks inside a point.
+
+use crate::{
+    backups::spool_dir,
+    context::CommandContext,
+    report::Failure,
+    source_args::{SourceArgs, report_choice},
+};
+use history::RestorePoint;
+use inspect::{Inspector, Selection, View};
+use kube_encryption::Keyring;
+use kube_objects::LabelSelector;
+use std::{path::PathBuf, sync::Arc};
+
+/// A source, a point, and what is needed to read its objects.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ViewArgs {
+    /// Read a snapshot (file, directory or URL) instead of a repository
+    #[arg(id = "source", long = "from", value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
+    from: Option<String>,
+
+    /// The API server's etcd prefix [default: detected]
+    #[arg(long, value_name = "PREFIX")]
+    pub(crate) etcd_prefix: Option<String>,
+
+    /// Temporary directory [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
+    #[arg(long, value_name = "DIR")]
+    spool_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) source_args: SourceArgs,
+}
+
+/// A choice of keys or objects.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SelectionArgs {
+    /// KIND or KIND/NAME as in kubectl, or an etcd key
+    #[arg(value_name = "TARGET")]
+    target: Option<String>,
+
+    /// Only objects in this namespace [default: all namespaces]
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+
+    /// Only objects that match this label selector, such as app=web
+    #[arg(short = 'l', long, value_name = "SELECTOR")]
+    selector: Option<LabelSelector>,
+
+    /// Only etcd keys with this prefix
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+}
+
+impl SelectionArgs {
+    pub(crate) fn to_selection(&self) -> Selection {
+        Selection {
+            target: self.target.clone(),
+            prefix: self.prefix.clone(),
+            namespace: self.namespace.clone(),
+            labels: self.selector.clone(),
+        }
+    }
+}
+
+impl ViewArgs {
+    /// The value of `--at`, if it was given.
+    pub(crate) fn at(&self) -> Option<&RestorePoint> {
+        self.source_args.at.as_ref().map(|at| &at.point)
+    }
+
+    /// Opens the source. Call this inside the runtime that will read from it.
+    pub(crate) async fn inspector(&self) -> Result<Inspector, Failure> {
+        let keyring =
+            self.source_args.encryption_config.as_deref().map(Keyring::load).transpose()?;
+        let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
+        let source = self.source_args.open(self.from.as_deref(), spool)?;
+        source.into_inspector(keyring.map(Arc::new), self.etcd_prefix.clone()).await
+    }
+
+    /// Opens the source at `--at`, and reports which point was used.
+    pub(crate) fn open(&self, context: &CommandContext) -> Result<View, Failure> {
+        context.block_on(async {
+            let inspector = self.inspector().await?;
+            let view = inspector.view(self.at().unwrap_or(&RestorePoint::Latest)).await?;
+            report_view(&view);
+            Ok(view)
+        })
+    }
+}
+
+/// Prints which point of a repository a view shows.
+pub(crate) fn report_view(view: &View) {
+    let Some(point) = view.point() else { return };
+    report_choice(point);
+    if point.chosen.replay.is_none() && point.chosen.is_exact {
+        info_line!("using {}", point.chosen.backup.id());
+    }
+}

@@ -1,0 +1,226 @@
+//! The keys of a snapshot at one revision, in key order.
+//!
+//! etcd stores records in revision order, so a view needs an index. It holds only the position of
+//! each key's record in the mapped file: 16 bytes per key.
+
+use crate::SourceError;
+use etcd_schema::{KeyValue, Record, bucket, records};
+use snapshot::{DigestRule, Fetched, Finding, Snapshot, Surveyed, Verified};
+use std::{fmt, sync::Arc};
+use units::Revision;
+
+const WALKED: &str = "every record was checked when the snapshot was opened";
+
+/// Superseded records are dropped from a growing index after at least this many new ones.
+const MIN_BATCH: usize = 1 << 18;
+
+/// The keys that existed at one revision of a verified snapshot. Cheap to clone.
+#[derive(Clone)]
+pub struct KeyView {
+    snapshot: Arc<Snapshot<Verified>>,
+    revision: Revision,
+    index: Arc<Vec<Entry>>,
+}
+
+/// A put or a deletion that is stored in a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub struct StoredChange<'a> {
+    /// The revision of the change.
+    pub revision: Revision,
+    /// Whether the key was deleted. `kv` then has only the key.
+    pub is_deletion: bool,
+    /// The key and its new value.
+    pub kv: KeyValue<'a>,
+}
+
+/// The position of a record in the database.
+#[derive(Clone, Copy)]
+struct Entry {
+    offset: usize,
+    len: u32,
+    is_deletion: bool,
+}
+
+impl Entry {
+    fn record(self, database: &[u8]) -> &[u8] {
+        &database[self.offset..][..self.len as usize]
+    }
+
+    fn key(self, database: &[u8]) -> &[u8] {
+        KeyValue::parse_key(self.record(database)).expect(WALKED)
+    }
+}
+
+impl KeyView {
+    /// Verifies a snapshot, and indexes its latest revision while the checksum is computed.
+    pub fn open(
+        snapshot: Snapshot<Fetched>,
+        rule: DigestRule,
+        on_finding: &mut dyn FnMut(Finding),
+    ) -> Result<Self, SourceError> {
+        let snapshot = snapshot.walk(on_finding)?;
+        let revision = snapshot.survey().revision();
+        let index = Arc::new(build_index(&snapshot, revision, MIN_BATCH));
+        Ok(Self { snapshot: Arc::new(snapshot.prove(rule, on_finding)?), revision, index })
+    }
+
+    /// Returns the keys of the same snapshot at another revision, which it must not have compacted.
+    pub fn at_revision(&self, revision: Revision) -> Result<Self, SourceError> {
+        let first = self.compact_revision().max(Revision::FIRST);
+        let last = self.snapshot.survey().revision();
+        if !(first..=last).contains(&revision) {
+            return Err(SourceError::RevisionNotInSnapshot { revision, first, last });
+        }
+        let mut view = Self { revision, ..self.clone() };
+        if revision != self.revision {
+            view.index = Arc::new(build_index(&self.snapshot, revision, MIN_BATCH));
+        }
+        Ok(view)
+    }
+
+    /// The snapshot, which may also have later revisions.
+    pub fn snapshot(&self) -> &Arc<Snapshot<Verified>> {
+        &self.snapshot
+    }
+
+    /// The revision of this view.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// The revision that the snapshot was compacted at, or [`Revision::UNSET`].
+    pub fn compact_revision(&self) -> Revision {
+        self.snapshot.survey().meta.compact_revision().map_or(Revision::UNSET, Revision)
+    }
+
+    /// The number of keys.
+    pub fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    /// Returns true if there are no keys.
+    pub fn is_empty(&self) -> bool {
+        self.index.is_empty()
+    }
+
+    /// Looks up one key.
+    pub fn get(&self, key: &[u8]) -> Option<KeyValue<'_>> {
+        self.range_from(key).next().filter(|kv| kv.key == key)
+    }
+
+    /// Iterates over the keys that start with `prefix`.
+    pub fn range<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = KeyValue<'a>> + use<'a> {
+        let database = self.snapshot.database();
+        let rest = self.entries_from(prefix);
+        self.read(&rest[..rest.partition_point(|entry| entry.key(database).starts_with(prefix))])
+    }
+
+    /// Iterates over `start` and all later keys.
+    pub fn range_from<'a>(&'a self, start: &[u8]) -> impl Iterator<Item = KeyValue<'a>> + use<'a> {
+        self.read(self.entries_from(start))
+    }
+
+    /// Iterates over the stored changes up to this view's revision, oldest first. Up to the compact
+    /// revision, only the last change of each key remains.
+    pub fn changes(&self) -> impl Iterator<Item = StoredChange<'_>> {
+        records_until(&self.snapshot, self.revision).map(|record| StoredChange {
+            revision: Revision(record.main()),
+            is_deletion: record.key.tombstone,
+            kv: KeyValue::parse(record.value).expect(WALKED),
+        })
+    }
+
+    fn entries_from(&self, start: &[u8]) -> &[Entry] {
+        let database = self.snapshot.database();
+        &self.index[self.index.partition_point(|entry| entry.key(database) < start)..]
+    }
+
+    fn read<'a>(&'a self, entries: &'a [Entry]) -> impl Iterator<Item = KeyValue<'a>> + use<'a> {
+        let database = self.snapshot.database();
+        entries.iter().map(|entry| KeyValue::parse(entry.record(database)).expect(WALKED))
+    }
+}
+
+impl fmt::Debug for KeyView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "KeyView({} keys at revision {})", self.len(), self.revision)
+    }
+}
+
+/// Skips the marker of a bumped revision, which has no key.
+fn records_until<S: Surveyed>(
+    snapshot: &Snapshot<S>,
+    revision: Revision,
+) -> impl Iterator<Item = Record<'_>> {
+    let keys = snapshot.db().bucket(bucket::KEY).expect(WALKED);
+    keys.into_iter()
+        .flat_map(|keys| records(&keys))
+        .map(|record| record.expect(WALKED))
+        .take_while(move |record| record.main() <= revision.0)
+        .filter(|record| !record.user_key().expect(WALKED).is_empty())
+}
+
+/// Memory follows the number of keys, not the number of their versions.
+fn build_index<S: Surveyed>(
+    snapshot: &Snapshot<S>,
+    revision: Revision,
+    min_batch: usize,
+) -> Vec<Entry> {
+    let database = snapshot.database();
+    let (mut index, mut limit) = (Vec::new(), min_batch);
+    for record in records_until(snapshot, revision) {
+        index.push(Entry {
+            offset: record.value.as_ptr().addr() - database.as_ptr().addr(),
+            len: u32::try_from(record.value.len()).expect("bbolt stores lengths in 32 bits"),
+            is_deletion: record.key.tombstone,
+        });
+        if index.len() == limit {
+            keep_latest(&mut index, database);
+            limit = index.len() + index.len().max(min_batch);
+            index.reserve_exact(limit - index.len());
+        }
+    }
+    keep_latest(&mut index, database);
+    index.shrink_to_fit();
+    index
+}
+
+/// Sorts by key, and keeps the last record of each key unless it is a deletion.
+fn keep_latest(index: &mut Vec<Entry>, database: &[u8]) {
+    // The sort is stable, so the records of one key stay in revision order.
+    index.sort_by_key(|entry| entry.key(database));
+    index.dedup_by(|later, kept| {
+        let is_same_key = later.key(database) == kept.key(database);
+        if is_same_key {
+            *kept = *later;
+        }
+        is_same_key
+    });
+    index.retain(|entry| !entry.is_deletion);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{collections::BTreeMap, path::Path};
+
+    #[test]
+    fn every_revision_has_the_keys_of_a_replay_whatever_the_batch_size() {
+        let snapshot = Snapshot::open(Path::new("../../fixtures/3.5.16/final.db")).unwrap();
+        let view = KeyView::open(snapshot, DigestRule::Required, &mut |_| panic!()).unwrap();
+        assert_eq!(view.len() as u64, view.snapshot.live_keys().unwrap());
+        for revision in (view.compact_revision().0.max(1)..=view.revision.0).map(Revision) {
+            let mut replay = BTreeMap::new();
+            for change in view.changes().filter(|change| change.revision <= revision) {
+                replay.insert(change.kv.key, Some(change.kv).filter(|_| !change.is_deletion));
+            }
+            let expected: Vec<_> = replay.values().flatten().copied().collect();
+            let past = view.at_revision(revision).unwrap();
+            assert_eq!(past.range(b"").collect::<Vec<_>>(), expected);
+            assert!(replay.iter().all(|(key, kv)| past.get(key) == *kv));
+            let batched = build_index(&view.snapshot, revision, 3);
+            assert_eq!(view.read(&batched).collect::<Vec<_>>(), expected);
+        }
+        assert!(view.at_revision(view.revision.saturating_add(1)).is_err());
+    }
+}
