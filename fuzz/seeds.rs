@@ -24,6 +24,7 @@ fn main() {
     schema_values(&corpus);
     requests(&corpus);
     stored_objects(&corpus);
+    kubernetes_objects(&corpus);
 }
 
 struct Corpus {
@@ -229,5 +230,37 @@ fn segments(corpus: &Corpus, sealed: &codec::Encoding) {
             Block::seal(index, content, encoding).expect("memory does not fail")
         });
         corpus.put("segment", name, &[&Block::concat(&blocks)[..], content].concat());
+    }
+}
+
+/// The last stored version of one object for each encoding, and for each kind with its own handling.
+fn kubernetes_objects(corpus: &Corpus) {
+    let old_kinds = [
+        "CustomResourceDefinition",
+        "EndpointSlice",
+        "Ingress",
+        "Job",
+        "Lease",
+        "Namespace",
+        "Pod",
+        "PodDisruptionBudget",
+        "Secret",
+        "StatefulSet",
+    ];
+    for (fixture, kinds) in [("1.20", &old_kinds[..]), ("1.34-cbor", &["Boat"])] {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/kubernetes");
+        let file = fs::File::open(root.join(fixture).join("snapshot.db.zst")).expect("it exists");
+        let file = zstd::decode_all(file).expect("the fixture is intact");
+        let db = bolt::Db::open(&file).expect("the fixture is intact");
+        let keys = db.bucket(b"key").ok().flatten().expect("the fixture is intact");
+        for record in etcd_schema::records(&keys).flatten() {
+            let value = KeyValue::parse(record.value).expect("the fixture is intact").value;
+            if let Ok(Some(object)) = kube_objects::decode_metadata(value)
+                && let Some(kind) = kinds.iter().find(|kind| object["kind"] == **kind)
+                && value.len() < 8192
+            {
+                corpus.put("kubernetes", kind, value);
+            }
+        }
     }
 }

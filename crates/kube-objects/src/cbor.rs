@@ -51,10 +51,10 @@ fn to_json(item: Cbor) -> Result<Value, DecodeError> {
         Cbor::Float(float) => to_number(float)?.into(),
         Cbor::Text(text) => text.into(),
         Cbor::Bytes(bytes) => to_text(&bytes).into(),
-        Cbor::Tag(tag, item) => match *item {
-            Cbor::Bytes(bytes) if tag == BASE64_TAG => BASE64_STANDARD.encode(bytes).into(),
-            item => to_json(item)?,
-        },
+        Cbor::Tag(BASE64_TAG, item) => {
+            let bytes = item.as_bytes().ok_or_else(|| malformed("expected a byte string"))?;
+            BASE64_STANDARD.encode(bytes).into()
+        }
         Cbor::Array(items) => items.into_iter().map(to_json).collect::<Result<_, _>>()?,
         Cbor::Map(entries) => {
             let entries = entries.into_iter().map(|(key, item)| {

@@ -40,6 +40,11 @@ pub fn convert_to_stable(object: &mut Value) -> bool {
         "EndpointSlice" => convert_endpoint_slice(&mut converted),
         "PriorityLevelConfiguration" => convert_priority_level(&mut converted),
         "PodDisruptionBudget" => convert_disruption_budget(&mut converted),
+        "ResourceClaim" if version == "v1beta1" => convert_claim(&mut converted, "/spec"),
+        "ResourceClaimTemplate" if version == "v1beta1" => {
+            convert_claim(&mut converted, "/spec/spec");
+        }
+        "ResourceSlice" => convert_resource_slice(&mut converted),
         _ => {}
     }
     if stable_message.is_some_and(|message| !fits(&converted, Type::Message(message))) {
@@ -174,6 +179,26 @@ fn convert_priority_level(level: &mut Value) {
     }
     if let Some(annotations) = object_mut(level, "/metadata/annotations") {
         annotations.remove("flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares");
+    }
+}
+
+/// After `v1beta1`, a device request without alternatives has its fields under `exactly`.
+fn convert_claim(claim: &mut Value, spec: &str) {
+    let requests = items_mut(claim, &format!("{spec}/devices/requests"));
+    for request in requests.filter_map(Value::as_object_mut) {
+        let mut exactly = std::mem::take(request);
+        *request = take_fields(&mut exactly, &["name", "firstAvailable", UNKNOWN_FIELDS]);
+        if exactly.values().any(|value| value != "") {
+            request.insert("exactly".into(), exactly.into());
+        }
+    }
+}
+
+fn convert_resource_slice(slice: &mut Value) {
+    for device in items_mut(slice, "/spec/devices").filter_map(Value::as_object_mut) {
+        if let Some(Value::Object(basic)) = device.remove("basic") {
+            device.extend(basic);
+        }
     }
 }
 

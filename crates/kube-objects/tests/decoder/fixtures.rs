@@ -124,6 +124,18 @@ fn converted_objects_lack_only_the_defaults_of_later_releases() {
 }
 
 #[test]
+fn conversions_equal_those_of_a_real_server() {
+    let lines = include_str!("../../../../fixtures/kubernetes/conversions.jsonl").lines();
+    for line in lines {
+        let mut pair: Value = serde_json::from_str(line).unwrap();
+        let mut object = pair["stored"].take();
+        assert!(convert_to_stable(&mut object), "{object}");
+        assert_eq!(object, pair["served"]);
+        assert!(!convert_to_stable(&mut object), "{object}");
+    }
+}
+
+#[test]
 fn every_stored_version_decodes_completely_and_all_readers_agree() {
     let (mut marked, mut leases) = (BTreeSet::new(), 0);
     for Stored { key, value, .. } in SAME_SERVER.into_iter().flat_map(read_versions) {
