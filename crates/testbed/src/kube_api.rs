@@ -43,6 +43,7 @@ struct Running {
     _etcd: Server,
     assets: PathBuf,
     ports: [Port; 3],
+    flags: Vec<String>,
     folder: TempDir,
 }
 
@@ -57,12 +58,18 @@ impl KubeApi {
         }
         let assets = env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
         let assets = assets.unwrap_or_else(|| from_environment("LIFEBOAT_KUBE_ASSETS"));
+        Self::start_from(assets, Vec::new())
+    }
+
+    /// Starts the programs in `assets`, with additional flags for the API server.
+    #[track_caller]
+    pub(crate) fn start_from(assets: PathBuf, flags: Vec<String>) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let ports = [Port::take(), Port::take(), Port::take()];
         let etcd = start_etcd(&assets, folder.path(), &ports[0], &ports[1]);
-        let api = start_api(&assets, folder.path(), &ports[0], &ports[2]);
+        let api = start_api(&assets, folder.path(), &ports[0], &ports[2], &flags);
         let [kubeconfig, of_operator] = KUBECONFIGS.map(|file| folder.path().join(file));
-        let running = Running { api: Some(api), _etcd: etcd, assets, ports, folder };
+        let running = Running { api: Some(api), _etcd: etcd, assets, ports, flags, folder };
         Self { kubeconfig, of_operator, shared: None, running: Some(running) }
     }
 
@@ -98,7 +105,13 @@ impl KubeApi {
         let running = self.running.as_mut().expect("it was started here");
         assert!(running.api.is_none(), "the server runs already");
         let [etcd, _, port] = &running.ports;
-        running.api = Some(start_api(&running.assets, running.folder.path(), etcd, port));
+        let folder = running.folder.path();
+        running.api = Some(start_api(&running.assets, folder, etcd, port, &running.flags));
+    }
+
+    /// The client URL of its etcd, if it was started here.
+    pub(crate) fn etcd_endpoint(&self) -> Option<String> {
+        Some(format!("http://127.0.0.1:{}", self.running.as_ref()?.ports[0].number))
     }
 
     /// The kubeconfig of an administrator.
@@ -128,7 +141,7 @@ fn start_etcd(assets: &Path, folder: &Path, client: &Port, peer: &Port) -> Serve
     })
 }
 
-fn start_api(assets: &Path, folder: &Path, etcd: &Port, port: &Port) -> Server {
+fn start_api(assets: &Path, folder: &Path, etcd: &Port, port: &Port, flags: &[String]) -> Server {
     let (tokens, key) = (folder.join("tokens.csv"), folder.join("accounts.key"));
     let users = format!(
         "{ADMIN_TOKEN},admin,admin,system:masters\n\
@@ -154,7 +167,8 @@ fn start_api(assets: &Path, folder: &Path, etcd: &Port, port: &Port) -> Server {
         .arg("--service-account-key-file")
         .arg(&key)
         .arg("--service-account-signing-key-file")
-        .arg(&key);
+        .arg(&key)
+        .args(flags);
     let address = format!("https://127.0.0.1:{}", port.number);
     let ready = format!("{address}/readyz");
     let bearer = format!("Authorization: Bearer {ADMIN_TOKEN}");

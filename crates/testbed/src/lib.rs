@@ -14,6 +14,7 @@
 //! * [`CutStream`]: a connection that breaks half way.
 //! * [`FaultProxy`]: an HTTP server's requests delayed, reset, answered with errors, cut, or done in secret.
 //! * [`KubeApi`]: the API server of Kubernetes, without nodes.
+//! * [`ControlPlane`]: the API server with a controller manager.
 //! * [`KmsPlugin`]: a KMS plugin for Kubernetes encryption at rest.
 //! * [`Tool`]: the `lifeboat` binary, run under its own or a borrowed name.
 //! * [`until`]: waits for what takes its time; [`Port`]: a port that nobody else has.
@@ -25,6 +26,7 @@
 mod client;
 mod cluster;
 mod command;
+mod control_plane;
 mod cut;
 mod emulator;
 mod etcd;
@@ -53,6 +55,7 @@ mod workload;
 pub use client::{Client, HashKv, KeyValue};
 pub use cluster::{Cluster, ClusterBuilder, Member, Security};
 pub use command::{Run, Tool, bolt_check};
+pub use control_plane::ControlPlane;
 pub use cut::CutStream;
 pub use emulator::Emulator;
 pub use etcd::{Etcd, from_environment};
