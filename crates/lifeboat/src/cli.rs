@@ -88,6 +88,7 @@ pub(crate) enum Command {
     List(backups::ListArgs),
     Show(backups::ShowArgs),
     Verify(backups::VerifyArgs),
+    Undelete(crate::undelete::UndeleteArgs),
     Restore(backups::RestoreArgs),
     #[command(subcommand)]
     History(backups::HistoryCommand),
@@ -291,6 +292,7 @@ impl Cli {
             Command::List(args) => args.run(&context),
             Command::Show(args) => args.run(&context),
             Command::Verify(args) => args.run(&context),
+            Command::Undelete(args) => args.run(&context),
             Command::Restore(args) => args.run(&context),
             Command::History(command) => command.run(&context),
             Command::Repair(args) => args.run(&context),
@@ -400,6 +402,7 @@ mod tests {
             "cluster-health",
             "init",
             "backup",
+            "undelete",
             "history capture",
             "recover plan",
             "recover replace",

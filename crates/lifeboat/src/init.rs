@@ -2,18 +2,16 @@
 
 use crate::{
     backups::setting,
+    confirm::confirm,
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
-    report::{Exit, Failure},
+    report::Failure,
 };
 use codec::Recipients;
 use repository::ClusterName;
 use setup::{Change, KEY_FILE, SetupPlan, SetupRequest};
-use std::{
-    io::{self, IsTerminal},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 /// Set up encrypted backups and history on an etcd host
 ///
@@ -177,20 +175,5 @@ fn describe_plan(plan: &SetupPlan) -> String {
 fn print_warnings(plan: &SetupPlan) {
     for warning in &plan.warnings {
         stderr_line!("warning: {warning}");
-    }
-}
-
-fn confirm() -> Result<(), Failure> {
-    let refused =
-        |why: &str| Failure::new(Exit::Refused, why, "pass --yes, or answer `y` on a terminal");
-    if !io::stdin().is_terminal() {
-        return Err(refused("cannot prompt for confirmation: standard input is not a terminal"));
-    }
-    stderr_text!("Continue? [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(refused("cancelled; nothing was changed")),
     }
 }

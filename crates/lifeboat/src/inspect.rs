@@ -1,6 +1,6 @@
 //! `lifeboat inspect`: the keys and Kubernetes objects of a point.
 
-mod args;
+pub(crate) mod args;
 mod list;
 mod read;
 mod render;

@@ -27,6 +27,7 @@ mod backups;
 mod cli;
 mod cobra_arguments;
 mod commands;
+mod confirm;
 mod connection;
 mod context;
 mod control_characters;
@@ -57,6 +58,7 @@ mod serve;
 mod source_args;
 mod status;
 mod stderr;
+mod undelete;
 #[cfg(feature = "operator")]
 mod volume;
 

@@ -1,1 +1,31 @@
 //! Recreates deleted Kubernetes objects and etcd keys.
+//!
+//! ```text
+//!   View ──collect──▶ Collected ──Backup::read──▶ Backup ─┬─plan──▶ Plan ──▶ API server, or files
+//!                                       API server ──▶ Live ─┘
+//! ```
+//!
+//! **Invariant:** nothing is ever deleted.
+//! **Invariant:** a volume that is not bound to its claim has reclaim policy Retain.
+//! **Invariant:** progress is derived from the live objects, so a run can be killed and repeated.
+//! **Invariant:** plans, reports and errors contain no Secret values.
+
+#[cfg(feature = "api")]
+pub mod api;
+mod backup;
+mod collect;
+mod error;
+mod manifests;
+mod object;
+mod order;
+mod plan;
+mod planner;
+mod prepare;
+mod warnings;
+
+pub use backup::{Backup, Object};
+pub use collect::{Collected, Item, Role, collect};
+pub use error::UndeleteError;
+pub use manifests::{check_directory, write_manifests};
+pub use plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning};
+pub use planner::{Live, plan};

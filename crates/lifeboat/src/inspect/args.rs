@@ -68,6 +68,14 @@ impl ViewArgs {
         self.source_args.at.as_ref().map(|at| &at.point)
     }
 
+    /// The value of `--from`. A URL loses its credentials and its query.
+    pub(crate) fn source_name(&self) -> String {
+        let from = self.from.as_deref().unwrap_or("the repository");
+        let Some((scheme, rest)) = from.split_once("://") else { return from.to_owned() };
+        let rest = rest.split(['?', '#']).next().unwrap_or_default();
+        format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default())
+    }
+
     /// Opens the source. Call this inside the runtime that will read from it.
     pub(crate) async fn inspector(&self) -> Result<Inspector, Failure> {
         let keyring =

@@ -1,0 +1,160 @@
+//! `lifeboat undelete`: recreates deleted objects in a running cluster, or as files.
+
+#[cfg(feature = "operator")]
+mod api;
+mod render;
+
+use crate::{
+    confirm::confirm,
+    context::CommandContext,
+    inspect::args::{SelectionArgs, ViewArgs},
+    report::{Exit, Failure},
+};
+use inspect::{Selection, View};
+use std::path::{Path, PathBuf};
+use undelete::{Backup, Live, Plan, SourcePoint, Target};
+
+/// Restore deleted objects without rolling back the cluster
+///
+/// Recreates the selected objects through the API server, with all that belongs
+/// to them: a namespace's contents, a CRD's objects, owned objects and volumes.
+/// Without --at, uses the last state before the deletion. Prints a plan first.
+/// An interrupted run can be repeated.
+///
+/// Example:
+///   lifeboat undelete namespace/shop --dry-run --repo s3://backups/etcd
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct UndeleteArgs {
+    #[command(flatten)]
+    selection: SelectionArgs,
+
+    /// Also overwrite existing objects, except claims, volumes, CRDs, Jobs and Pods
+    #[arg(long)]
+    replace: bool,
+
+    /// Print the plan and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not prompt for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
+    /// Write the objects as files to this new directory, Secrets included
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["replace", "raw", "stuck", "kubeconfig", "context"])]
+    as_manifests: Option<PathBuf>,
+
+    /// Write the stored values directly to etcd
+    #[arg(long)]
+    raw: bool,
+
+    /// Cancel a deletion that hangs in Terminating, directly in etcd
+    #[arg(long)]
+    stuck: bool,
+
+    /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+
+    /// The kubeconfig context [default: the current one]
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+
+    #[command(flatten)]
+    view: ViewArgs,
+}
+
+impl UndeleteArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let selection = self.selection.to_selection();
+        let names = [&selection.target, &selection.prefix, &selection.namespace];
+        if names.iter().all(|name| name.as_deref().unwrap_or("").is_empty())
+            && selection.labels.is_none()
+        {
+            return Err(Failure::new(
+                Exit::Usage,
+                "nothing is selected",
+                "pass a target such as namespace/shop, or --namespace, --selector or --prefix",
+            ));
+        }
+        if self.raw || self.stuck {
+            return Err(Failure::new(Exit::Usage, "not supported yet", "omit --raw and --stuck"));
+        }
+        match &self.as_manifests {
+            Some(directory) => self.write_manifests(context, &selection, directory),
+            None => self.write_through_api(context, &selection),
+        }
+    }
+
+    #[cfg(not(feature = "operator"))]
+    fn write_through_api(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(), Failure> {
+        self.read_backup(context, selection)?;
+        Err(Failure::new(
+            Exit::Usage,
+            "this build of lifeboat has no Kubernetes client",
+            "use a build with the default features, or pass --as-manifests DIR",
+        ))
+    }
+
+    fn write_manifests(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+        directory: &Path,
+    ) -> Result<(), Failure> {
+        undelete::check_directory(directory)?;
+        let (backup, source) = self.read_backup(context, selection)?;
+        let target = Target::Manifests { directory: directory.display().to_string() };
+        let plan = undelete::plan(&backup, &Live::default(), false, source, target);
+        render::print_plan(context, &plan, self.dry_run)?;
+        if self.dry_run {
+            return Ok(());
+        }
+        // New files change nothing that exists, so there is no prompt.
+        let files = undelete::write_manifests(&backup, &plan, directory)?;
+        let text = format!(
+            "Wrote {files} files to {}. Create the objects with `kubectl create -f DIR`.\n",
+            directory.display()
+        );
+        render::print_outcome(context, &plan, &serde_json::json!({"files": files}), &text)?;
+        render::check_problems(&plan)
+    }
+
+    fn read_backup(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(Backup, SourcePoint), Failure> {
+        let view = self.open_view(context, selection)?;
+        let backup = Backup::read(&view, &undelete::collect(&view, selection)?)?;
+        Ok((backup, self.describe_source(&view)))
+    }
+
+    fn open_view(&self, context: &CommandContext, _selection: &Selection) -> Result<View, Failure> {
+        self.view.open(context)
+    }
+
+    fn describe_source(&self, view: &View) -> SourcePoint {
+        let name = match view.point().map(|point| &point.chosen) {
+            Some(chosen) if chosen.replay.is_some() => "history".to_owned(),
+            Some(chosen) => format!("backup {}", chosen.backup.id()),
+            None => self.view.source_name(),
+        };
+        SourcePoint { name, revision: view.revision(), time: view.time() }
+    }
+
+    /// Prints the plan, and prompts if it changes anything. Returns false for a dry run.
+    #[cfg_attr(not(feature = "operator"), expect(dead_code))]
+    fn approve(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
+        render::print_plan(context, plan, self.dry_run)?;
+        if !self.dry_run && !self.yes && plan.changes() > 0 {
+            confirm()?;
+        }
+        Ok(!self.dry_run)
+    }
+}

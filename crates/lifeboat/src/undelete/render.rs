@@ -1,0 +1,178 @@
+//! Prints an undelete's plan and result.
+//!
+//! With `-w json`, standard output is one document: the plan, `dry_run` and `result`. The plan that
+//! precedes a change then goes to standard error.
+
+use crate::{
+    context::CommandContext,
+    control_characters::escape_bytes,
+    output::{Format, align_columns, escape_to_one_line, print_result, to_json_line},
+    report::{Exit, Failure},
+};
+use serde::Serialize;
+use serde_json::json;
+use undelete::{Action, Entry, Plan, SkipReason, Target, Warning};
+
+pub(super) fn print_plan(
+    context: &CommandContext,
+    plan: &Plan,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    match (context.format, dry_run) {
+        (Format::Json, true) => print_result(&render_json(plan, None::<&()>))?,
+        (Format::Json, false) => stderr_text!("{}", render_text(plan)),
+        _ => print_result(&render_text(plan))?,
+    }
+    print_warnings(&plan.warnings);
+    if dry_run {
+        hints(plan).iter().for_each(|hint| stderr_line!("help: {hint}"));
+        info_line!("dry run: nothing was changed");
+    }
+    Ok(())
+}
+
+pub(super) fn print_warnings(warnings: &[Warning]) {
+    for warning in warnings {
+        stderr_line!("warning: {}", escape_to_one_line(&warning.to_string()));
+    }
+}
+
+/// Prints the result of a plan that was carried out: `result` as JSON, or else `text`.
+pub(super) fn print_outcome(
+    context: &CommandContext,
+    plan: &Plan,
+    result: &impl Serialize,
+    text: &str,
+) -> Result<(), Failure> {
+    match context.format {
+        Format::Json => print_result(&render_json(plan, Some(result))),
+        _ => print_result(text),
+    }
+}
+
+/// Fails if the plan skips anything that should have been restored.
+pub(super) fn check_problems(plan: &Plan) -> Result<(), Failure> {
+    let Some(first) = plan.problems().next() else { return Ok(()) };
+    let is_for_safety = |entry: &Entry| {
+        use SkipReason::{Blocked, Terminating, VolumeTaken};
+        matches!(entry.action, Action::Skip(Terminating | Blocked { .. } | VolumeTaken { .. }))
+    };
+    let exit = if plan.problems().all(is_for_safety) { Exit::Refused } else { Exit::Failed };
+    let [_, name, reason] = describe(first);
+    let message = match plan.problems().count() {
+        1 => format!("cannot restore {name}: {reason}"),
+        count => format!("cannot restore {count} objects; the first is {name}: {reason}"),
+    };
+    Err(Failure::new(exit, message, hints(plan).join("\nhelp: ")))
+}
+
+/// What to do about the plan's problems, without repetitions.
+fn hints(plan: &Plan) -> Vec<&'static str> {
+    let mut hints = Vec::new();
+    for entry in plan.problems() {
+        let Action::Skip(reason) = &entry.action else { continue };
+        let hint = match reason {
+            SkipReason::Terminating => {
+                "cancel a deletion that hangs with --stuck, or repeat the command when it has ended"
+            }
+            SkipReason::Unreadable { .. } => {
+                "for encrypted objects pass --encryption-config FILE; for damaged ones choose \
+                 another point with --at"
+            }
+            SkipReason::PlainKey => "restore plain etcd keys with --raw",
+            SkipReason::NotServed { .. } => {
+                "write the objects to files with --as-manifests DIR, and convert them"
+            }
+            SkipReason::VolumeTaken { .. } => {
+                "check whose data the volume holds; to reuse it, release it and remove its claimRef"
+            }
+            _ => continue,
+        };
+        if !hints.contains(&hint) {
+            hints.push(hint);
+        }
+    }
+    hints
+}
+
+fn render_json(plan: &Plan, result: Option<&impl Serialize>) -> String {
+    let mut document = json!(plan);
+    for (number, warning) in plan.warnings.iter().enumerate() {
+        document["warnings"][number]["message"] = warning.to_string().into();
+    }
+    document["dry_run"] = result.is_none().into();
+    document["result"] = json!(result);
+    to_json_line(&document)
+}
+
+fn render_text(plan: &Plan) -> String {
+    let source = &plan.source;
+    let time = source.time.map(|time| format!(", {time:.0}")).unwrap_or_default();
+    let from = format!("{}, revision {}{time}", source.name, source.revision);
+    let to = match &plan.target {
+        Target::ApiServer { server, context: Some(name) } => format!("{server} (context {name})"),
+        Target::ApiServer { server, context: None } => server.clone(),
+        Target::Manifests { directory } => format!("files in {directory}"),
+        Target::Etcd { endpoints } => format!("etcd at {}", endpoints.join(", ")),
+    };
+    // Events would bury the rest. The JSON plan lists them.
+    let is_event = |entry: &&Entry| {
+        entry.action == Action::Skip(SkipReason::Transient)
+            && entry.object.as_ref().is_some_and(|id| id.resource == "events")
+    };
+    let listed = plan.entries.iter().filter(|entry| !is_event(entry));
+    let mut rows: Vec<_> = listed.map(|entry| describe(entry).to_vec()).collect();
+    if let events @ 1.. = plan.entries.len() - rows.len() {
+        rows.push(vec![
+            "skip".into(),
+            format!("events ({events})"),
+            SkipReason::Transient.to_string(),
+        ]);
+    }
+    let table = align_columns(&rows);
+    let table: String = table.lines().map(|line| format!("  {}\n", line.trim_end())).collect();
+
+    let totals = [
+        ("create", "to create"),
+        ("finish", "to finish"),
+        ("rebind", "to rebind"),
+        ("replace", "to replace"),
+        ("exists", "left alone"),
+        ("skip", "skipped"),
+    ];
+    let totals = totals.iter().filter_map(|(action, label)| {
+        let count = plan.entries.iter().filter(|entry| verb(&entry.action) == *action).count();
+        (count > 0).then(|| format!("{count} {label}"))
+    });
+    format!(
+        "From: {}\nTo:   {}\n\n{table}\nPlan: {}.\n",
+        escape_to_one_line(&from),
+        escape_to_one_line(&to),
+        totals.collect::<Vec<_>>().join(", ")
+    )
+}
+
+fn verb(action: &Action) -> &'static str {
+    match action {
+        Action::Create => "create",
+        Action::Finish => "finish",
+        Action::Rebind => "rebind",
+        Action::Replace => "replace",
+        Action::Exists => "exists",
+        Action::Skip(_) => "skip",
+    }
+}
+
+/// The action, the object or key, and a note.
+fn describe(entry: &Entry) -> [String; 3] {
+    let name = match &entry.object {
+        Some(id) => escape_bytes(id.to_string().as_bytes()),
+        None => escape_bytes(&entry.key),
+    };
+    let note = match &entry.action {
+        Action::Skip(reason) => escape_to_one_line(&reason.to_string()).into_owned(),
+        Action::Finish => "left unfinished by an earlier run".to_owned(),
+        _ => String::new(),
+    };
+    [verb(&entry.action).to_owned(), name, note]
+}

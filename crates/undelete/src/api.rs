@@ -1,0 +1,12 @@
+//! Reads and writes objects through a Kubernetes API server.
+
+mod client;
+mod execute;
+mod finish;
+mod live;
+mod status;
+mod volume;
+
+pub use client::Client;
+pub use execute::{ObjectFailure, Report, execute};
+pub use live::read_live;

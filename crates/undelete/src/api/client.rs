@@ -1,0 +1,226 @@
+//! Requests for objects of any kind, as JSON.
+
+use std::{error::Error, fmt::Write as _, path::Path, time::Duration};
+
+use etcd_schema::go_json;
+use http::{Method, Request, header::CONTENT_TYPE};
+use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use serde_json::Value;
+
+use crate::{
+    error::UndeleteError,
+    object::{MANAGER, text},
+    plan::{ObjectId, Target},
+};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longer than the API server's own limit of 60 seconds, so that its error is the one reported.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// How often an update is retried while controllers keep changing the object.
+const UPDATE_ATTEMPTS: usize = 20;
+
+/// Why a step failed.
+#[derive(Debug)]
+pub(super) enum StepError {
+    /// The server rejected a request for this object.
+    Status { code: u16, message: String },
+    /// The object must not be written.
+    Refused(String),
+    /// No other request would succeed either.
+    Fatal(UndeleteError),
+}
+
+impl StepError {
+    pub(super) fn has_code(&self, wanted: u16) -> bool {
+        matches!(self, Self::Status { code, .. } if *code == wanted)
+    }
+
+    /// The message of a failure that concerns one object, or else the fatal error.
+    pub(super) fn into_cause(self) -> Result<String, UndeleteError> {
+        match self {
+            Self::Status { message, .. } | Self::Refused(message) => Ok(message),
+            Self::Fatal(error) => Err(error),
+        }
+    }
+}
+
+/// A connection to an API server.
+#[derive(Clone)]
+pub struct Client {
+    kube: kube::Client,
+    server: String,
+    context: Option<String>,
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.target().fmt(f)
+    }
+}
+
+impl Client {
+    /// Loads the configuration as kubectl does: from the file, `$KUBECONFIG`, `~/.kube/config`, or
+    /// the Pod's service account. Sends no request.
+    pub async fn new(file: Option<&Path>, context: Option<&str>) -> Result<Self, UndeleteError> {
+        let is_chosen = file.is_some()
+            || context.is_some()
+            || std::env::var_os("KUBECONFIG").is_some_and(|files| !files.is_empty());
+        let (mut config, context) = match file.map_or_else(Kubeconfig::read, Kubeconfig::read_from)
+        {
+            Ok(kubeconfig) => {
+                let context = context.map(str::to_owned).or(kubeconfig.current_context.clone());
+                let options = KubeConfigOptions { context: context.clone(), ..Default::default() };
+                let config = Config::from_custom_kubeconfig(kubeconfig, &options).await;
+                (config.map_err(describe_kubeconfig_error)?, context)
+            }
+            Err(error @ (KubeconfigError::ReadConfig(..) | KubeconfigError::FindPath))
+                if !is_chosen =>
+            {
+                (Config::incluster().map_err(|_| describe_kubeconfig_error(error))?, None)
+            }
+            Err(error) => return Err(describe_kubeconfig_error(error)),
+        };
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
+        let url = config.cluster_url.to_string();
+        let server = match (url.split_once("://"), url.rsplit_once('@')) {
+            (Some((scheme, _)), Some((_credentials, host))) => format!("{scheme}://{host}"),
+            _ => url,
+        };
+        let kube = kube::Client::try_from(config)
+            .map_err(|error| UndeleteError::Kubeconfig(error.to_string()))?;
+        Ok(Self { kube, server: server.trim_end_matches('/').to_owned(), context })
+    }
+
+    /// The server and the context, for the plan.
+    pub fn target(&self) -> Target {
+        Target::ApiServer { server: self.server.clone(), context: self.context.clone() }
+    }
+
+    /// Returns `None` if the path does not exist.
+    pub(super) async fn get(&self, path: &str) -> Result<Option<Value>, StepError> {
+        match self.send(Method::GET, path, String::new()).await {
+            Err(error) if error.has_code(404) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// Sends a POST, a PUT or a JSON merge PATCH, and returns the resulting object.
+    pub(super) async fn write(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, StepError> {
+        let body = self.encode(body).await?;
+        self.send(method, &format!("{path}?fieldManager={MANAGER}"), body).await
+    }
+
+    /// Encodes exactly as the server does. It stores a ControllerRevision's `data` as it is sent,
+    /// and with any other encoding the controller's adoption would change that immutable field.
+    async fn encode(&self, body: &Value) -> Result<String, StepError> {
+        let json = go_json::to_string(body);
+        // Go 1.22 introduced the short escapes for backspace and form feed.
+        let shorten = |part: &str| part.replace(r"\u0008", r"\b").replace(r"\u000c", r"\f");
+        let shortened = json.split(r"\\").map(shorten).collect::<Vec<_>>().join(r"\\");
+        if shortened == json {
+            return Ok(json);
+        }
+        let version = self.get("/version").await?.unwrap_or_default();
+        let minor = text(&version["goVersion"]).split('.').nth(1).and_then(|it| it.parse().ok());
+        Ok(if minor.is_some_and(|minor: u32| minor < 22) { json } else { shortened })
+    }
+
+    /// Writes what `change` derives from the current object, unless that returns `None`. The write
+    /// is conditional on the resource version, and is derived again after a conflict.
+    pub(super) async fn update(
+        &self,
+        method: Method,
+        path: &str,
+        change: impl Fn(&Value) -> Result<Option<Value>, StepError>,
+    ) -> Result<Value, StepError> {
+        let mut attempt = 1;
+        loop {
+            let current = self.send(Method::GET, path, String::new()).await?;
+            let Some(mut body) = change(&current)? else { return Ok(current) };
+            body["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"].clone();
+            match self.write(method.clone(), path, &body).await {
+                Err(error) if error.has_code(409) && attempt < UPDATE_ATTEMPTS => attempt += 1,
+                other => return other,
+            }
+        }
+    }
+
+    async fn send(&self, method: Method, path: &str, body: String) -> Result<Value, StepError> {
+        let content_type = match method {
+            Method::PATCH => "application/merge-patch+json",
+            _ => "application/json",
+        };
+        let request =
+            Request::builder().method(method).uri(path).header(CONTENT_TYPE, content_type);
+        let request = request
+            .body(body.into_bytes())
+            .map_err(|error| StepError::Refused(error.to_string()))?;
+        let server = self.server.clone();
+        let cause =
+            match tokio::time::timeout(REQUEST_TIMEOUT, self.kube.request_text(request)).await {
+                Ok(Ok(text)) => match serde_json::from_str(&text) {
+                    Ok(value @ Value::Object(_)) => return Ok(value),
+                    _ => "the response is not a JSON object".to_owned(),
+                },
+                Ok(Err(kube::Error::Api(status))) if status.code == 401 => {
+                    return Err(StepError::Fatal(UndeleteError::Unauthorized { server }));
+                }
+                Ok(Err(kube::Error::Api(status))) => {
+                    return Err(StepError::Status { code: status.code, message: status.message });
+                }
+                Ok(Err(error)) => root_cause(&error),
+                Err(_) => format!("no response within {} seconds", REQUEST_TIMEOUT.as_secs()),
+            };
+        Err(StepError::Fatal(UndeleteError::Unreachable { server, cause }))
+    }
+}
+
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}
+
+fn describe_kubeconfig_error(error: KubeconfigError) -> UndeleteError {
+    UndeleteError::Kubeconfig(match error {
+        // The parser's message quotes the file, which contains credentials.
+        KubeconfigError::Parse(_) => "the file is not a valid kubeconfig".to_owned(),
+        other => other.to_string(),
+    })
+}
+
+/// The path of an API version's discovery document.
+pub(super) fn version_path(api_version: &str) -> String {
+    match api_version.split_once('/') {
+        Some((group, version)) => format!("/apis/{}/{}", escape(group), escape(version)),
+        None => format!("/api/{}", escape(api_version)),
+    }
+}
+
+pub(super) fn collection_path(api_version: &str, id: &ObjectId) -> String {
+    let namespace = id.namespace.as_deref().map(|name| format!("/namespaces/{}", escape(name)));
+    let plural = escape(id.split_resource().0);
+    format!("{}{}/{plural}", version_path(api_version), namespace.unwrap_or_default())
+}
+
+pub(super) fn object_path(api_version: &str, id: &ObjectId) -> String {
+    format!("{}/{}", collection_path(api_version, id), escape(&id.name))
+}
+
+/// Percent-encodes a path segment. RBAC names may contain almost any character.
+fn escape(segment: &str) -> String {
+    let mut escaped = String::new();
+    for byte in segment.bytes() {
+        match byte {
+            b'-' | b'.' | b'_' => escaped.push(char::from(byte)),
+            _ if byte.is_ascii_alphanumeric() => escaped.push(char::from(byte)),
+            _ => write!(escaped, "%{byte:02X}").expect("writing to a String cannot fail"),
+        }
+    }
+    escaped
+}

@@ -1,0 +1,93 @@
+//! The last writes to an object: its owner references and its `managedFields`.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::client::{Client, StepError};
+use crate::{
+    backup::Object,
+    object::{self, MANAGER, UNFINISHED_ANNOTATION, list, text},
+};
+
+/// An owner's uid in the backup, and the reference with its live uid.
+pub(super) type Owner<'a> = (&'a str, Value);
+
+/// Adds the references that no controller has added by adoption.
+pub(super) async fn link_owners(
+    client: &Client,
+    path: &str,
+    owners: &[Owner<'_>],
+) -> Result<(), StepError> {
+    if owners.is_empty() {
+        return Ok(());
+    }
+    let change = |live: &Value| {
+        let mut references = object::owners(live).to_vec();
+        for (_, new) in owners {
+            let conflicts = |other: &Value| {
+                other["uid"] == new["uid"]
+                    || other["controller"] == true && new["controller"] == true
+            };
+            if !references.iter().any(conflicts) {
+                references.push(new.clone());
+            }
+        }
+        let is_due = references.len() > object::owners(live).len();
+        Ok(is_due.then(|| json!({"metadata": {"ownerReferences": references}})))
+    };
+    client.update(Method::PATCH, path, change).await.map(drop)
+}
+
+/// Gives the fields back to their original managers, so that the user's next server-side apply has
+/// no conflict. This removes our own manager, which marks the object as finished.
+pub(super) async fn restore_managed_fields(
+    client: &Client,
+    it: &Object,
+    path: &str,
+    owners: &[Owner<'_>],
+) -> Result<(), StepError> {
+    // The keys of a field set contain the uids of owners.
+    let stored = it.value["metadata"]["managedFields"].to_string();
+    let remapped =
+        owners.iter().fold(stored, |json, (old, new)| json.replace(old, text(&new["uid"])));
+    let original: Value = serde_json::from_str(&remapped).unwrap_or_default();
+    let change = |live: &Value| {
+        let is_annotated = object::annotation(live, UNFINISHED_ANNOTATION).is_some();
+        if !object::is_unfinished(live) && !is_annotated {
+            return Ok(None);
+        }
+        let mut entries = merge_entries(list(&original), list(&live["metadata"]["managedFields"]));
+        if entries.is_empty() {
+            // An empty list would leave the field unchanged.
+            entries.push(json!({}));
+        }
+        let mut patch = json!({"metadata": {"managedFields": entries}});
+        if is_annotated {
+            patch["metadata"]["annotations"] = json!({UNFINISHED_ANNOTATION: null});
+        }
+        Ok(Some(patch))
+    };
+    client.update(Method::PATCH, path, change).await.map(drop)
+}
+
+/// The original entries, plus what other managers have written since the object was created.
+fn merge_entries(original: &[Value], live: &[Value]) -> Vec<Value> {
+    let mut merged: Vec<Value> = Vec::new();
+    for entry in original.iter().chain(live).filter(|entry| entry["manager"] != MANAGER) {
+        let identity = ["manager", "operation", "subresource", "apiVersion"];
+        let is_same =
+            |other: &&mut Value| identity.iter().all(|field| other[field] == entry[field]);
+        match merged.iter_mut().find(is_same) {
+            Some(same) => merge_fields(&mut same["fieldsV1"], &entry["fieldsV1"]),
+            None => merged.push(entry.clone()),
+        }
+    }
+    merged
+}
+
+fn merge_fields(into: &mut Value, from: &Value) {
+    let (Value::Object(into), Value::Object(from)) = (into, from) else { return };
+    for (name, fields) in from {
+        merge_fields(into.entry(name).or_insert_with(|| json!({})), fields);
+    }
+}

@@ -1,0 +1,222 @@
+//! The collected objects, decoded and in the order of creation.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use inspect::View;
+use kube_objects::{Catalog, MASK, Resource, convert_to_stable};
+use serde_json::Value;
+
+use crate::{
+    collect::{Collected, Role, resource_of},
+    error::UndeleteError,
+    object::{self, ACCOUNTS, CRDS, NAMESPACES, SECRETS, VOLUMES, list, text},
+    order,
+    plan::{ObjectId, SkipReason, Warning},
+};
+
+/// An object as the backup has it.
+#[derive(Clone)]
+pub struct Object {
+    /// Its etcd key.
+    pub key: Vec<u8>,
+    /// Its resource, namespace and name.
+    pub id: ObjectId,
+    /// Why it was collected.
+    pub role: Role,
+    /// Whether it is a custom resource.
+    pub is_custom: bool,
+    /// The unmasked object. If it is unreadable, this has at most an `apiVersion`.
+    pub value: Value,
+    /// Why it cannot be read.
+    pub unreadable: Option<String>,
+}
+
+// Omits the value, which may be a Secret.
+impl std::fmt::Debug for Object {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.id.fmt(f)
+    }
+}
+
+impl Object {
+    pub(crate) fn api_version(&self) -> &str {
+        text(&self.value["apiVersion"])
+    }
+}
+
+/// Everything that planning needs from the backup.
+#[derive(Clone, Debug, Default)]
+pub struct Backup {
+    objects: Vec<Object>,
+    positions: HashMap<ObjectId, usize>,
+    /// The objects that owner references can name, by their uid in the backup.
+    pub(crate) owners: HashMap<String, ObjectId>,
+    /// Owners and claims that were not collected, with their `apiVersion`.
+    pub(crate) related: BTreeMap<ObjectId, String>,
+    /// Collected keys that are not objects.
+    pub(crate) plain_keys: Vec<(Vec<u8>, SkipReason)>,
+    pub(crate) warnings: Vec<Warning>,
+    /// The uid of the kube-system namespace.
+    pub cluster_uid: Option<String>,
+    /// The names of all Argo CD Applications.
+    pub argo_applications: BTreeSet<String>,
+}
+
+impl Backup {
+    /// Orders the objects, and looks up the owners that are not among them.
+    pub fn new(mut objects: Vec<Object>, catalog: &Catalog) -> Self {
+        order::sort(&mut objects);
+        let positions: HashMap<_, _> = objects.iter().map(|it| it.id.clone()).zip(0..).collect();
+        let by_uid = objects.iter().map(|it| (object::uid(&it.value).to_owned(), it.id.clone()));
+        let mut owners: HashMap<_, _> = by_uid.filter(|(uid, _)| !uid.is_empty()).collect();
+        let mut related = BTreeMap::new();
+        for it in &objects {
+            for owner in object::owners(&it.value) {
+                let group = text(&owner["apiVersion"]).rsplit_once('/').unwrap_or_default().0;
+                let Some(resource) = catalog.find_kind(group, text(&owner["kind"])) else {
+                    continue;
+                };
+                let namespace = it.id.namespace.as_deref().filter(|_| resource.namespaced);
+                let id = ObjectId::new(&resource.name(), namespace, text(&owner["name"]));
+                related.extend(api_version_of(resource).map(|version| (id.clone(), version)));
+                owners.entry(text(&owner["uid"]).to_owned()).or_insert(id);
+            }
+            if it.id.resource == VOLUMES {
+                related.extend(object::claim_of(&it.value).map(|claim| (claim, "v1".to_owned())));
+            }
+        }
+        related.retain(|id, _| !positions.contains_key(id));
+        Self { objects, positions, owners, related, ..Self::default() }
+    }
+
+    /// Decrypts and decodes the collected keys.
+    pub fn read(view: &View, collected: &Collected<'_>) -> Result<Self, UndeleteError> {
+        if collected.items.iter().all(|item| item.id.is_none()) {
+            return Err(UndeleteError::PlainKeys);
+        }
+        let catalog = view.catalog()?;
+        let key_under_prefix = |path: &str| [catalog.prefix(), path.as_bytes()].concat();
+        let internal = ["/ranges/", "/masterleases/", "/peerserverleases/"].map(key_under_prefix);
+        let (mut objects, mut plain_keys) = (Vec::new(), Vec::new());
+        for item in &collected.items {
+            let key = item.kv.key.to_vec();
+            let found = item.id.as_ref().filter(|_| catalog.locate(&key).is_some());
+            let Some((id, resource)) = found.and_then(|id| Some((id, resource_of(catalog, id)?)))
+            else {
+                let is_internal = internal.iter().any(|prefix| key.starts_with(prefix));
+                let reason = if is_internal { SkipReason::Managed } else { SkipReason::PlainKey };
+                plain_keys.push((key, reason));
+                continue;
+            };
+            let (value, unreadable) = match check(id, view.object(&item.kv)) {
+                Ok(value) => (value, None),
+                Err(cause) => {
+                    (serde_json::json!({"apiVersion": api_version_of(resource)}), Some(cause))
+                }
+            };
+            let (id, role, is_custom) = (id.clone(), item.role, resource.is_custom);
+            objects.push(Object { key, id, role, is_custom, value, unreadable });
+        }
+        use_served_versions(&mut objects);
+
+        let system = view.keys().get(&key_under_prefix("/namespaces/kube-system"));
+        let system = system.and_then(|kv| view.metadata(&kv).ok().flatten());
+        let applications = key_under_prefix("/argoproj.io/applications/");
+        let applications = view.keys().range(&applications);
+        Ok(Self {
+            plain_keys,
+            warnings: collected.warnings.clone(),
+            cluster_uid: system.map(|namespace| object::uid(&namespace).to_owned()),
+            argo_applications: applications
+                .filter_map(|kv| Some(catalog.locate(kv.key)?.name.to_owned()))
+                .collect(),
+            ..Self::new(objects, catalog)
+        })
+    }
+
+    /// The objects, in the order of creation.
+    pub fn objects(&self) -> &[Object] {
+        &self.objects
+    }
+
+    pub(crate) fn position(&self, id: &ObjectId) -> Option<usize> {
+        self.positions.get(id).copied()
+    }
+
+    pub(crate) fn get(&self, id: &ObjectId) -> Option<&Object> {
+        Some(&self.objects[self.position(id)?])
+    }
+
+    /// The volume that a claim was bound to.
+    pub(crate) fn bound_volume(&self, claim: &Object) -> Option<&Object> {
+        let volume = self.get(&object::volume_of(&claim.id, &claim.value)?)?;
+        let is_bound = object::claim_of(&volume.value).as_ref() == Some(&claim.id);
+        (is_bound || volume.unreadable.is_some()).then_some(volume)
+    }
+
+    /// The objects without which this one cannot be created. They all precede it.
+    pub(crate) fn requirements(&self, it: &Object) -> Vec<ObjectId> {
+        let namespace = it.id.namespace.as_deref();
+        let account = object::account_of_token(&it.id, &it.value);
+        let required = [
+            namespace.map(|name| ObjectId::new(NAMESPACES, None, name)),
+            it.is_custom.then(|| ObjectId::new(CRDS, None, &it.id.resource)),
+            account.map(|name| ObjectId::new(ACCOUNTS, namespace, name)),
+            self.bound_volume(it).map(|volume| volume.id.clone()),
+        ];
+        required.into_iter().flatten().collect()
+    }
+
+    /// The claim of a volume, if it was collected.
+    pub(crate) fn bound_claim(&self, volume: &Object) -> Option<&Object> {
+        let claim = self.get(&object::claim_of(&volume.value)?)?;
+        (self.bound_volume(claim)?.id == volume.id).then_some(claim)
+    }
+}
+
+/// Returns the object in a version that current servers serve, or why it must not be written.
+fn check(
+    id: &ObjectId,
+    decoded: Result<Option<Value>, inspect::ObjectError>,
+) -> Result<Value, String> {
+    let mut value = decoded
+        .map_err(|error| etcd_live::one_line(&error))?
+        .ok_or("the value is not an object")?;
+    if value["metadata"]["name"] != id.name {
+        return Err("the stored object's name differs from its key".to_owned());
+    }
+    let mut data = value["data"].as_object().into_iter().flat_map(|data| data.values());
+    if id.resource == SECRETS && data.any(|value| value == MASK) {
+        return Err("its values are masked".to_owned());
+    }
+    convert_to_stable(&mut value);
+    Ok(value)
+}
+
+fn api_version_of(resource: &Resource) -> Option<String> {
+    let version = resource.versions.first()?;
+    Some(format!("{}/{version}", resource.group).trim_start_matches('/').to_owned())
+}
+
+/// A custom resource may be stored in a version that its CRD no longer serves. Without a
+/// conversion webhook, versions differ in name only.
+fn use_served_versions(objects: &mut [Object]) {
+    let crds = objects.iter().filter(|it| {
+        it.id.resource == CRDS && it.value["spec"]["conversion"]["strategy"] != "Webhook"
+    });
+    let served_by = |crd: &Object| {
+        let spec = &crd.value["spec"];
+        let served = list(&spec["versions"]).iter().filter(|version| version["served"] == true);
+        let name = |version: &Value| format!("{}/{}", text(&spec["group"]), text(&version["name"]));
+        (crd.id.name.clone(), served.map(name).collect::<Vec<_>>())
+    };
+    let served: HashMap<_, _> = crds.map(served_by).collect();
+    for it in objects {
+        if let Some(versions) = served.get(&it.id.resource)
+            && !versions.iter().any(|version| version == it.api_version())
+            && let Some(version) = versions.last()
+        {
+            it.value["apiVersion"] = version.as_str().into();
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Extends a selection to everything that was deleted with it, or that it needs.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use etcd_schema::KeyValue;
+use inspect::{Selection, View};
+use kube_objects::{Catalog, Resource};
+
+use crate::{
+    error::UndeleteError,
+    object::{self, ACCOUNTS, CLAIMS, CRDS, NAMESPACES, SECRETS, STATEFUL_SETS},
+    plan::{ObjectId, Warning},
+};
+
+/// Why a key was collected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// The selection matches it.
+    Selected,
+    /// It is in a collected namespace, an object of a collected CRD, owned by a collected object,
+    /// or the volume of a collected claim.
+    Belongs,
+    /// A collected object needs it: its namespace, its CRD, a token's account, a StatefulSet's
+    /// claim. It is created if it is missing, but never replaced, and its contents are not collected.
+    Needed,
+}
+
+/// One collected key.
+#[derive(Clone, Debug)]
+pub struct Item<'v> {
+    /// The key and its stored value.
+    pub kv: KeyValue<'v>,
+    /// The object, unless this is a plain etcd key.
+    pub id: Option<ObjectId>,
+    /// Why it was collected.
+    pub role: Role,
+}
+
+/// The result of [`collect`].
+#[derive(Clone, Debug)]
+pub struct Collected<'v> {
+    /// In key order. Never empty.
+    pub items: Vec<Item<'v>>,
+    /// Why items may be missing.
+    pub warnings: Vec<Warning>,
+}
+
+/// Collects the selected keys and those that belong to them. Values that cannot be read are
+/// collected too, but their references cannot be followed.
+pub fn collect<'v>(view: &'v View, selection: &Selection) -> Result<Collected<'v>, UndeleteError> {
+    let filter = selection.resolve(view)?;
+    let mut collector = Collector { view, items: BTreeMap::new(), pending: Vec::new() };
+    for kv in view.keys().range(&filter.common_prefix()) {
+        if filter.matches_key(kv.key) && view.matches_labels(&filter, &kv)? {
+            collector.add(kv, Role::Selected);
+        }
+    }
+    if collector.items.is_empty() {
+        return Err(UndeleteError::NothingSelected { revision: view.revision() });
+    }
+    let mut warnings = Vec::new();
+    if collector.items.values().any(|item| item.id.is_some()) {
+        let catalog = view.catalog()?;
+        let mut owned = OwnerIndex::build(view, catalog, collector.items.values());
+        while let Some(item) = collector.pending.pop() {
+            collector.follow(catalog, &item, &mut owned);
+        }
+        let unknown = owned.unreadable.iter().filter(|key| !collector.items.contains_key(**key));
+        let count = unknown.count();
+        warnings.extend((count > 0).then_some(Warning::UnknownOwnership { count }));
+    }
+    Ok(Collected { items: collector.items.into_values().collect(), warnings })
+}
+
+struct Collector<'v> {
+    view: &'v View,
+    items: BTreeMap<&'v [u8], Item<'v>>,
+    /// Items whose references are not followed yet.
+    pending: Vec<Item<'v>>,
+}
+
+impl<'v> Collector<'v> {
+    fn add(&mut self, kv: KeyValue<'v>, role: Role) {
+        if self.items.get(kv.key).is_none_or(|known| role < known.role) {
+            let item = Item { id: self.view.locate(kv.key).map(ObjectId::from), kv, role };
+            self.pending.push(item.clone());
+            self.items.insert(item.kv.key, item);
+        }
+    }
+
+    fn add_object(&mut self, catalog: &Catalog, id: &ObjectId, role: Role) {
+        let view = self.view;
+        if let Some(kv) = key_of(catalog, id).and_then(|key| view.keys().get(&key)) {
+            self.add(kv, role);
+        }
+    }
+
+    fn follow(&mut self, catalog: &Catalog, item: &Item<'v>, owned: &mut OwnerIndex<'v>) {
+        let (view, Some(id)) = (self.view, &item.id) else { return };
+        let namespace = id.namespace.as_deref();
+        if let Some(name) = namespace {
+            self.add_object(catalog, &ObjectId::new(NAMESPACES, None, name), Role::Needed);
+        }
+        if view.locate(item.kv.key).is_some_and(|found| found.resource.is_custom) {
+            self.add_object(catalog, &ObjectId::new(CRDS, None, &id.resource), Role::Needed);
+        }
+        let has_references = [CLAIMS, SECRETS, STATEFUL_SETS].contains(&id.resource.as_str());
+        let value = if has_references { view.object(&item.kv) } else { view.metadata(&item.kv) };
+        let value = value.ok().flatten().unwrap_or_default();
+        if let Some(volume) = object::volume_of(id, &value) {
+            self.add_object(catalog, &volume, item.role.max(Role::Belongs));
+        }
+        if let Some(account) = object::account_of_token(id, &value) {
+            self.add_object(catalog, &ObjectId::new(ACCOUNTS, namespace, account), Role::Needed);
+        }
+        if item.role == Role::Needed {
+            return;
+        }
+        for prefix in object::claim_prefixes(id, &value) {
+            let Some(start) = key_of(catalog, &ObjectId::new(CLAIMS, namespace, &prefix)) else {
+                continue;
+            };
+            let claims = view.keys().range(&start);
+            let is_ordinal = |rest: &[u8]| rest.iter().all(u8::is_ascii_digit);
+            for kv in claims.filter(|kv| is_ordinal(&kv.key[start.len()..])) {
+                self.add(kv, Role::Needed);
+            }
+        }
+        let contents = catalog.resources().filter_map(|resource| match id.resource.as_str() {
+            NAMESPACES if resource.namespaced => Some(catalog.key_prefix(resource, Some(&id.name))),
+            CRDS if resource.name() == id.name => Some(catalog.key_prefix(resource, None)),
+            _ => None,
+        });
+        for prefix in contents {
+            view.keys().range(&prefix).for_each(|kv| self.add(kv, Role::Belongs));
+        }
+        for kv in owned.by_owner.remove(object::uid(&value)).unwrap_or_default() {
+            self.add(kv, Role::Belongs);
+        }
+    }
+}
+
+/// The etcd key of an object, if the catalog knows its resource.
+fn key_of(catalog: &Catalog, id: &ObjectId) -> Option<Vec<u8>> {
+    Some(catalog.key(resource_of(catalog, id)?, id.namespace.as_deref(), &id.name))
+}
+
+pub(crate) fn resource_of<'c>(catalog: &'c Catalog, id: &ObjectId) -> Option<&'c Resource> {
+    let (plural, group) = id.split_resource();
+    catalog.resources().find(|resource| resource.plural == plural && resource.group == group)
+}
+
+/// The objects that have owners, by the uids of these.
+#[derive(Default)]
+struct OwnerIndex<'v> {
+    by_owner: HashMap<String, Vec<KeyValue<'v>>>,
+    unreadable: Vec<&'v [u8]>,
+}
+
+impl<'v> OwnerIndex<'v> {
+    fn build<'a>(
+        view: &'v View,
+        catalog: &Catalog,
+        selected: impl Iterator<Item = &'a Item<'a>>,
+    ) -> Self {
+        // A namespaced object can only own objects in its namespace. `None` means everywhere.
+        let namespaces: Option<BTreeSet<&str>> = selected
+            .filter_map(|item| item.id.as_ref())
+            .map(|id| id.namespace.as_deref())
+            .collect();
+        let mut index = Self::default();
+        for kv in view.keys().range(catalog.prefix()) {
+            let Some(found) = catalog.locate(kv.key) else { continue };
+            let is_candidate = namespaces.as_ref().is_none_or(|namespaces| {
+                found.namespace.is_some_and(|name| namespaces.contains(name))
+            });
+            if !is_candidate || (found.resource.plural == "events" && !found.resource.is_custom) {
+                continue;
+            }
+            let Ok(metadata) = view.metadata(&kv) else {
+                index.unreadable.push(kv.key);
+                continue;
+            };
+            for owner in metadata.iter().flat_map(object::owners) {
+                let uid = object::text(&owner["uid"]).to_owned();
+                index.by_owner.entry(uid).or_default().push(kv);
+            }
+        }
+        index.by_owner.remove("");
+        index
+    }
+}

@@ -1,0 +1,85 @@
+use std::{io, path::PathBuf};
+
+use advice::{Advice, Explain, FailureKind, advise};
+use inspect::InspectError;
+use units::Revision;
+
+/// Why an undelete cannot be planned or continued.
+#[derive(Debug, thiserror::Error)]
+pub enum UndeleteError {
+    /// The source cannot be read.
+    #[error(transparent)]
+    Inspect(#[from] InspectError),
+    /// The selection matches no key.
+    #[error("nothing matches the selection at revision {revision}")]
+    NothingSelected {
+        /// The revision that was searched.
+        revision: Revision,
+    },
+    /// Only plain etcd keys are selected, which no API server can write.
+    #[error("the selection contains only plain etcd keys, not Kubernetes objects")]
+    PlainKeys,
+    /// The directory for manifests is in use.
+    #[error("{} already exists and is not an empty directory", .0.display())]
+    DirectoryExists(PathBuf),
+    /// The manifests cannot be written.
+    #[error("cannot write manifests to {}", directory.display())]
+    Manifests {
+        /// The directory.
+        directory: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// There is no usable kubeconfig.
+    #[error("cannot load the Kubernetes configuration: {0}")]
+    Kubeconfig(String),
+    /// The API server does not respond.
+    #[error("cannot reach the API server at {server}: {cause}")]
+    Unreachable {
+        /// Its URL.
+        server: String,
+        /// The error.
+        cause: String,
+    },
+    /// The API server does not accept the credentials.
+    #[error("the API server at {server} rejected the credentials")]
+    Unauthorized {
+        /// Its URL.
+        server: String,
+    },
+}
+
+impl Explain for UndeleteError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::Inspect(error) => error.kind(),
+            Self::PlainKeys | Self::Kubeconfig(_) => FailureKind::Settings,
+            Self::DirectoryExists(_) => FailureKind::Refused,
+            Self::Unreachable { .. } => FailureKind::ClusterUnreachable,
+            Self::NothingSelected { .. } | Self::Manifests { .. } | Self::Unauthorized { .. } => {
+                FailureKind::Failed
+            }
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::Inspect(error) => error.advice(),
+            Self::NothingSelected { .. } => {
+                advise!(
+                    "find the name and the time of the deletion with `lifeboat inspect deleted`"
+                )
+            }
+            Self::PlainKeys => advise!("pass `--raw` to write them directly to etcd"),
+            Self::DirectoryExists(_) => advise!("choose a new directory"),
+            Self::Manifests { .. } => advise!("check the parent directory and its free space"),
+            Self::Kubeconfig(_) | Self::Unauthorized { .. } => {
+                advise!("select a cluster with `--kubeconfig FILE` and `--context NAME`")
+            }
+            Self::Unreachable { .. } => advise!(
+                "repeat the command when it responds; an interrupted run is continued",
+                "pass `--raw` to write directly to etcd"
+            ),
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the fields of Kubernetes objects that link them to each other.
+
+use serde_json::Value;
+
+use crate::plan::ObjectId;
+
+pub(crate) const ACCOUNTS: &str = "serviceaccounts";
+pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
+pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+pub(crate) const JOBS: &str = "jobs.batch";
+pub(crate) const NAMESPACES: &str = "namespaces";
+pub(crate) const PODS: &str = "pods";
+pub(crate) const SECRETS: &str = "secrets";
+pub(crate) const SERVICES: &str = "services";
+pub(crate) const STATEFUL_SETS: &str = "statefulsets.apps";
+pub(crate) const VOLUMES: &str = "persistentvolumes";
+
+/// The field manager of all writes. The last write to an object removes it from `managedFields`,
+/// so it marks the objects that an interrupted run left unfinished. An annotation cannot do that:
+/// controllers copy annotations to the objects that they own.
+pub(crate) const MANAGER: &str = "lifeboat-undelete";
+
+/// Gives [`MANAGER`] a field to own in an object that might have no other.
+pub(crate) const UNFINISHED_ANNOTATION: &str = "lifeboat.dev/undelete-unfinished";
+
+/// The reclaim policy that a volume gets back once it is bound.
+pub(crate) const POLICY_ANNOTATION: &str = "lifeboat.dev/original-reclaim-policy";
+
+/// The string, or an empty one for any other value.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// The items of a list, or none for any other value.
+pub(crate) fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn uid(object: &Value) -> &str {
+    text(&object["metadata"]["uid"])
+}
+
+pub(crate) fn owners(object: &Value) -> &[Value] {
+    list(&object["metadata"]["ownerReferences"])
+}
+
+pub(crate) fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
+    object["metadata"]["annotations"][name].as_str()
+}
+
+/// The volume of a claim.
+pub(crate) fn volume_of(id: &ObjectId, object: &Value) -> Option<ObjectId> {
+    let name = text(&object["spec"]["volumeName"]);
+    (id.resource == CLAIMS && !name.is_empty()).then(|| ObjectId::new(VOLUMES, None, name))
+}
+
+/// The name of the service account, if the object is a token Secret.
+pub(crate) fn account_of_token<'a>(id: &ObjectId, object: &'a Value) -> Option<&'a str> {
+    let is_token =
+        id.resource == SECRETS && object["type"] == "kubernetes.io/service-account-token";
+    annotation(object, "kubernetes.io/service-account.name").filter(|_| is_token)
+}
+
+/// The names of a StatefulSet's claims, without their ordinals.
+pub(crate) fn claim_prefixes(id: &ObjectId, object: &Value) -> Vec<String> {
+    let templates = list(&object["spec"]["volumeClaimTemplates"]).iter();
+    let prefix = |template: &Value| format!("{}-{}-", text(&template["metadata"]["name"]), id.name);
+    templates.filter(|_| id.resource == STATEFUL_SETS).map(prefix).collect()
+}
+
+/// The claim that a volume is bound to or reserved for.
+pub(crate) fn claim_of(volume: &Value) -> Option<ObjectId> {
+    let claim = &volume["spec"]["claimRef"];
+    let name = claim["name"].as_str().filter(|name| !name.is_empty())?;
+    Some(ObjectId::new(CLAIMS, claim["namespace"].as_str(), name))
+}
+
+pub(crate) fn reclaim_policy(volume: &Value) -> &str {
+    volume["spec"]["persistentVolumeReclaimPolicy"].as_str().unwrap_or("Retain")
+}
+
+pub(crate) fn is_terminating(object: &Value) -> bool {
+    object["metadata"]["deletionTimestamp"].is_string()
+}
+
+pub(crate) fn is_unfinished(object: &Value) -> bool {
+    list(&object["metadata"]["managedFields"]).iter().any(|entry| entry["manager"] == MANAGER)
+}
+
+/// The account that a controller creates in every namespace.
+pub(crate) fn is_default_account(id: &ObjectId) -> bool {
+    id.resource == ACCOUNTS && id.name == "default"
+}
+
+/// Whether a Job has succeeded or failed, even if its Pods are still terminating.
+pub(crate) fn is_finished_job(job: &Value) -> bool {
+    list(&job["status"]["conditions"]).iter().any(|condition| {
+        let ends = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
+        condition["status"] == "True" && ends.contains(&text(&condition["type"]))
+    })
+}
+
+/// Whether `whole` has every field of `part`, with the same value.
+pub(crate) fn contains(whole: &Value, part: &Value) -> bool {
+    match part {
+        Value::Object(fields) => fields.iter().all(|(name, field)| contains(&whole[name], field)),
+        _ => whole == part,
+    }
+}
+
+/// Removes the fields of the map at a JSON pointer for which `is_removed` holds.
+pub(crate) fn remove_where(object: &mut Value, pointer: &str, is_removed: impl Fn(&str) -> bool) {
+    if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
+        fields.retain(|name, _| !is_removed(name));
+    }
+}
+
+pub(crate) fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
+    remove_where(object, pointer, |name| names.contains(&name));
+}

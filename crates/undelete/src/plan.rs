@@ -1,0 +1,292 @@
+//! The plan that is shown before anything is changed. It contains names, but no values.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use kube_objects::ObjectRef;
+use serde::{Serialize, Serializer};
+use units::Revision;
+
+/// What an undelete would do.
+#[derive(Clone, Debug, Serialize)]
+pub struct Plan {
+    /// The point that is read.
+    pub source: SourcePoint,
+    /// Where the objects are written.
+    pub target: Target,
+    /// One entry for each object or key, in the order of writing.
+    pub entries: Vec<Entry>,
+    /// How the result may differ from what the user expects.
+    pub warnings: Vec<Warning>,
+}
+
+impl Plan {
+    /// The number of entries that write something.
+    pub fn changes(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.action.writes()).count()
+    }
+
+    /// The entries that should be restored but cannot be.
+    pub fn problems(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| entry.action.is_problem())
+    }
+}
+
+/// The point that objects are taken from.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct SourcePoint {
+    /// The file, backup or history that contains it.
+    pub name: String,
+    /// Its etcd revision.
+    pub revision: Revision,
+    /// Its time, if that is known.
+    pub time: Option<Timestamp>,
+}
+
+/// Where an undelete writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Target {
+    /// A Kubernetes API server.
+    ApiServer {
+        /// Its URL.
+        server: String,
+        /// The kubeconfig context, unless the client runs in a Pod.
+        context: Option<String>,
+    },
+    /// A new directory of manifests.
+    Manifests {
+        /// Its path.
+        directory: String,
+    },
+    /// etcd itself.
+    Etcd {
+        /// Its client URLs.
+        endpoints: Vec<String>,
+    },
+}
+
+/// Identifies a Kubernetes object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct ObjectId {
+    /// The plural, qualified by the API group: `pods`, `deployments.apps`.
+    pub resource: String,
+    /// The namespace, unless the object is cluster-scoped.
+    pub namespace: Option<String>,
+    /// The name.
+    pub name: String,
+}
+
+impl ObjectId {
+    /// The object with that qualified resource name, namespace and name.
+    pub fn new(resource: &str, namespace: Option<&str>, name: &str) -> Self {
+        let namespace = namespace.map(str::to_owned);
+        Self { resource: resource.to_owned(), namespace, name: name.to_owned() }
+    }
+
+    /// The plural and the API group.
+    pub fn split_resource(&self) -> (&str, &str) {
+        self.resource.split_once('.').unwrap_or((&self.resource, ""))
+    }
+}
+
+impl From<ObjectRef<'_>> for ObjectId {
+    fn from(object: ObjectRef<'_>) -> Self {
+        Self::new(&object.resource.name(), object.namespace, object.name)
+    }
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.namespace {
+            Some(namespace) => write!(f, "{} {namespace}/{}", self.resource, self.name),
+            None => write!(f, "{} {}", self.resource, self.name),
+        }
+    }
+}
+
+/// The plan for one object or key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Entry {
+    /// The etcd key. In JSON, bytes that are not UTF-8 are written as `\xNN`.
+    #[serde(serialize_with = "serialize_key")]
+    pub key: Vec<u8>,
+    /// The object, unless this is a plain etcd key.
+    #[serde(flatten)]
+    pub object: Option<ObjectId>,
+    /// What is done with it.
+    #[serde(flatten)]
+    pub action: Action,
+}
+
+fn serialize_key<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    let escape = |chunk: std::str::Utf8Chunk<'_>| {
+        format!("{}{}", chunk.valid(), chunk.invalid().escape_ascii())
+    };
+    serializer.serialize_str(&key.utf8_chunks().map(escape).collect::<String>())
+}
+
+/// What is done with an object or key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum Action {
+    /// It is missing, and is created.
+    Create,
+    /// An interrupted run created it, and the remaining steps are done.
+    Finish,
+    /// The volume exists, and is bound to its recreated claim.
+    Rebind,
+    /// It exists, and is overwritten.
+    Replace,
+    /// It exists, and is left alone.
+    Exists,
+    /// It is not written.
+    Skip(SkipReason),
+}
+
+impl Action {
+    /// Whether it changes the target.
+    pub fn writes(&self) -> bool {
+        !matches!(self, Self::Exists | Self::Skip(_))
+    }
+
+    /// Whether it skips something that should be restored.
+    pub fn is_problem(&self) -> bool {
+        matches!(self, Self::Skip(reason) if reason.is_problem())
+    }
+}
+
+/// Why an object or key is not written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(tag = "reason", rename_all = "snake_case")]
+pub enum SkipReason {
+    /// A controller or the API server maintains it.
+    #[error("managed by a controller")]
+    Managed,
+    /// An Event, a Lease or a similar record.
+    #[error("short-lived record")]
+    Transient,
+    /// A Pod or Job that would run again.
+    #[error("would run again")]
+    WouldRunAgain,
+    /// It cannot be decrypted or decoded.
+    #[error("{cause}")]
+    Unreadable {
+        /// The error.
+        cause: String,
+    },
+    /// It is an etcd key that the API server does not know.
+    #[error("not a Kubernetes object")]
+    PlainKey,
+    /// The live object is being deleted.
+    #[error("exists, but is Terminating")]
+    Terminating,
+    /// It depends on an object that cannot be restored.
+    #[error("requires {requires}")]
+    Blocked {
+        /// That object.
+        requires: ObjectId,
+    },
+    /// The API server does not serve its resource in this version.
+    #[error("the API server does not serve it in {api_version}")]
+    NotServed {
+        /// The version in the backup.
+        api_version: String,
+    },
+    /// The claim's volume now belongs to another claim.
+    #[error("its volume {volume} now belongs to {claim}")]
+    VolumeTaken {
+        /// The volume's name.
+        volume: String,
+        /// The other claim.
+        claim: ObjectId,
+    },
+}
+
+impl SkipReason {
+    /// Whether the result is incomplete without the object.
+    pub fn is_problem(&self) -> bool {
+        !matches!(self, Self::Managed | Self::Transient | Self::WouldRunAgain)
+    }
+}
+
+/// How the result may differ from what the user expects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(tag = "type", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum Warning {
+    #[error(
+        "the target is not the cluster that was backed up: its kube-system namespace has uid \
+         {live_uid}, not {backup_uid}"
+    )]
+    OtherCluster { backup_uid: String, live_uid: String },
+    #[error(
+        "cannot verify that the target is the cluster that was backed up: the kube-system \
+         namespace is not readable in both"
+    )]
+    UnverifiedCluster,
+    #[error(
+        "{count} other objects cannot be decrypted or decoded; any that the selected objects own \
+         are missing from this plan"
+    )]
+    UnknownOwnership { count: usize },
+    #[error(
+        "{object} was already being deleted at this point, so objects that belonged to it may be \
+         missing; an earlier point may have more"
+    )]
+    AlreadyDeleting { object: ObjectId },
+    #[error(
+        "the data of volume {volume} is probably gone: its reclaim policy is Delete and its claim \
+         was deleted. Undelete restores the object, not the data; check the storage system"
+    )]
+    DataProbablyGone { volume: String },
+    #[error("volume {volume} gets reclaim policy Retain instead of {policy}, to protect its data")]
+    VolumeRetained { volume: String, policy: String },
+    #[error("{claim} will stay Pending: its volume {volume} is not in the backup")]
+    VolumeMissing { claim: ObjectId, volume: String },
+    #[error(
+        "{claim} exists, but does not use its former volume {volume}. To get that data back, stop \
+         the workload, delete the new claim and undelete it"
+    )]
+    ClaimUsesOtherVolume { claim: ObjectId, volume: String },
+    #[error(
+        "if a volume still exists as Released, its claim stays Pending until you run: kubectl \
+         patch pv NAME -p '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\",\
+         \"claimRef\":{{\"uid\":null,\"resourceVersion\":null}}}}}}'"
+    )]
+    ManualRebind,
+    #[error("{object} had not finished at this point, and will run again from the start")]
+    RunsAgain { object: ObjectId },
+    #[error("{object} is restored without the reference to its owner {owner}, which is gone")]
+    OwnerMissing { object: ObjectId, owner: String },
+    #[error(
+        "{object} still refers to its deleted owner, so the garbage collector will delete it; \
+         undelete again when it is gone"
+    )]
+    AboutToBeCollected { object: ObjectId },
+    #[error("{object} will be rejected: its {address} now belongs to {holder}")]
+    AddressTaken { object: ObjectId, address: String, holder: ObjectId },
+    #[error("{object} is not replaced: overwriting this kind of object is unsafe")]
+    NotReplaced { object: ObjectId },
+    #[error(
+        "{tool} manages {count} of these objects ({application}), and will prune or revert them \
+         unless its source has them; restore the source or suspend syncing first"
+    )]
+    GitOps { tool: &'static str, application: String, count: usize },
+    #[error("{object} was created by someone else during this run, and was left alone")]
+    Appeared { object: ObjectId },
+    #[error(
+        "volume {volume} is not bound to its claim yet, and keeps reclaim policy Retain; check \
+         that kube-controller-manager is running, then repeat the command"
+    )]
+    NotBound { volume: String },
+    #[error("service account tokens issued before the deletion stay invalid")]
+    TokensInvalid,
+    #[error("the files contain the unencrypted values of {count} Secrets; do not commit them")]
+    SecretsInFiles { count: usize },
+    #[error(
+        "the files omit the owner references or status of {count} objects; built-in controllers \
+         adopt their objects again, but operators may not"
+    )]
+    LinksOmitted { count: usize },
+}

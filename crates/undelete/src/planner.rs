@@ -1,0 +1,270 @@
+//! Decides what to do with each object, from the backup and the live state alone.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::Value;
+
+use crate::{
+    backup::{Backup, Object},
+    collect::Role,
+    object::{self, CLAIMS, CRDS, JOBS, NAMESPACES, PODS, SERVICES, VOLUMES, text},
+    plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
+    prepare, warnings,
+};
+
+/// What the cluster has now. The default is an empty cluster.
+#[derive(Clone, Default)]
+pub struct Live {
+    /// The backup's objects that exist, and their owners and claims.
+    pub objects: HashMap<ObjectId, Value>,
+    /// Objects whose state is unknown, with the server's error.
+    pub errors: HashMap<ObjectId, String>,
+    /// Objects whose resource is not served in their version.
+    pub not_served: HashSet<ObjectId>,
+    /// All Services, if the backup has any.
+    pub services: Vec<Value>,
+    /// The uid of the kube-system namespace.
+    pub cluster_uid: Option<String>,
+}
+
+// Omits the values, which may be Secrets.
+impl std::fmt::Debug for Live {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.objects.keys()).finish()
+    }
+}
+
+/// Plans an undelete. The first entries correspond to [`Backup::objects`].
+pub fn plan(
+    backup: &Backup,
+    live: &Live,
+    replace: bool,
+    source: SourcePoint,
+    target: Target,
+) -> Plan {
+    let mut planner = Planner {
+        backup,
+        live,
+        replace,
+        is_for_files: matches!(target, Target::Manifests { .. }),
+        is_single: backup.objects().iter().filter(|it| it.role == Role::Selected).count() == 1,
+        actions: Vec::new(),
+    };
+    for it in backup.objects() {
+        let action = planner.own_action(it);
+        planner.actions.push(action);
+    }
+    planner.skip_what_skipped_objects_own();
+    planner.link_claims();
+    planner.block_dependents();
+    planner.leave_unclaimed_volumes();
+
+    let mut warnings: Vec<Warning> = warnings::of(&planner);
+    warnings.extend(backup.warnings.iter().cloned());
+    let objects = backup.objects().iter().zip(planner.actions);
+    let objects = objects.map(|(it, action)| Entry {
+        key: it.key.clone(),
+        object: Some(it.id.clone()),
+        action,
+    });
+    let keys = backup.plain_keys.iter().cloned();
+    let keys = keys.map(|(key, reason)| Entry { key, object: None, action: Action::Skip(reason) });
+    Plan { source, target, entries: objects.chain(keys).collect(), warnings }
+}
+
+pub(crate) struct Planner<'a> {
+    pub(crate) backup: &'a Backup,
+    pub(crate) live: &'a Live,
+    pub(crate) replace: bool,
+    pub(crate) is_for_files: bool,
+    /// Whether the selection matches exactly one object.
+    is_single: bool,
+    pub(crate) actions: Vec<Action>,
+}
+
+impl Planner<'_> {
+    pub(crate) fn action(&self, id: &ObjectId) -> Option<&Action> {
+        self.actions.get(self.backup.position(id)?)
+    }
+
+    fn set(&mut self, id: &ObjectId, action: Action) {
+        if let Some(position) = self.backup.position(id) {
+            self.actions[position] = action;
+        }
+    }
+
+    fn own_action(&self, it: &Object) -> Action {
+        if let Some(reason) = self.reason_to_omit(it) {
+            return Action::Skip(reason);
+        }
+        if let Some(error) = self.live.errors.get(&it.id) {
+            // A namespace's administrator may not be allowed to read CRDs or the namespace itself.
+            return match it.id.resource.as_str() {
+                CRDS | NAMESPACES if it.role == Role::Needed => Action::Exists,
+                _ => Action::Skip(SkipReason::Unreadable {
+                    cause: format!("cannot check whether it exists: {error}"),
+                }),
+            };
+        }
+        let unreadable = it.unreadable.clone().map(|cause| SkipReason::Unreadable { cause });
+        let Some(live) = self.live.objects.get(&it.id) else {
+            let crd = ObjectId::new(CRDS, None, &it.id.resource);
+            let has_new_crd = self.action(&crd).is_some_and(|action| *action != Action::Exists);
+            let not_served = (self.live.not_served.contains(&it.id) && !has_new_crd)
+                .then(|| SkipReason::NotServed { api_version: it.api_version().to_owned() });
+            return unreadable.or(not_served).map_or(Action::Create, Action::Skip);
+        };
+        if object::is_terminating(live) {
+            return Action::Skip(SkipReason::Terminating);
+        }
+        let is_replaced = self.replace && it.role != Role::Needed && is_replaceable(it);
+        match unreadable {
+            Some(reason) if is_replaced || object::is_unfinished(live) => Action::Skip(reason),
+            Some(_) => Action::Exists,
+            None if is_replaced && differs(it, live) => Action::Replace,
+            None if object::is_unfinished(live) => Action::Finish,
+            None if self.is_new_default_account(it, live) => Action::Create,
+            None => Action::Exists,
+        }
+    }
+
+    /// Whether a controller has put an empty account into a namespace that is being undeleted.
+    fn is_new_default_account(&self, it: &Object, live: &Value) -> bool {
+        let namespace = ObjectId::new(NAMESPACES, None, it.id.namespace.as_deref().unwrap_or(""));
+        object::is_default_account(&it.id)
+            && self.action(&namespace) == Some(&Action::Finish)
+            && !object::contains(live, &prepare::for_creation(&it.id, &it.value, false))
+    }
+
+    /// Objects that are left out regardless of the live state.
+    fn reason_to_omit(&self, it: &Object) -> Option<SkipReason> {
+        let (id, value) = (&it.id, &it.value);
+        let is_named = self.is_single && it.role == Role::Selected;
+        let controller = object::owners(value).iter().find(|owner| owner["controller"] == true);
+        let label = |name: &str| text(&value["metadata"]["labels"][name]);
+        let is_managed = match id.resource.as_str() {
+            "events" | "events.events.k8s.io" => return Some(SkipReason::Transient),
+            "leases.coordination.k8s.io" if !is_named => return Some(SkipReason::Transient),
+            PODS if controller.is_some() => true,
+            PODS if ["Succeeded", "Failed"].contains(&text(&value["status"]["phase"])) => {
+                return Some(SkipReason::WouldRunAgain);
+            }
+            PODS => object::annotation(value, "kubernetes.io/config.mirror").is_some(),
+            // A file cannot carry the status that keeps the Job from running.
+            JOBS if object::is_finished_job(value) => {
+                return self.is_for_files.then_some(SkipReason::WouldRunAgain);
+            }
+            JOBS if !is_named && controller.is_some_and(|owner| owner["kind"] == "CronJob") => {
+                return Some(SkipReason::WouldRunAgain);
+            }
+            "endpoints" => {
+                let service = ObjectId::new(SERVICES, id.namespace.as_deref(), &id.name);
+                let selector = self.backup.get(&service).map(|it| &it.value["spec"]["selector"]);
+                selector.and_then(Value::as_object).is_some_and(|labels| !labels.is_empty())
+                    || label("endpoints.kubernetes.io/managed-by") == "endpoint-controller"
+            }
+            "endpointslices.discovery.k8s.io" => {
+                label("endpointslice.kubernetes.io/managed-by").ends_with("-controller.k8s.io")
+            }
+            "configmaps" => id.name == "kube-root-ca.crt",
+            "ipaddresses.networking.k8s.io" | "volumeattachments.storage.k8s.io" => true,
+            _ => false,
+        };
+        is_managed.then_some(SkipReason::Managed)
+    }
+
+    /// An omitted Pod's ephemeral claim, for example, would never be used or deleted.
+    fn skip_what_skipped_objects_own(&mut self) {
+        let backup = self.backup;
+        // Owners come later, so this order reaches indirect dependents too.
+        for it in backup.objects().iter().rev().filter(|it| it.role != Role::Selected) {
+            let owners = object::owners(&it.value);
+            let is_omitted = |owner: &Value| {
+                let action = backup.owners.get(text(&owner["uid"])).and_then(|id| self.action(id));
+                matches!(action, Some(Action::Skip(SkipReason::Managed)))
+            };
+            if !owners.is_empty() && owners.iter().all(is_omitted) {
+                self.set(&it.id, Action::Skip(SkipReason::Managed));
+            }
+        }
+    }
+
+    /// Decides about the existing volumes of claims that are recreated.
+    fn link_claims(&mut self) {
+        let (backup, live) = (self.backup, self.live);
+        for claim in backup.objects() {
+            let Some(volume) = backup.bound_volume(claim) else { continue };
+            let Some(existing) = live.objects.get(&volume.id) else { continue };
+            if self.action(&claim.id) != Some(&Action::Create) {
+                continue;
+            }
+            if let Some(holder) = object::claim_of(existing).filter(|holder| *holder != claim.id) {
+                let reason =
+                    SkipReason::VolumeTaken { volume: volume.id.name.clone(), claim: holder };
+                self.set(&claim.id, Action::Skip(reason));
+                self.set(&volume.id, Action::Exists);
+            } else if let Some(cause) = volume.unreadable.clone() {
+                self.set(&volume.id, Action::Skip(SkipReason::Unreadable { cause }));
+            } else if self.action(&volume.id) == Some(&Action::Exists) {
+                self.set(&volume.id, Action::Rebind);
+            }
+        }
+    }
+
+    fn block_dependents(&mut self) {
+        let backup = self.backup;
+        for (position, it) in backup.objects().iter().enumerate() {
+            let blocks =
+                |required: &ObjectId| match (self.action(required), &self.actions[position]) {
+                    (_, Action::Skip(_)) | (None, _) => false,
+                    // It exists, but is about to be deleted with its namespace or CRD.
+                    (Some(action), Action::Exists) => {
+                        *action == Action::Skip(SkipReason::Terminating)
+                            && [NAMESPACES, CRDS].contains(&required.resource.as_str())
+                    }
+                    (Some(action), _) => action.is_problem(),
+                };
+            if let Some(requires) = backup.requirements(it).into_iter().find(blocks) {
+                self.actions[position] = Action::Skip(SkipReason::Blocked { requires });
+            }
+        }
+    }
+
+    /// A volume is not touched for the sake of a claim that is skipped.
+    fn leave_unclaimed_volumes(&mut self) {
+        let backup = self.backup;
+        for (position, volume) in backup.objects().iter().enumerate() {
+            let Some(claim) = backup.bound_claim(volume) else { continue };
+            let Some(Action::Skip(reason)) = self.action(&claim.id) else { continue };
+            self.actions[position] = match self.actions[position] {
+                Action::Rebind => Action::Exists,
+                Action::Create if volume.role == Role::Selected => continue,
+                Action::Create if !reason.is_problem() => Action::Skip(reason.clone()),
+                Action::Create => Action::Skip(SkipReason::Blocked { requires: claim.id.clone() }),
+                _ => continue,
+            };
+        }
+    }
+}
+
+/// Replacing is an update in place, never a deletion. These kinds are not even updated: that could
+/// lose data (claims, volumes, CRDs), run something again, or invalidate a token.
+pub(crate) fn is_replaceable(it: &Object) -> bool {
+    ![CLAIMS, VOLUMES, CRDS, JOBS, PODS].contains(&it.id.resource.as_str())
+        && object::account_of_token(&it.id, &it.value).is_none()
+        && !is_rollout_history(it)
+}
+
+/// Replacing the workload is enough: its controller then scales and renumbers these.
+pub(crate) fn is_rollout_history(it: &Object) -> bool {
+    ["replicasets.apps", "controllerrevisions.apps"].contains(&it.id.resource.as_str())
+        && !object::owners(&it.value).is_empty()
+}
+
+/// Whether the live object differs in anything but its status and the server's metadata.
+pub(crate) fn differs(it: &Object, live: &Value) -> bool {
+    let prepared = |value| prepare::for_creation(&it.id, value, false);
+    let (old, new) = (prepared(&it.value), prepared(live));
+    // Unlike `!=`, this treats null and absent fields as equal.
+    !(object::contains(&old, &new) && object::contains(&new, &old))
+}

@@ -1,0 +1,86 @@
+//! Turns a stored object into one that is safe to create.
+
+use serde_json::Value;
+
+use crate::{
+    object::{
+        self, CLAIMS, JOBS, PODS, POLICY_ANNOTATION, UNFINISHED_ANNOTATION, VOLUMES, list, remove,
+        remove_where,
+    },
+    plan::ObjectId,
+};
+
+/// Owner references would make the garbage collector delete the object; the server sets the rest.
+const DROPPED_METADATA: [&str; 9] = [
+    "creationTimestamp",
+    "deletionGracePeriodSeconds",
+    "deletionTimestamp",
+    "generation",
+    "managedFields",
+    "ownerReferences",
+    "resourceVersion",
+    "selfLink",
+    "uid",
+];
+
+const ANNOTATIONS: &str = "/metadata/annotations";
+
+/// The object without anything that refers to a uid. A volume gets reclaim policy Retain.
+pub(crate) fn for_creation(id: &ObjectId, stored: &Value, is_custom: bool) -> Value {
+    let mut value = stored.clone();
+    remove(&mut value, "/metadata", &DROPPED_METADATA);
+    remove(&mut value, ANNOTATIONS, &[UNFINISHED_ANNOTATION, POLICY_ANNOTATION]);
+    if let Some(Value::Array(finalizers)) = value.pointer_mut("/metadata/finalizers") {
+        // These are added by a delete request, and would change how the next one behaves.
+        finalizers.retain(|name| name != "foregroundDeletion" && name != "orphan");
+    }
+    // For a CRD without the status subresource, the status is part of the object.
+    if !is_custom {
+        remove(&mut value, "", &["status"]);
+    }
+    match id.resource.as_str() {
+        CLAIMS => {
+            remove_where(&mut value, ANNOTATIONS, |name| name.starts_with("pv.kubernetes.io/"));
+        }
+        VOLUMES => {
+            // With the old uid the volume would be Released at once, and then wiped.
+            remove(&mut value, "/spec/claimRef", &["uid", "resourceVersion"]);
+            remove(&mut value, ANNOTATIONS, &["pv.kubernetes.io/bound-by-controller"]);
+            value["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into();
+        }
+        JOBS if stored["spec"]["manualSelector"] != true => {
+            remove(&mut value, "/spec", &["selector"]);
+            for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
+                remove(
+                    &mut value,
+                    labels,
+                    &["controller-uid", "batch.kubernetes.io/controller-uid"],
+                );
+            }
+        }
+        PODS => {
+            remove(&mut value, "/spec", &["ephemeralContainers"]);
+            if !has_chosen_node(stored) {
+                remove(&mut value, "/spec", &["nodeName"]);
+            }
+        }
+        _ if object::account_of_token(id, stored).is_some() => {
+            // The old token is invalid. The token controller issues a new one.
+            remove(&mut value, "", &["data"]);
+            remove(&mut value, ANNOTATIONS, &["kubernetes.io/service-account.uid"]);
+        }
+        _ => {}
+    }
+    for field in ["annotations", "labels"] {
+        if value["metadata"][field].as_object().is_some_and(|fields| fields.is_empty()) {
+            remove(&mut value, "/metadata", &[field]);
+        }
+    }
+    value
+}
+
+/// Whether the Pod's author set the node. The scheduler's binding has no field manager.
+fn has_chosen_node(pod: &Value) -> bool {
+    let entries = list(&pod["metadata"]["managedFields"]);
+    entries.iter().any(|entry| entry["fieldsV1"]["f:spec"]["f:nodeName"].is_object())
+}
