@@ -285,6 +285,34 @@ pub async fn find_object(
     Ok((path, bytes))
 }
 
+/// Lists up to `limit` snapshots of a directory or prefix, the latest first. Any other source
+/// has none.
+pub async fn list_snapshots(from: &From, limit: usize) -> Result<Vec<From>, FetchError> {
+    let pick_all = |mut names: Vec<String>| {
+        let picks = std::iter::from_fn(move || {
+            let picked = import::pick_backup_file("", names.clone()).ok()?;
+            let is_oldest = !picked.left.iter().any(|left| matches!(left, LeftOut::Older { .. }));
+            names.retain(|name| !is_oldest && *name != picked.name);
+            Some(picked.name)
+        });
+        picks.take(limit)
+    };
+    match from {
+        From::File(path) if path.is_dir() => {
+            let (folder, names) = import::list_folder(path)?;
+            Ok(pick_all(names).map(|name| From::File(folder.join(name))).collect())
+        }
+        From::Object { store, path } if size_object(store, path).await?.is_none() => {
+            let (folder, entries) = list_prefix(store, path).await?;
+            let names = entries.iter().filter_map(|entry| entry.path.strip_prefix(&folder));
+            let locate =
+                |name| From::Object { store: store.clone(), path: format!("{folder}{name}") };
+            Ok(pick_all(names.map(str::to_owned).collect()).map(locate).collect())
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
 /// Picks the backup among the objects of a folder, and passes over those that are marked as excluded.
 async fn pick_not_excluded(
     store: &Store,

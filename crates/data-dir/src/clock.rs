@@ -8,6 +8,7 @@
 
 use etcd_apply::{Applied, ApplyError, Change, request_id};
 use etcd_raftfiles::wal::EntryRef;
+use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use kube_objects::read_renewal_time;
 use std::fmt;
@@ -39,7 +40,7 @@ type Mark = (i64, i64);
 
 /// Dates the revisions of one history. Each list ascends by revision.
 #[derive(Debug, Default)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// The segments that the history has not passed yet, the last one first.
     segments: Vec<(u64, Timestamp)>,
     renewals: Vec<Mark>,
@@ -67,11 +68,7 @@ impl Clock {
     /// Takes in the next change, with its entry if it is from the log.
     pub(crate) fn observe(&mut self, change: &Change<'_>, entry: Option<&EntryRef<'_>>) {
         let revision = change.revision();
-        if let Some(time) = read_renewal_time(change.kv.value).map(Timestamp::as_millisecond)
-            && self.renewals.last().is_none_or(|(_, last)| time.abs_diff(*last) >= 500)
-        {
-            self.renewals.push((revision, time));
-        }
+        self.observe_renewal(revision, &change.kv);
         if let Some(entry) = entry {
             self.pass_segments(entry.index, revision);
             if let Some((id, (_, written))) = request_id(entry).zip(self.segments.first()) {
@@ -79,6 +76,23 @@ impl Clock {
             }
         }
         self.newest = revision;
+    }
+
+    /// Dates the revisions of a snapshot by the Kubernetes Leases among its records.
+    pub fn of_records<'a>(records: impl Iterator<Item = (Revision, KeyValue<'a>)>) -> Self {
+        let mut clock = Self::default();
+        for (revision, kv) in records {
+            clock.observe_renewal(revision.0, &kv);
+        }
+        clock.finish()
+    }
+
+    fn observe_renewal(&mut self, revision: i64, kv: &KeyValue<'_>) {
+        if let Some(time) = read_renewal_time(kv.value).map(Timestamp::as_millisecond)
+            && self.renewals.last().is_none_or(|(_, last)| time.abs_diff(*last) >= 500)
+        {
+            self.renewals.push((revision, time));
+        }
     }
 
     /// Says by when all changes were written, where there is no log to tell.
@@ -96,7 +110,8 @@ impl Clock {
         self
     }
 
-    pub(crate) fn date(&self, Revision(revision): Revision) -> TimeBounds {
+    /// Returns when a revision was written.
+    pub fn date(&self, Revision(revision): Revision) -> TimeBounds {
         let before = |marks: &[Mark]| {
             marks[..marks.partition_point(|mark| mark.0 <= revision)].last().map(|mark| mark.1)
         };

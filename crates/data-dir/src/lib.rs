@@ -30,7 +30,7 @@ mod v2_keys;
 pub use changes::{
     ChangePage, ChangeQuery, ListedChange, list_changes, list_changes_of_snapshot, read_new_changes,
 };
-pub use clock::TimeBounds;
+pub use clock::{Clock, TimeBounds};
 pub use error::OfflineError;
 pub use etcd_apply::{Doubt, GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
 pub use glance::{Glance, glance};

@@ -7,6 +7,7 @@ mod error;
 mod reader;
 
 pub use error::ChainError;
+pub(crate) use reader::read_deltas;
 
 use crate::{
     HistoryError, KeyCount, KeyLoss, KeyTrend,
@@ -22,7 +23,7 @@ use codec::Identities;
 use data_dir::{GUESSED_TTL_SECONDS, HistoryPoint, KeySearch};
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
-use reader::{DeltaReader, read_deltas};
+use reader::DeltaReader;
 use repository::history::RevisionRange;
 use snapshot::{DigestRule, Fetched, Snapshot, Verified};
 use std::{

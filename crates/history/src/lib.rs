@@ -36,6 +36,7 @@ mod reader;
 mod replay;
 mod same_past;
 mod state;
+mod stream;
 mod time_doubts;
 
 pub use chain::{ChainAccess, ChainError, ChainPoint};
@@ -48,6 +49,7 @@ pub use key_trend::{KeyCount, KeyTrend};
 pub use point::RestorePoint;
 pub use proof::{ProofOptions, ProofOutcome, ProofReport};
 pub use replay::FetchedPoint;
+pub use stream::{ChangeLog, ChangeVisitor, DatedChange};
 
 use codec::Identities;
 use repository::{

@@ -4,9 +4,10 @@
 
 use crate::{
     BlockContent, Checkpoint, ClusterState, HistoryAccess, HistoryError, RevisionChanges,
-    run_blocking,
+    run_blocking, time_doubts::is_delayed,
 };
 use codec::Identities;
+use data_dir::TimeBounds;
 use futures::future::join_all;
 use jiff::Timestamp;
 use repository::{
@@ -60,6 +61,8 @@ pub(crate) struct ReadSummary {
     pub(crate) auth_changed: Timestamp,
     /// The checksum of the revision before the first, and the segment that has it.
     pub(crate) joint: Option<(u32, SegmentName)>,
+    /// When the revision that is being visited was written.
+    pub(crate) written: TimeBounds,
     /// Damaged segments that were not needed, because others have their revisions.
     pub(crate) damage: Vec<String>,
 }
@@ -258,12 +261,16 @@ impl ChangeReader {
                 break;
             }
             seen.forget_up_to(name.revisions.after);
-            for ((revision, _), changes) in index.dated_revisions().zip(&content.revisions) {
+            for ((revision, received), changes) in index.dated_revisions().zip(&content.revisions) {
                 if revision == after {
                     summary.joint = Some((changes.checksum(), name));
                 } else if revision <= missing.after {
                     seen.compare(revision, changes, name)?;
                 } else if revision <= last {
+                    let is_late = is_delayed(index.caught_up, received);
+                    let earliest = if is_late { index.caught_up } else { received };
+                    summary.written =
+                        TimeBounds { earliest: Some(earliest), latest: Some(received) };
                     visit(revision, changes, &summary)?;
                     seen.add(revision, changes, name);
                     unopened = None;

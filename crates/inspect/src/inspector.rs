@@ -3,8 +3,7 @@
 use crate::{InspectError, View, keyring::choose_keyring};
 use backup::Watcher;
 use codec::Identities;
-use data_dir::HistoryPoint;
-use history::{ChainError, HistoryError, RestorePoint};
+use history::RestorePoint;
 use kube_encryption::Keyring;
 use source::{KeyView, Notice, ReadOptions, RepositoryPoint, ResolvedPoint, Source, SourceError};
 use std::sync::Arc;
@@ -29,19 +28,12 @@ pub struct Inspector {
 impl Inspector {
     /// Fetches, verifies and indexes a point.
     pub async fn view(&self, at: &RestorePoint) -> Result<View, InspectError> {
-        let (keys, point) = match (self.open_keys(at).await, at) {
-            // A plain snapshot has no history, except the revisions that it has not compacted.
-            (
-                Err(SourceError::History(HistoryError::Chain(ChainError::NoChain(_)))),
-                RestorePoint::Past(HistoryPoint::Revision(revision)),
-            ) => (self.open_keys(&RestorePoint::Latest).await?.0.at_revision(*revision)?, None),
-            (opened, _) => opened?,
-        };
+        let (keys, point) = self.open_point(at).await?;
         let keyring = choose_keyring(self, &keys, point.as_ref()).await;
         View::new(keys, point, keyring, self.etcd_prefix.as_deref())
     }
 
-    async fn open_keys(
+    pub(crate) async fn open_keys(
         &self,
         at: &RestorePoint,
     ) -> Result<(KeyView, Option<RepositoryPoint>), SourceError> {

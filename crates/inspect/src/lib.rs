@@ -12,10 +12,16 @@ mod inspector;
 mod keyring;
 mod selection;
 mod size;
+mod timeline;
+mod uncompacted;
 mod view;
 
 pub use error::{InspectError, ObjectError};
 pub use inspector::Inspector;
 pub use selection::{Filter, Selection};
 pub use size::{KeySize, SizeGroup, SizeReport};
+pub use timeline::{
+    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, ObjectName, Occurrence, Stop,
+    Timeline, TimelineOptions, Version, group_deletions,
+};
 pub use view::View;

@@ -113,6 +113,15 @@ impl View {
         }
     }
 
+    pub(crate) fn catalogs(&self) -> &[Arc<Catalog>] {
+        &self.catalogs
+    }
+
+    /// Returns the view with other catalogs, such as those of an earlier point.
+    pub(crate) fn with_resources(&self, catalogs: Vec<Catalog>) -> Self {
+        Self { catalogs: catalogs.into_iter().map(Arc::new).collect(), ..self.clone() }
+    }
+
     /// Returns the resource, namespace and name that a key stands for, in any of the clusters.
     pub fn locate<'a>(&'a self, key: &'a [u8]) -> Option<ObjectRef<'a>> {
         self.catalogs.iter().find_map(|catalog| catalog.locate(key))

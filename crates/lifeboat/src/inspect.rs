@@ -1,10 +1,13 @@
 //! `lifeboat inspect`: the keys and Kubernetes objects of a point.
 
 pub(crate) mod args;
+mod deleted;
 mod list;
+mod past;
 mod read;
 mod render;
 mod size;
+mod versions;
 
 use crate::{context::CommandContext, report::Failure};
 
@@ -20,6 +23,8 @@ use crate::{context::CommandContext, report::Failure};
 pub(crate) enum InspectCommand {
     Ls(list::ListArgs),
     Get(read::GetArgs),
+    Versions(versions::VersionsArgs),
+    Deleted(deleted::DeletedArgs),
     Size(size::SizeArgs),
     Dump(read::DumpArgs),
 }
@@ -29,6 +34,8 @@ impl InspectCommand {
         match self {
             Self::Ls(args) => args.run(context),
             Self::Get(args) => args.run(context),
+            Self::Versions(args) => args.run(context),
+            Self::Deleted(args) => args.run(context),
             Self::Size(args) => args.run(context),
             Self::Dump(args) => args.run(context),
         }

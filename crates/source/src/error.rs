@@ -1,4 +1,5 @@
 use advice::{Advice, Explain, FailureKind, advise};
+use data_dir::HistoryPoint;
 use history::{HistoryError, RestorePoint};
 use units::Revision;
 
@@ -29,6 +30,16 @@ pub enum SourceError {
         /// The last one.
         last: Revision,
     },
+    /// A snapshot has no change of the key, or has compacted the revision before it.
+    #[error("the point {point} was not found: the snapshot covers revisions {first} to {last}")]
+    ChangeNotInSnapshot {
+        /// The requested point.
+        point: HistoryPoint,
+        /// The first revision that can be read.
+        first: Revision,
+        /// The last one.
+        last: Revision,
+    },
 }
 
 impl Explain for SourceError {
@@ -38,7 +49,9 @@ impl Explain for SourceError {
             Self::History(error) => error.kind(),
             Self::DataDir(error) => error.kind(),
             Self::Snapshot(error) => error.kind(),
-            Self::RevisionNotInSnapshot { .. } => FailureKind::Failed,
+            Self::RevisionNotInSnapshot { .. } | Self::ChangeNotInSnapshot { .. } => {
+                FailureKind::Failed
+            }
         }
     }
 
@@ -50,6 +63,9 @@ impl Explain for SourceError {
             Self::History(error) => error.advice(),
             Self::DataDir(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
+            Self::ChangeNotInSnapshot { .. } => {
+                advise!("list the changes of the key with `lifeboat inspect versions KEY`")
+            }
             Self::RevisionNotInSnapshot { .. } => {
                 advise!("choose a revision in that range, or use another snapshot")
             }

@@ -13,6 +13,7 @@ mod error;
 mod external;
 mod keys;
 mod notice;
+mod past;
 mod pin;
 mod repository;
 mod resolved;
@@ -21,6 +22,7 @@ pub use self::repository::RepositoryPoint;
 pub use error::SourceError;
 pub use keys::{KeyView, StoredChange};
 pub use notice::{Notice, Notices};
+pub use past::{Past, PastPoint, Period, find_later_backup};
 pub use pin::{Drift, PinnedPoint};
 pub use resolved::{LoadedPoint, ResolvedPoint};
 

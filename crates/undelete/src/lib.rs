@@ -20,6 +20,7 @@ mod object;
 mod order;
 mod plan;
 mod planner;
+mod point;
 mod prepare;
 mod warnings;
 
@@ -29,3 +30,4 @@ pub use error::UndeleteError;
 pub use manifests::{check_directory, write_manifests};
 pub use plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning};
 pub use planner::{Live, plan};
+pub use point::{ChosenView, Reason, choose_view};

@@ -25,10 +25,10 @@ pub(super) enum DeltaError {
 }
 
 /// All events of one revision.
-pub(super) struct DeltaRevision {
-    pub(super) revision: Revision,
-    pub(super) received: Timestamp,
-    pub(super) changes: RevisionChanges,
+pub(crate) struct DeltaRevision {
+    pub(crate) revision: Revision,
+    pub(crate) received: Timestamp,
+    pub(crate) changes: RevisionChanges,
 }
 
 #[derive(Deserialize)]

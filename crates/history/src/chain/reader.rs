@@ -27,7 +27,7 @@ struct FetchedDelta {
 }
 
 /// The revisions that were asked for, on a thread that may block.
-pub(super) struct DeltaReader {
+pub(crate) struct DeltaReader {
     fetched: mpsc::Receiver<FetchedDelta>,
     missing: RevisionRange,
     /// The checksums of revisions that may come again, and the files that they were read from.
@@ -42,7 +42,7 @@ enum DeltaStop {
 }
 
 /// Lets `consume` read these revisions.
-pub(super) async fn read_deltas<T: Send + 'static>(
+pub(crate) async fn read_deltas<T: Send + 'static>(
     files: &[ChainFile],
     revisions: RevisionRange,
     dir: &Path,
@@ -85,7 +85,7 @@ impl DeltaReader {
     }
 
     /// Shows each revision once, in order, until `visit` breaks. Returns the damage of deltas that others have made up for.
-    pub(super) fn visit(
+    pub(crate) fn visit(
         mut self,
         visit: &mut RevisionVisitor<'_>,
     ) -> Result<Vec<String>, HistoryError> {

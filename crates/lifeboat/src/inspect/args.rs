@@ -99,6 +99,9 @@ impl ViewArgs {
 /// Prints which point of a repository a view shows.
 pub(crate) fn report_view(view: &View) {
     let Some(point) = view.point() else { return };
+    if view.revision() != point.chosen.revision() {
+        return info_line!("using revision {} of {}", view.revision(), point.chosen.backup.id());
+    }
     report_choice(point);
     if point.chosen.replay.is_none() && point.chosen.is_exact {
         info_line!("using {}", point.chosen.backup.id());

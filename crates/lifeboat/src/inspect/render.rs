@@ -2,7 +2,7 @@
 
 use crate::{control_characters::escape_bytes, output::escape_to_one_line};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use inspect::View;
+use inspect::{ObjectName, View};
 use serde::Serialize;
 
 /// The JSON fields that identify a key. Embed it with `#[serde(flatten)]`.
@@ -22,13 +22,24 @@ pub(crate) struct KeyJson<'a> {
 
 impl<'a> KeyJson<'a> {
     pub(crate) fn new(view: &'a View, key: &'a [u8]) -> Self {
-        let (text, object) = (str::from_utf8(key).ok(), view.locate(key));
+        let object = view.locate(key);
         Self {
-            key: text.map_or_else(|| escape_bytes(key), str::to_owned),
-            key_base64: text.is_none().then(|| BASE64_STANDARD.encode(key)),
             resource: object.as_ref().map(|object| object.resource.name()),
             namespace: object.as_ref().and_then(|object| object.namespace),
             name: object.as_ref().map(|object| object.name),
+            ..Self::of_past(key, None)
+        }
+    }
+
+    /// For a key whose resource may no longer exist.
+    pub(crate) fn of_past(key: &[u8], object: Option<&'a ObjectName>) -> Self {
+        let text = str::from_utf8(key).ok();
+        Self {
+            key: text.map_or_else(|| escape_bytes(key), str::to_owned),
+            key_base64: text.is_none().then(|| BASE64_STANDARD.encode(key)),
+            resource: object.map(|object| object.resource.clone()),
+            namespace: object.and_then(|object| object.namespace.as_deref()),
+            name: object.map(|object| object.name.as_str()),
         }
     }
 }

@@ -3,6 +3,7 @@
 mod faults;
 mod key_loss;
 mod large;
+mod past;
 mod points;
 mod timelines;
 mod uncertainty;

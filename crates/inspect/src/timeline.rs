@@ -1,0 +1,323 @@
+//! Follows the selected keys backwards in time, through backups and history.
+//!
+//! **Invariant:** every difference between two known states is reported as a change. Where the
+//! revisions between them are unknown, the change is not exact and [`Coverage`] counts a gap.
+
+mod deletions;
+mod names;
+mod scope;
+mod tracker;
+
+pub use deletions::{Deletion, DeletionGroup, group_deletions};
+pub use scope::ObjectName;
+
+use crate::{InspectError, Inspector, Selection, View};
+use data_dir::TimeBounds;
+use etcd_schema::KeyValue;
+use jiff::Timestamp;
+use scope::Scope;
+use source::{KeyView, Notice, Notices, Past, PastPoint, Period};
+use std::collections::BTreeSet;
+use tracker::Tracker;
+use units::Revision;
+
+/// What to follow, and how far back.
+#[derive(Clone, Copy, Debug)]
+pub struct TimelineOptions {
+    /// Which changes are kept.
+    pub follow: Follow,
+    /// Stops at this time.
+    pub since: Option<Timestamp>,
+    /// The most snapshots to read, besides that of the view.
+    pub max_backups: usize,
+}
+
+/// Which changes a [`Timeline`] keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Follow {
+    /// Every change of the selected keys.
+    Versions,
+    /// Deletions without routine churn. A namespace or CRD includes its objects.
+    Deletions,
+    /// The same with routine churn.
+    AllDeletions,
+}
+
+/// What a change did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeKind {
+    /// The key was created.
+    Created,
+    /// Its value was replaced.
+    Modified,
+    /// Kubernetes set the object's `deletionTimestamp`.
+    Terminating,
+    /// The key was deleted.
+    Deleted,
+}
+
+/// When a change happened.
+#[derive(Clone, Debug)]
+pub struct Occurrence {
+    /// Its revision. It is unknown for a deletion in a gap.
+    pub revision: Option<Revision>,
+    /// Its time.
+    pub written: TimeBounds,
+    /// The last known state before it.
+    pub before: PastPoint,
+    /// The first known state after it.
+    pub after: PastPoint,
+    /// Whether it was found by comparing two states, between which more may have happened.
+    pub is_in_gap: bool,
+    /// Counts periods and gaps backwards. Revisions are comparable only within one.
+    step: usize,
+    previous_snapshot: Option<Revision>,
+}
+
+/// One stored version of a key.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Version {
+    /// etcd's counter of puts since the key was created.
+    pub number: i64,
+    /// The size of the value.
+    pub bytes: usize,
+    /// Whether the object has a `deletionTimestamp`.
+    pub is_terminating: bool,
+    /// Whether deletions of such objects are routine churn.
+    pub is_routine: bool,
+    create_revision: i64,
+    mod_revision: i64,
+    checksum: u32,
+    has_labels: bool,
+    is_unreadable: bool,
+}
+
+/// A change of one key.
+#[derive(Clone, Debug)]
+pub struct KeyChange {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The object, unless this is a plain etcd key.
+    pub object: Option<ObjectName>,
+    /// What happened.
+    pub kind: ChangeKind,
+    /// When it happened.
+    pub when: Occurrence,
+    /// The version before the change, if it is known.
+    pub old: Option<Version>,
+    /// The version after it, unless this is a deletion.
+    pub new: Option<Version>,
+    /// False for a namespace or CRD that is followed only for the sake of its objects.
+    is_selected: bool,
+    /// The key of its namespace or CRD, if that was terminating.
+    terminating_parent: Option<Vec<u8>>,
+}
+
+/// How complete the changes of a [`Timeline`] are.
+#[derive(Clone, Debug, Default)]
+pub struct Coverage {
+    /// The oldest revision that was read.
+    pub oldest: Revision,
+    /// When it was written.
+    pub written: TimeBounds,
+    /// The number of gaps, of which only the states at both ends are known.
+    pub gaps: usize,
+    /// Why older data was not read, if the source has any.
+    pub stop: Option<Stop>,
+    /// The number of routine deletions that were omitted.
+    pub routine: usize,
+    /// The number of deleted objects whose labels or deletion mark could not be read.
+    pub unreadable: usize,
+}
+
+/// Why a search ended before the start of the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// It reached this time.
+    Since(Timestamp),
+    /// It read this many backups.
+    MaxBackups(usize),
+}
+
+/// The changes before a view, which are read one period at a time.
+#[derive(Debug)]
+pub struct Timeline {
+    past: Past,
+    options: TimelineOptions,
+    scope: Scope,
+    notices: Notices,
+    /// The oldest period that was read.
+    oldest: Option<Period>,
+    steps: usize,
+    /// Latest first.
+    changes: Vec<KeyChange>,
+    /// Terminating namespaces and CRDs that still have selected objects.
+    doomed_parents: BTreeSet<Vec<u8>>,
+    coverage: Coverage,
+}
+
+impl Inspector {
+    /// Prepares to follow a selection backwards from a view. The kind may be that of a deleted CRD.
+    pub async fn timeline(
+        &self,
+        view: &View,
+        selection: &Selection,
+        options: TimelineOptions,
+    ) -> Result<Timeline, InspectError> {
+        let scope = Scope::resolve(self, view, selection, options).await?;
+        Ok(Timeline {
+            past: self.open_past(view.keys(), view.point(), options.max_backups).await?,
+            options,
+            doomed_parents: scope.find_doomed_parents(),
+            scope,
+            notices: self.options.notices.clone(),
+            oldest: None,
+            steps: 0,
+            changes: Vec::new(),
+            coverage: Coverage { oldest: view.revision(), ..Coverage::default() },
+        })
+    }
+}
+
+impl Timeline {
+    /// The view that it starts from.
+    pub fn view(&self) -> &View {
+        &self.scope.view
+    }
+
+    /// Until when the view is known to have been current.
+    pub fn until(&self) -> Option<Timestamp> {
+        self.past.until()
+    }
+
+    /// Changes the time at which the search stops.
+    pub fn set_since(&mut self, since: Option<Timestamp>) {
+        self.options.since = since;
+    }
+
+    /// How far back it has read.
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// Returns true if the selection names one object or key.
+    pub fn is_named(&self) -> bool {
+        self.scope.is_named()
+    }
+
+    /// The key of the selected namespace or CRD, whose objects are followed too.
+    pub fn container(&self) -> Option<&[u8]> {
+        self.scope.container()
+    }
+
+    /// The selected keys of the view, without routine objects and those that are being deleted.
+    pub fn intact_keys(&self) -> Vec<KeyValue<'_>> {
+        self.scope.intact_keys()
+    }
+
+    /// Returns true if the view has selected keys, even if none is intact.
+    pub fn has_selected_keys(&self) -> bool {
+        self.scope.selected_keys().next().is_some()
+    }
+
+    /// Reads all remaining periods.
+    pub async fn read_all(&mut self) -> Result<(), InspectError> {
+        while self.read_previous().await? {}
+        Ok(())
+    }
+
+    /// Reads the next older period, and the gap after it. Returns false if there is none.
+    pub async fn read_previous(&mut self) -> Result<bool, InspectError> {
+        let TimelineOptions { since, max_backups, .. } = self.options;
+        if let Some((since, reached)) = since.zip(self.coverage.written.latest)
+            && reached <= since
+        {
+            self.coverage.stop = Some(Stop::Since(since));
+            return Ok(false);
+        }
+        // All versions are wanted, so all contiguous history is read from one base.
+        let base_before =
+            since.or((self.options.follow == Follow::Versions).then_some(Timestamp::MIN));
+        let Some(mut period) = self.past.previous(base_before).await? else {
+            self.coverage.stop = self.past.is_limited().then_some(Stop::MaxBackups(max_backups));
+            return Ok(false);
+        };
+        self.steps += 2;
+        self.scope.learn_keys(&period.start);
+        let track = |period: &Period| Tracker::new(self.scope.clone(), period.clone(), self.steps);
+        let mut tracker = match period.read(track(&period)).await {
+            Ok(tracker) => tracker,
+            Err(error) => {
+                self.past.report_unreadable(&period.revisions().to_string(), error)?;
+                period.last = period.start.revision();
+                period.until = period.date(period.last.saturating_add(1)).earliest;
+                track(&period)
+            }
+        };
+        self.close_gap(&mut tracker, &period);
+        self.coverage.routine += tracker.routine;
+        self.coverage.unreadable += tracker.unreadable;
+        self.coverage.oldest = period.start.revision();
+        self.coverage.written = period.date(period.start.revision());
+        self.changes.extend(tracker.changes.into_iter().rev());
+        (self.scope, self.oldest) = (tracker.scope, Some(period));
+        Ok(true)
+    }
+
+    /// Compares the end of a period with the state that follows it.
+    fn close_gap(&mut self, tracker: &mut Tracker, period: &Period) {
+        let newer = self.oldest.as_ref();
+        let keys: &KeyView = newer.map_or(self.scope.view.keys(), |newer| &newer.start);
+        let is_restore = newer.is_some_and(|newer| newer.lineage != period.lineage);
+        if keys.revision() == period.last && !is_restore {
+            return;
+        }
+        if is_restore {
+            self.notices.emit(Notice::Doubt(format!(
+                "the cluster was restored or reinitialised after the point {}; changes up to \
+                 there are from the previous timeline",
+                period.point(period.last).at
+            )));
+        }
+        let is_gap = is_restore || keys.revision() != period.last.saturating_add(1);
+        self.coverage.gaps += usize::from(is_gap);
+        tracker.compare(keys, newer.unwrap_or(period), is_gap);
+    }
+
+    /// Returns the changes that were read, oldest first, preceded by the versions that existed
+    /// before them. This needs [`Follow::Versions`].
+    pub fn into_versions(mut self) -> Vec<KeyChange> {
+        if let Some(oldest) = self.oldest {
+            let mut tracker = Tracker::new(self.scope, oldest, self.steps + 2);
+            tracker.add_initial_versions();
+            self.changes.extend(tracker.changes.into_iter().rev());
+        }
+        self.changes.reverse();
+        // Of the versions before `since`, only the one that was current then is of interest.
+        let is_old = |change: &KeyChange| change.when.is_before(self.options.since);
+        let old = self.changes.iter().rposition(is_old).map_or(0, |at| at + 1);
+        let mut seen = BTreeSet::new();
+        let current = self.changes[..old].iter().rev().filter(|change| seen.insert(&change.key));
+        let mut versions: Vec<_> = current.filter(|change| change.new.is_some()).cloned().collect();
+        versions.reverse();
+        versions.extend(self.changes.drain(old..));
+        versions
+    }
+}
+
+impl Occurrence {
+    /// Returns the time, if it was recorded.
+    pub fn recorded_time(&self) -> Option<Timestamp> {
+        self.written.latest.filter(|_| self.written.earliest == self.written.latest)
+    }
+
+    /// Returns the recorded time, or its bounds.
+    pub fn describe_time(&self) -> String {
+        self.recorded_time().map_or_else(|| self.written.to_string(), |time| format!("{time:.0}"))
+    }
+
+    fn is_before(&self, time: Option<Timestamp>) -> bool {
+        self.written.latest.is_some() && self.written.latest < time
+    }
+}

@@ -1,0 +1,187 @@
+//! Joins changes into deletions, and deletions into the operations that caused them.
+//!
+//! Kubernetes deletes in steps: it sets `deletionTimestamp`, removes the contents of a namespace or
+//! CRD, and then deletes the key. Only the state before the first step is complete.
+
+use super::{ChangeKind, KeyChange, ObjectName, Occurrence, Timeline};
+use jiff::SignedDuration;
+use std::{cmp::Reverse, collections::HashMap};
+
+/// A longer pause separates two operations.
+const PAUSE_MAX: SignedDuration = SignedDuration::from_secs(10);
+
+/// The same in revisions, for changes whose time was not recorded.
+const PAUSE_REVISIONS_MAX: i64 = 100;
+
+/// A key that was deleted, or an object that is terminating.
+#[derive(Clone, Debug)]
+pub struct Deletion {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The object, unless this is a plain etcd key.
+    pub object: Option<ObjectName>,
+    /// The first step, which may be the deletion mark of its namespace or CRD.
+    pub start: Occurrence,
+    /// False if the first step is older than the data that was read. `start` is then a later one.
+    pub is_start_known: bool,
+    /// The namespace or CRD with which it was deleted.
+    pub parent: Option<ObjectName>,
+    /// When the key was deleted, unless the object is still terminating.
+    pub end: Option<Occurrence>,
+    /// Whether the key exists again in the view.
+    pub is_recreated: bool,
+    /// Whether it is routine churn.
+    pub is_routine: bool,
+    /// The earliest revision at which it can be taken without losing a user's write.
+    written_at: i64,
+}
+
+/// Deletions that belong to one operation, oldest first. Never empty.
+#[derive(Clone, Debug)]
+pub struct DeletionGroup(pub Vec<Deletion>);
+
+impl Timeline {
+    /// Returns the deletions among the changes that were read, ordered by their start.
+    pub fn deletions(&self) -> Vec<Deletion> {
+        let mut deletions: Vec<Option<Deletion>> = Vec::new();
+        let mut unfinished = HashMap::<&[u8], usize>::new();
+        let mut marks = HashMap::<&[u8], &KeyChange>::new();
+        for change in self.changes.iter().rev() {
+            let key = &change.key[..];
+            if change.kind == ChangeKind::Terminating {
+                marks.insert(key, change);
+            }
+            let is_wanted = change.is_selected || self.doomed_parents.contains(key);
+            let started = unfinished.remove(key).map(|at| &mut deletions[at]);
+            match (change.kind, started) {
+                (ChangeKind::Deleted, Some(Some(deletion))) => {
+                    deletion.end = Some(change.when.clone());
+                }
+                // The deletion was cancelled.
+                (ChangeKind::Modified, Some(deletion)) => *deletion = None,
+                (ChangeKind::Terminating | ChangeKind::Deleted, _) if is_wanted => {
+                    if change.kind == ChangeKind::Terminating {
+                        unfinished.insert(key, deletions.len());
+                    }
+                    deletions.push(Some(Deletion::new(change, &marks)));
+                }
+                _ => {}
+            }
+        }
+        let mut deletions: Vec<_> = deletions.into_iter().flatten().collect();
+        deletions
+            .retain(|it| !it.end.as_ref().is_some_and(|end| end.is_before(self.options.since)));
+        for deletion in &mut deletions {
+            deletion.is_recreated =
+                deletion.end.is_some() && self.view().keys().get(&deletion.key).is_some();
+        }
+        deletions.sort_by_key(|it| (Reverse(it.start.step), it.start.before.revision));
+        deletions
+    }
+
+    /// Returns true if the operation may have started in a period that is not read yet.
+    pub fn may_start_earlier(&self, group: &DeletionGroup) -> bool {
+        let reached = self.coverage.written.latest;
+        let is_near = |time| reached.is_some_and(|it| it.duration_until(time) <= PAUSE_MAX);
+        !group.is_start_known() || group.start().recorded_time().is_some_and(is_near)
+    }
+
+    /// Returns true if the recorded changes end while keys were being deleted one by one.
+    pub fn may_end_later(&self, group: &DeletionGroup) -> bool {
+        let last = group.0.last().filter(|last| last.start.before != group.start().before);
+        let last = last.and_then(|last| last.start.recorded_time());
+        last.zip(self.until()).is_some_and(|(last, end)| last.duration_until(end) <= PAUSE_MAX)
+    }
+}
+
+impl Deletion {
+    fn new(change: &KeyChange, marks: &HashMap<&[u8], &KeyChange>) -> Self {
+        let old = change.old.unwrap_or_default();
+        let parent = change.terminating_parent.as_ref().map(|key| marks.get(&key[..]).copied());
+        let first = parent.flatten().unwrap_or(change);
+        // Controllers update other objects while they are being deleted.
+        let is_data = change
+            .object
+            .as_ref()
+            .is_none_or(|object| ["configmaps", "secrets"].contains(&object.resource.as_str()));
+        let written_at = if is_data { old.mod_revision } else { old.create_revision };
+        Self {
+            key: change.key.clone(),
+            object: change.object.clone(),
+            start: first.when.clone(),
+            is_start_known: parent.map_or(!old.is_terminating, |mark| mark.is_some()),
+            parent: parent.flatten().and_then(|mark| mark.object.clone()),
+            end: (change.kind == ChangeKind::Deleted).then(|| change.when.clone()),
+            is_recreated: false,
+            is_routine: old.is_routine,
+            written_at: if parent.is_some() { 0 } else { written_at },
+        }
+    }
+
+    /// Returns true if the state before `self` also has the keys of a group that follows it, and no
+    /// pause separates the two.
+    fn continues_with(&self, next: &Self, written_at: i64) -> bool {
+        let (first, second) = (&self.start, &next.start);
+        if first.before == second.before {
+            return true;
+        }
+        let revisions = second.before.revision.0 - first.before.revision.0;
+        let is_close = match first.recorded_time().zip(second.recorded_time()) {
+            Some((first, second)) => first.duration_until(second) <= PAUSE_MAX,
+            None => {
+                let pause = first.written.latest.zip(second.written.earliest);
+                revisions <= PAUSE_REVISIONS_MAX
+                    && first.previous_snapshot == second.previous_snapshot
+                    && pause.is_none_or(|(from, to)| from.duration_until(to) <= PAUSE_MAX)
+            }
+        };
+        is_close
+            && revisions > 0
+            && !first.is_in_gap
+            && !second.is_in_gap
+            && written_at <= first.before.revision.0
+    }
+}
+
+impl DeletionGroup {
+    /// The first step of the operation. The state before it has all the keys.
+    pub fn start(&self) -> &Occurrence {
+        &self.0[0].start
+    }
+
+    /// Returns false if the operation started before the data that was read.
+    pub fn is_start_known(&self) -> bool {
+        self.0.iter().all(|deletion| deletion.is_start_known)
+    }
+}
+
+/// Splits deletions, which are ordered by their start, into operations. The latest is first.
+pub fn group_deletions(deletions: Vec<Deletion>) -> Vec<DeletionGroup> {
+    let (mut groups, mut written_at) = (Vec::<Vec<Deletion>>::new(), 0);
+    let mut keys_at = HashMap::<_, usize>::new();
+    for deletion in deletions.iter().filter(|deletion| deletion.object.is_none()) {
+        *keys_at.entry(deletion.start.before.revision).or_default() += 1;
+    }
+    let is_range = |it: &Deletion| keys_at.get(&it.start.before.revision).is_some_and(|n| *n > 1);
+    for deletion in deletions.into_iter().rev() {
+        let next = groups.last().and_then(|group| group.last());
+        // One request deletes a namespace, a CRD or a range. A single deletion before it is not a
+        // part of it.
+        let is_bulk = |it: &Deletion| {
+            it.parent.is_some()
+                || it.object.as_ref().is_some_and(ObjectName::is_container)
+                || is_range(it)
+        };
+        let starts_here = |next: &Deletion| {
+            is_bulk(next) && !is_bulk(&deletion) && deletion.start.before != next.start.before
+        };
+        if next.is_none_or(|next| starts_here(next) || !deletion.continues_with(next, written_at)) {
+            groups.push(Vec::new());
+            written_at = 0;
+        }
+        written_at = written_at.max(deletion.written_at);
+        groups.last_mut().expect("a group was added").push(deletion);
+    }
+    groups.iter_mut().for_each(|group| group.reverse());
+    groups.into_iter().map(DeletionGroup).collect()
+}

@@ -1,0 +1,239 @@
+//! Decides which keys a timeline follows, and which deletions are routine.
+
+use super::{
+    Follow, TimelineOptions, Version,
+    names::{CRDS, NAMESPACES, Names, is_built_in},
+};
+use crate::{Filter, InspectError, Inspector, Selection, View};
+use etcd_schema::{Crc32c, KeyValue};
+use kube_objects::{Catalog, LookupError, ObjectRef};
+use serde_json::Value;
+use source::{KeyView, Notices};
+use std::collections::BTreeSet;
+
+/// Resources whose objects expire, or are maintained by the control plane.
+const ROUTINE: [&str; 9] = [
+    "events",
+    "leases",
+    "endpointslices",
+    "endpoints",
+    "ipaddresses",
+    "certificatesigningrequests",
+    "podcertificaterequests",
+    "volumeattachments",
+    "csistoragecapacities",
+];
+
+/// The name of a Kubernetes object.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct ObjectName {
+    /// The resource, such as `deployments.apps`.
+    pub resource: String,
+    /// The namespace, unless the object is cluster-scoped.
+    pub namespace: Option<String>,
+    /// The name.
+    pub name: String,
+}
+
+impl From<ObjectRef<'_>> for ObjectName {
+    fn from(object: ObjectRef<'_>) -> Self {
+        let namespace = object.namespace.map(str::to_owned);
+        Self { resource: object.resource.name(), namespace, name: object.name.to_owned() }
+    }
+}
+
+impl ObjectName {
+    /// Returns true for a namespace or a CRD, whose deletion also deletes its objects.
+    pub fn is_container(&self) -> bool {
+        self.resource == NAMESPACES || self.resource == format!("{CRDS}.apiextensions.k8s.io")
+    }
+
+    /// Returns the namespace that the object is in, or that it is.
+    pub fn group_name(&self) -> Option<&str> {
+        self.namespace.as_deref().or((self.resource == NAMESPACES).then_some(&self.name))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Scope {
+    pub(super) view: View,
+    pub(super) names: Names,
+    pub(super) follow: Follow,
+    /// Has no catalog: `names` also knows the resources of the past.
+    filter: Filter,
+    needs_object: bool,
+    container: Option<(Vec<u8>, ObjectName)>,
+}
+
+impl Scope {
+    pub(super) async fn resolve(
+        inspector: &Inspector,
+        view: &View,
+        selection: &Selection,
+        options: TimelineOptions,
+    ) -> Result<Self, InspectError> {
+        let (mut names, mut resolved) = (Names::new(view), selection.resolve(view));
+        if may_name_deleted_kind(view, selection, &resolved) {
+            // The search that follows reports what cannot be read.
+            let mut quiet = inspector.clone();
+            quiet.options.notices = Notices::new(drop);
+            let mut past = quiet.open_past(view.keys(), view.point(), options.max_backups).await?;
+            while let Some(period) = past.previous(None).await? {
+                names.learn_keys(&period.start);
+                names = period.read(names.clone()).await.unwrap_or(names);
+                let filter = selection.resolve(&view.with_resources(names.catalogs.clone()));
+                if filter.as_ref().is_ok_and(|filter| filter.catalog.is_some()) {
+                    resolved = filter;
+                    break;
+                }
+            }
+        }
+        let mut filter = resolved?;
+        let catalog = filter.catalog.take();
+        let named = catalog.as_ref().zip(filter.resource.as_ref()).zip(filter.name.as_ref());
+        let key = named.map(|((catalog, resource), name)| catalog.key(resource, None, name));
+        let container = key.or_else(|| filter.key.clone()).and_then(|key| {
+            let object = ObjectName::from(names.locate(&key)?);
+            (object.is_container() && options.follow != Follow::Versions).then_some((key, object))
+        });
+        let (view, needs_object) = (view.clone(), catalog.is_some());
+        Ok(Self { view, names, follow: options.follow, filter, needs_object, container })
+    }
+
+    pub(super) fn learn_keys(&mut self, keys: &KeyView) {
+        self.names.learn_keys(keys);
+    }
+
+    pub(super) fn is_named(&self) -> bool {
+        self.filter.key.is_some() || self.filter.name.is_some()
+    }
+
+    pub(super) fn container(&self) -> Option<&[u8]> {
+        self.container.as_ref().map(|(key, _)| &key[..])
+    }
+
+    /// Returns true if the key matches everything but the label selector.
+    pub(super) fn selects(&self, key: &[u8]) -> bool {
+        let (filter, object) = (&self.filter, self.names.locate(key));
+        let matches = |object: ObjectRef<'_>| {
+            let in_namespace = |only: &str| {
+                object.namespace == Some(only)
+                    || filter.resource.is_none()
+                        && is_built_in(object, NAMESPACES)
+                        && object.name == only
+            };
+            filter.resource.as_ref().is_none_or(|only| only.path == object.resource.path)
+                && filter.name.as_ref().is_none_or(|only| only == object.name)
+                && filter.namespace.as_deref().is_none_or(in_namespace)
+        };
+        object.is_some_and(|object| self.is_contained(object))
+            || filter.matches_key(key) && (!self.needs_object || object.is_some_and(matches))
+    }
+
+    fn is_contained(&self, object: ObjectRef<'_>) -> bool {
+        self.container.as_ref().is_some_and(|(_, container)| match container.group_name() {
+            Some(namespace) => object.namespace == Some(namespace),
+            None => object.resource.is_custom && object.resource.name() == container.name,
+        })
+    }
+
+    /// Returns true if the key is selected, or if its deletion may delete selected objects.
+    pub(super) fn follows(&self, key: &[u8]) -> bool {
+        let is_parent = |it| is_built_in(it, NAMESPACES) || is_built_in(it, CRDS);
+        self.selects(key)
+            || self.follow != Follow::Versions && self.names.locate(key).is_some_and(is_parent)
+    }
+
+    pub(super) fn describe(&self, kv: &KeyValue<'_>) -> Version {
+        let mut checksum = Crc32c::default();
+        checksum.update(kv.value);
+        let object = self.names.locate(kv.key);
+        let selector = self.filter.labels.as_ref();
+        let selector = selector.filter(|_| !object.is_some_and(|it| self.is_contained(it)));
+        let is_event = object.is_some_and(|object| is_built_in(object, "events"));
+        let read =
+            object.filter(|_| !is_event || selector.is_some()).map(|_| self.view.metadata(kv));
+        let is_unreadable = matches!(read, Some(Err(_))) && (kv.version > 1 || selector.is_some());
+        let decoded = read.and_then(Result::ok).flatten().unwrap_or_default();
+        let metadata = &decoded["metadata"];
+        let is_target = self.is_named() && !object.is_some_and(|it| self.is_contained(it));
+        let is_routine = kv.lease != 0
+            || self.names.is_internal(kv.key)
+            || object.is_some_and(|object| is_routine(object, metadata));
+        Version {
+            number: kv.version,
+            bytes: kv.value.len(),
+            is_terminating: metadata["deletionTimestamp"].is_string(),
+            is_routine: is_routine && !is_target,
+            create_revision: kv.create_revision,
+            mod_revision: kv.mod_revision,
+            checksum: checksum.value(),
+            has_labels: selector.is_none_or(|selector| selector.matches(&metadata["labels"])),
+            is_unreadable,
+        }
+    }
+
+    pub(super) fn selected_keys(&self) -> impl Iterator<Item = (KeyValue<'_>, Version)> {
+        let keys = self.view.keys().range(b"").filter(|kv| self.selects(kv.key));
+        keys.map(|kv| (kv, self.describe(&kv))).filter(|(_, version)| version.has_labels)
+    }
+
+    pub(super) fn intact_keys(&self) -> Vec<KeyValue<'_>> {
+        let doomed = self.find_doomed_parents();
+        let is_intact = |(kv, version): &(KeyValue<'_>, Version)| {
+            !version.is_routine
+                && !version.is_terminating
+                && (doomed.is_empty()
+                    || self.names.parents(kv.key).iter().all(|parent| !doomed.contains(parent)))
+        };
+        self.selected_keys().filter(is_intact).map(|(kv, _)| kv).collect()
+    }
+
+    /// Finds the terminating namespaces and CRDs that still have selected objects in the view.
+    pub(super) fn find_doomed_parents(&self) -> BTreeSet<Vec<u8>> {
+        let keys = self.view.keys();
+        let is_parent = |it| is_built_in(it, NAMESPACES) || is_built_in(it, CRDS);
+        let parents = keys.range(b"").filter(|kv| self.names.locate(kv.key).is_some_and(is_parent));
+        let terminating: BTreeSet<_> =
+            parents.filter(|kv| self.describe(kv).is_terminating).map(|kv| kv.key).collect();
+        if terminating.is_empty() {
+            return BTreeSet::new();
+        }
+        let used = self.selected_keys().flat_map(|(kv, _)| self.names.parents(kv.key));
+        used.filter(|parent| terminating.contains(&parent[..])).collect()
+    }
+}
+
+/// Returns true if the selection may resolve differently with the resources of an earlier point.
+fn may_name_deleted_kind(
+    view: &View,
+    selection: &Selection,
+    resolved: &Result<Filter, InspectError>,
+) -> bool {
+    let is_built_in_kind = |target: &str| {
+        Catalog::new(b"").find(target.split_once('/').map_or(target, |(kind, _)| kind)).is_ok()
+    };
+    match resolved {
+        Err(InspectError::Kind(LookupError::Unknown { .. }) | InspectError::NotKubernetes) => true,
+        Err(_) => false,
+        // If all Kubernetes objects were deleted, `namespace/shop` is taken for a plain key.
+        Ok(_) => {
+            view.catalogs().is_empty() && selection.target.as_deref().is_some_and(is_built_in_kind)
+        }
+    }
+}
+
+/// Returns true if such objects expire, or are deleted and replaced by a controller.
+fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
+    let is = |plural| is_built_in(object, plural);
+    let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+    let controller = owners.into_iter().find(|owner| owner["controller"] == true);
+    // A controller recreates these without their data.
+    let has_data = is("secrets") || is("persistentvolumeclaims");
+    let labels = &metadata["labels"];
+    ROUTINE.into_iter().any(is)
+        || controller.is_some_and(|owner| !has_data || owner["kind"] == "Pod")
+        || is("serviceaccounts") && object.name == "default"
+        || is("configmaps") && object.name == "kube-root-ca.crt"
+        || labels["owner"] == "helm" && labels["status"] == "superseded"
+}

@@ -1,0 +1,188 @@
+//! Replays one period for the followed keys. Memory follows the number of keys that it changes.
+
+use super::{ChangeKind, Follow, KeyChange, Occurrence, Version, scope::Scope};
+use data_dir::TimeBounds;
+use history::{ChangeVisitor, DatedChange};
+use source::{KeyView, Period};
+use std::collections::BTreeMap;
+use units::Revision;
+
+pub(super) struct Tracker {
+    pub(super) scope: Scope,
+    /// Oldest first.
+    pub(super) changes: Vec<KeyChange>,
+    pub(super) routine: usize,
+    pub(super) unreadable: usize,
+    period: Period,
+    step: usize,
+    /// The keys that differ from the start of the period.
+    changed: BTreeMap<Vec<u8>, Option<Version>>,
+}
+
+impl Tracker {
+    pub(super) fn new(scope: Scope, period: Period, step: usize) -> Self {
+        let (changes, changed) = (Vec::new(), BTreeMap::new());
+        Self { scope, changes, routine: 0, unreadable: 0, period, step, changed }
+    }
+
+    fn get(&self, key: &[u8]) -> Option<Version> {
+        match self.changed.get(key) {
+            Some(version) => *version,
+            None => self.period.start.get(key).map(|kv| self.scope.describe(&kv)),
+        }
+    }
+
+    /// Adds the differences between the end of the period and `keys`, which start `newer`.
+    pub(super) fn compare(&mut self, keys: &KeyView, newer: &Period, is_gap: bool) {
+        let (start, end) = (self.period.start.clone(), keys.revision());
+        let gap = Occurrence {
+            revision: (!is_gap).then_some(end),
+            written: TimeBounds { earliest: self.period.until, latest: newer.date(end).latest },
+            before: self.period.point(self.period.last),
+            after: newer.point(end),
+            is_in_gap: is_gap,
+            step: self.step - 1,
+            previous_snapshot: self.period.previous_snapshot(end),
+        };
+        let unchanged = start.range(b"").filter(|kv| !self.changed.contains_key(kv.key));
+        let differing =
+            unchanged.filter(|kv| self.scope.follows(kv.key) && keys.get(kv.key) != Some(*kv));
+        let created = keys.range(b"").filter(|kv| {
+            self.scope.follow == Follow::Versions
+                && self.scope.follows(kv.key)
+                && !self.changed.contains_key(kv.key)
+                && start.get(kv.key).is_none()
+        });
+        let mut candidates: Vec<_> = differing.chain(created).map(|kv| kv.key.to_vec()).collect();
+        candidates.extend(self.changed.keys().cloned());
+        for key in candidates {
+            let (mut old, new) =
+                (self.get(&key), keys.get(&key).map(|kv| self.scope.describe(&kv)));
+            let identify = |it: Version| (it.create_revision, it.mod_revision, it.checksum);
+            if old.map(identify) == new.map(identify) {
+                continue;
+            }
+            if let Some(gone) =
+                old.take_if(|old| new.is_none_or(|new| new.create_revision != old.create_revision))
+            {
+                self.record(&key, Some(gone), None, |_| gap.clone());
+            }
+            let Some(new) = new else { continue };
+            let revision = Revision(new.mod_revision);
+            // After a restore, the version may be older than the gap.
+            let is_new = self.period.last < revision;
+            let written = TimeBounds {
+                earliest: newer.date(revision).earliest.max(gap.written.earliest),
+                latest: newer.date(revision).latest,
+            };
+            let written = if is_new { written } else { gap.written };
+            let when = Occurrence { revision: Some(revision), written, ..gap.clone() };
+            self.record(&key, old, Some(new), |_| when);
+        }
+    }
+
+    /// Adds the versions at the start of the period, whose own past is unknown.
+    pub(super) fn add_initial_versions(&mut self) {
+        let start = self.period.start.clone();
+        let mut initial: Vec<_> =
+            start.range(b"").filter(|kv| self.scope.follows(kv.key)).collect();
+        initial.sort_by_key(|kv| kv.mod_revision);
+        for kv in initial {
+            let (revision, point) =
+                (Revision(kv.mod_revision), self.period.point(start.revision()));
+            let when = Occurrence {
+                revision: Some(revision),
+                written: self.period.date(revision),
+                before: point.clone(),
+                after: point,
+                is_in_gap: true,
+                step: self.step,
+                previous_snapshot: None,
+            };
+            self.record(kv.key, None, Some(self.scope.describe(&kv)), |_| when);
+        }
+    }
+
+    fn record(
+        &mut self,
+        key: &[u8],
+        old: Option<Version>,
+        new: Option<Version>,
+        when: impl FnOnce(&Period) -> Occurrence,
+    ) {
+        let was_terminating = old.is_some_and(|old| old.is_terminating);
+        let kind = match new {
+            None => ChangeKind::Deleted,
+            Some(new) if new.is_terminating && !was_terminating => ChangeKind::Terminating,
+            Some(new) if old.is_none() && new.number == 1 => ChangeKind::Created,
+            Some(_) => ChangeKind::Modified,
+        };
+        let Some(subject) = old.or(new) else { return };
+        let is_selected = self.scope.selects(key) && subject.has_labels;
+        let mut terminating_parent = None;
+        if self.scope.follow == Follow::Versions {
+            if !is_selected {
+                return;
+            }
+        } else {
+            let is_cancelled = was_terminating && new.is_some_and(|new| !new.is_terminating);
+            if old.is_none()
+                || !(matches!(kind, ChangeKind::Terminating | ChangeKind::Deleted) || is_cancelled)
+            {
+                return;
+            }
+            self.unreadable += usize::from(subject.is_unreadable && self.scope.selects(key));
+            let object = self.scope.names.locate(key).map(super::ObjectName::from);
+            if !object.is_some_and(|object| object.is_container()) {
+                if !is_selected {
+                    return;
+                }
+                if subject.is_routine && self.scope.follow == Follow::Deletions {
+                    self.routine += usize::from(kind == ChangeKind::Deleted);
+                    return;
+                }
+            }
+            let mut parents = self.scope.names.parents(key).into_iter();
+            terminating_parent =
+                parents.find(|it| self.get(it).is_some_and(|it| it.is_terminating));
+        }
+        let (object, when) = (self.scope.names.locate(key).map(Into::into), when(&self.period));
+        let key = key.to_vec();
+        self.changes.push(KeyChange {
+            key,
+            object,
+            kind,
+            when,
+            old,
+            new,
+            is_selected,
+            terminating_parent,
+        });
+    }
+}
+
+impl ChangeVisitor for Tracker {
+    fn visit(&mut self, change: &DatedChange<'_>) {
+        let DatedChange { revision, written, is_deletion, kv } = *change;
+        self.scope.names.learn(&kv);
+        if !self.scope.follows(kv.key) {
+            return;
+        }
+        let (old, new) = (self.get(kv.key), (!is_deletion).then(|| self.scope.describe(&kv)));
+        let step = self.step;
+        self.record(kv.key, old, new, |period| Occurrence {
+            revision: Some(revision),
+            written,
+            before: period.point(Revision(revision.0 - 1)),
+            after: period.point(revision),
+            is_in_gap: false,
+            step,
+            previous_snapshot: period.previous_snapshot(revision),
+        });
+        if is_deletion && self.period.start.get(kv.key).is_none() {
+            self.changed.remove(kv.key);
+        } else {
+            self.changed.insert(kv.key.to_vec(), new);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What `inspect versions` and `inspect deleted` share.
+
+use super::args::{ViewArgs, report_view};
+use crate::report::Failure;
+use history::RestorePoint;
+use inspect::{Coverage, Follow, Occurrence, Selection, Stop, Timeline, TimelineOptions};
+use jiff::{SignedDuration, Timestamp};
+use units::{Moment, Revision};
+
+/// A source, and how far back it is searched.
+#[derive(Debug, clap::Args)]
+pub(super) struct PastArgs {
+    /// Search back to this time, such as 7d or 2026-11-22T16:00:00Z
+    #[arg(long, value_name = "TIME")]
+    since: Option<Moment>,
+
+    /// Download at most this many older backups
+    #[arg(long, value_name = "N", default_value = "10")]
+    max_backups: usize,
+
+    #[command(flatten)]
+    view: ViewArgs,
+}
+
+/// The JSON fields that date a change. Embed it with `#[serde(flatten)]`.
+#[derive(serde::Serialize)]
+pub(super) struct OccurrenceJson {
+    revision: Option<Revision>,
+    not_before: Option<Timestamp>,
+    not_after: Option<Timestamp>,
+    /// False if the change was found by comparing two backups.
+    exact: bool,
+}
+
+impl From<&Occurrence> for OccurrenceJson {
+    fn from(when: &Occurrence) -> Self {
+        let (not_before, not_after) = (when.written.earliest, when.written.latest);
+        Self { revision: when.revision, not_before, not_after, exact: !when.is_in_gap }
+    }
+}
+
+impl PastArgs {
+    /// Opens the source at `--at`. Without `--since`, the search covers `window` before that point.
+    pub(super) async fn open(
+        &self,
+        selection: &Selection,
+        follow: Follow,
+        window: Option<SignedDuration>,
+    ) -> Result<Timeline, Failure> {
+        let inspector = self.view.inspector().await?;
+        let view = inspector.view(self.view.at().unwrap_or(&RestorePoint::Latest)).await?;
+        report_view(&view);
+        let since = self.since.map(|since| since.0);
+        let options = TimelineOptions { follow, since, max_backups: self.max_backups };
+        let mut timeline = inspector.timeline(&view, selection, options).await?;
+        let start = timeline.until().zip(window).and_then(|(end, span)| end.checked_sub(span).ok());
+        timeline.set_since(since.or(start));
+        Ok(timeline)
+    }
+}
+
+/// Returns the revision of a change, or the range that it is in.
+pub(super) fn revision_cell(when: &Occurrence) -> String {
+    let (before, after) = (when.before.revision, when.after.revision);
+    match when.revision {
+        Some(revision) => revision.to_string(),
+        None if when.before.is_current_timeline == when.after.is_current_timeline
+            && before < after =>
+        {
+            format!("{}..{after}", before.saturating_add(1))
+        }
+        None => "restore".to_owned(),
+    }
+}
+
+/// Prints how far back the search went, and what it cannot have seen.
+pub(super) fn report_coverage(coverage: &Coverage) {
+    let Coverage { oldest, written, gaps, unreadable, .. } = coverage;
+    match coverage.stop {
+        Some(Stop::Since(time)) => {
+            info_line!("searched back to {time:.0}; pass --since to go further back");
+        }
+        Some(Stop::MaxBackups(count)) => stderr_line!(
+            "warning: stopped at revision {oldest} (written {written}), the limit of --max-backups \
+             {count}; raise it to go further back"
+        ),
+        None => info_line!("searched back to revision {oldest}, the oldest in the source"),
+    }
+    if *gaps > 0 {
+        stderr_line!(
+            "warning: the changes between backups are not all recorded (gaps: {gaps}); anything \
+             that existed only within a gap is not listed"
+        );
+    }
+    if *unreadable > 0 {
+        stderr_line!(
+            "warning: cannot read the labels or the deletion mark of some objects ({unreadable}); \
+             if they are encrypted, pass --encryption-config FILE"
+        );
+    }
+}

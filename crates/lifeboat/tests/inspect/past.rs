@@ -1,0 +1,38 @@
+//! Versions and deletions in files. Tests with history are in `e2e/capture/past.rs`.
+
+use crate::{json_lines, lifeboat, on_fixture};
+use std::collections::BTreeSet;
+
+#[test]
+fn the_versions_of_a_chain_are_the_values_at_their_points() {
+    let dump = |at: &str| {
+        json_lines(
+            &lifeboat(&format!("inspect dump -w json --from ../etcdbr --at {at}")).ok().stdout,
+        )
+    };
+    let latest = dump("latest");
+    let key = &latest.iter().max_by_key(|row| row["mod_revision"].as_i64()).unwrap()["key"];
+    let line = format!("inspect versions {} -w json --from ../etcdbr", key.as_str().unwrap());
+    let versions = json_lines(&lifeboat(&line).ok().stdout);
+    assert!(versions.last().unwrap()["not_after"].is_string(), "{versions:?}");
+    for version in versions.iter().filter(|version| version["change"] != "deleted") {
+        let keys = dump(version["point"].as_str().unwrap());
+        let stored = keys.iter().find(|row| row["key"] == *key).unwrap();
+        assert_eq!(stored["mod_revision"], version["revision"]);
+    }
+}
+
+#[test]
+fn every_deleted_object_of_a_snapshot_exists_at_its_point() {
+    let deleted = json_lines(&on_fixture("1.34", "inspect deleted --all -w json").ok().stdout);
+    let points: BTreeSet<_> = deleted.iter().map(|row| row["point"].as_str().unwrap()).collect();
+    assert!(!points.is_empty());
+    for point in points {
+        let keys = json_lines(
+            &on_fixture("1.34", &format!("inspect ls -w json --at {point}")).ok().stdout,
+        );
+        for row in deleted.iter().filter(|row| row["point"] == point) {
+            assert!(keys.iter().any(|it| it["key"] == row["key"]), "{row}");
+        }
+    }
+}

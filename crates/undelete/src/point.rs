@@ -1,0 +1,277 @@
+//! Chooses the state to undelete from, when no point is given.
+//!
+//! | situation | state |
+//! | --- | --- |
+//! | the cluster has lost keys that the source's latest state has | the latest state |
+//! | otherwise | the last known state before the latest deletion of selected keys started |
+//! | the namespace or CRD was recently deleted and recreated, and more of it is missing | the state before that deletion |
+//!
+//! **Invariant:** the choice depends on deletions, not on what exists now, so a repeated undelete
+//! chooses the same state.
+
+use etcd_schema::KeyValue;
+use history::RestorePoint;
+use inspect::{
+    DeletionGroup, Follow, InspectError, Inspector, Occurrence, Selection, Stop, Timeline,
+    TimelineOptions, View, group_deletions,
+};
+use jiff::{SignedDuration, Timestamp};
+use source::Notice;
+use std::{collections::HashSet, fmt};
+
+/// How many backups are read in search of a deletion.
+const MAX_BACKUPS: usize = 30;
+
+/// History that ends within this time stands in for a cluster that is not consulted.
+const HISTORY_LAG_MAX: SignedDuration = SignedDuration::from_mins(2);
+
+/// For this long after a namespace or CRD was created, it may be the replacement of a deleted one.
+const REPLACEMENT_AGE_MAX: SignedDuration = SignedDuration::from_hours(6);
+
+/// How far before its creation that deletion is searched for.
+const REPLACEMENT_DELAY_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+/// The state to undelete from.
+#[derive(Clone, Debug)]
+pub struct ChosenView {
+    /// The state.
+    pub view: View,
+    /// The point that selects it again.
+    pub at: RestorePoint,
+    /// Why it was chosen.
+    pub reason: Reason,
+}
+
+/// Why a state was chosen. It is displayed as a noun phrase.
+#[derive(Clone, Debug)]
+pub enum Reason {
+    /// It is the last known state before this deletion started.
+    BeforeDeletion(Box<Occurrence>),
+    /// The deletion happened after the latest state.
+    DeletedAfterLatest,
+    /// The latest state has the selected keys, and the cluster was not consulted.
+    LatestHasKeys,
+    /// No deletion was found, so it is the latest state.
+    NoDeletionFound,
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BeforeDeletion(start) if start.is_in_gap => {
+                write!(f, "the last stored state before the deletion ({})", start.describe_time())
+            }
+            Self::BeforeDeletion(start) => {
+                write!(f, "the last state before the deletion started ({})", start.describe_time())
+            }
+            Self::DeletedAfterLatest => {
+                f.write_str("the latest stored state; the deletion happened after it")
+            }
+            Self::LatestHasKeys => f.write_str("the latest stored state that has the selection"),
+            Self::NoDeletionFound => f.write_str("the latest stored state; no deletion was found"),
+        }
+    }
+}
+
+/// Chooses the state. Warnings are sent to the inspector's notices.
+///
+/// `count_lost` is given keys of the latest state, and returns how many of them the cluster no
+/// longer has **as the same object**: they are missing, terminating, or have been recreated (with
+/// another uid, or another create revision in etcd). Counting the recreated ones is what makes a
+/// repeated undelete choose the same state. It returns `None` if the cluster is not consulted.
+pub async fn choose_view<E: From<InspectError>>(
+    inspector: &Inspector,
+    selection: &Selection,
+    count_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<usize>, E>,
+) -> Result<ChosenView, E> {
+    let latest = inspector.view(&RestorePoint::Latest).await?;
+    let mut options =
+        TimelineOptions { follow: Follow::Deletions, since: None, max_backups: MAX_BACKUPS };
+    loop {
+        let timeline = inspector.timeline(&latest, selection, options).await?;
+        let intact = timeline.intact_keys();
+        let lost = if intact.is_empty() { Some(0) } else { count_lost(&latest, &intact).await? };
+        let contents = intact.iter().filter(|kv| Some(kv.key) != timeline.container()).count();
+        let last_created = intact.iter().map(|kv| kv.create_revision).max();
+        let is_up_to_date = latest.point().is_some_and(|point| point.chosen.replay.is_some())
+            && timeline
+                .until()
+                .is_some_and(|it| it.duration_until(Timestamp::now()) < HISTORY_LAG_MAX);
+        let pending = lost.unwrap_or(if is_up_to_date { 0 } else { contents });
+        let is_consulted = lost.is_some();
+        let mut search =
+            Search { timeline, groups: Vec::new(), pending, is_consulted, last_created };
+        let chosen = search.run().await?;
+
+        // Routine churn counts if the selection has nothing else.
+        let has_routine =
+            search.timeline.coverage().routine > 0 || search.timeline.has_selected_keys();
+        if chosen.is_none()
+            && last_created.is_none()
+            && has_routine
+            && options.follow == Follow::Deletions
+        {
+            options.follow = Follow::AllDeletions;
+            continue;
+        }
+        for warning in search.list_warnings(chosen) {
+            inspector.options.notices.emit(Notice::Doubt(warning));
+        }
+        return Ok(search.open(inspector, chosen).await?);
+    }
+}
+
+struct Search {
+    timeline: Timeline,
+    /// The deletions that were found, latest first.
+    groups: Vec<DeletionGroup>,
+    /// How many keys were, or may have been, lost after the latest state.
+    pending: usize,
+    is_consulted: bool,
+    /// The highest create revision among the intact keys of the latest state.
+    last_created: Option<i64>,
+}
+
+impl Search {
+    /// Returns the index of the deletion to undo, or `None` for the latest state.
+    async fn run(&mut self) -> Result<Option<usize>, InspectError> {
+        let replaced_since = self.find_replacement_time();
+        while self.timeline.read_previous().await? {
+            self.groups = group_deletions(self.timeline.deletions());
+            let is_incomplete = match self.choose() {
+                Some(at) => self.timeline.may_start_earlier(&self.groups[at]),
+                None => self.pending == 0,
+            };
+            let reached = self.timeline.coverage().written.latest;
+            let may_be_replaced = self.find_container_deletion().is_none()
+                && replaced_since.is_some_and(|since| reached.is_none_or(|it| it > since));
+            if !is_incomplete && !may_be_replaced {
+                break;
+            }
+        }
+        Ok(self.choose())
+    }
+
+    fn choose(&self) -> Option<usize> {
+        let last = self.groups.first()?;
+        if let Some(at) = self.find_container_deletion().filter(|at| self.outweighs_later(*at)) {
+            return Some(at);
+        }
+        // History lags, so it may end in the middle of the deletion that the cluster has finished.
+        let is_continued = self.is_consulted
+            && self.timeline.may_end_later(last)
+            && self.last_created <= Some(last.start().before.revision.0);
+        (self.pending == 0 || is_continued).then_some(0)
+    }
+
+    /// Returns how far back a deletion of the selected namespace or CRD is worth searching for.
+    fn find_replacement_time(&self) -> Option<Timestamp> {
+        let view = self.timeline.view();
+        let object = view.metadata(&view.keys().get(self.timeline.container()?)?).ok()??;
+        let created: Timestamp = object["metadata"]["creationTimestamp"].as_str()?.parse().ok()?;
+        let age = created.duration_until(self.timeline.until().unwrap_or_else(Timestamp::now));
+        created.checked_sub(REPLACEMENT_DELAY_MAX).ok().filter(|_| age <= REPLACEMENT_AGE_MAX)
+    }
+
+    fn find_container_deletion(&self) -> Option<usize> {
+        let container = self.timeline.container()?;
+        let at =
+            self.groups.iter().position(|group| group.0.iter().any(|it| it.key == container))?;
+        let is_relevant = at == 0 && self.pending == 0 || self.find_replacement_time().is_some();
+        is_relevant.then_some(at)
+    }
+
+    /// Returns true if a deletion had left more keys missing, when the latest one started, than
+    /// all later deletions have removed.
+    fn outweighs_later(&self, at: usize) -> bool {
+        let later = self.groups[..at].iter().flat_map(|group| &group.0);
+        let later: HashSet<_> = later.map(|deletion| &deletion.key).collect();
+        let view = self.timeline.view();
+        let has_later_group = at > 0 && self.pending == 0;
+        let then =
+            if has_later_group { self.groups[0].start().before.revision } else { view.revision() };
+        let missing = self.groups[at].0.iter().filter(|deletion| {
+            !later.contains(&deletion.key)
+                && view.keys().get(&deletion.key).is_none_or(|kv| kv.create_revision > then.0)
+        });
+        missing.count() > later.len() + self.pending
+    }
+
+    fn list_warnings(&self, chosen: Option<usize>) -> Vec<String> {
+        let (coverage, mut warnings) = (self.timeline.coverage(), Vec::new());
+        let group = chosen.map(|at| &self.groups[at]);
+        let is_terminating = self.last_created.is_none() && self.timeline.has_selected_keys();
+        if group.map_or(is_terminating, |group| !group.is_start_known()) {
+            warnings.push(format!(
+                "the deletion started before revision {}, the oldest that was read, so the chosen \
+                 state is already terminating and may be incomplete; use an older backup",
+                coverage.oldest
+            ));
+        }
+        if group.is_none() && self.pending == 0 {
+            let further = match coverage.stop {
+                Some(Stop::MaxBackups(count)) => format!(
+                    "; the search stops after {count} backups: use `lifeboat inspect deleted \
+                     --since TIME --max-backups N` to go further back"
+                ),
+                _ => String::new(),
+            };
+            warnings.push(format!(
+                "found no deletion of the selection after revision {} (written {}){further}",
+                coverage.oldest, coverage.written
+            ));
+        }
+        if coverage.unreadable > 0 {
+            warnings.push(format!(
+                "cannot read the labels or the deletion mark of some deleted objects ({}), so the \
+                 deletion may have started earlier; pass --encryption-config FILE",
+                coverage.unreadable
+            ));
+        }
+        if group.is_some() && !self.is_consulted {
+            warnings.push(
+                "the cluster was not consulted; if the deletion happened after the latest stored \
+                 state, pass --at latest"
+                    .to_owned(),
+            );
+        }
+        let next = chosen.map_or(0, |at| at + 1);
+        let count_missing = |it: &DeletionGroup| it.0.iter().filter(|it| !it.is_recreated).count();
+        if let Some(earlier) = self.groups.get(next).filter(|it| count_missing(it) > 0) {
+            warnings.push(format!(
+                "an earlier deletion is not undone (keys: {}, {}); to undo it, pass --at {}",
+                count_missing(earlier),
+                earlier.start().describe_time(),
+                earlier.start().before.at
+            ));
+        }
+        warnings
+    }
+
+    async fn open(
+        &self,
+        inspector: &Inspector,
+        chosen: Option<usize>,
+    ) -> Result<ChosenView, InspectError> {
+        let latest = self.timeline.view();
+        let Some(start) = chosen.map(|at| self.groups[at].start()) else {
+            let reason = match (self.pending, self.is_consulted) {
+                (0, _) => Reason::NoDeletionFound,
+                (_, true) => Reason::DeletedAfterLatest,
+                (_, false) => Reason::LatestHasKeys,
+            };
+            let at = latest.point().map_or(RestorePoint::Latest, |it| it.chosen.to_fixed_point());
+            return Ok(ChosenView { view: latest.clone(), at, reason });
+        };
+        let before = &start.before;
+        let is_at_hand =
+            before.is_current_timeline && before.revision >= latest.keys().compact_revision();
+        let view = if is_at_hand {
+            latest.at_revision(before.revision)?
+        } else {
+            inspector.view(&before.at).await?
+        };
+        let reason = Reason::BeforeDeletion(Box::new(start.clone()));
+        Ok(ChosenView { view, at: before.at.clone(), reason })
+    }
+}
