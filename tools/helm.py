@@ -1,7 +1,7 @@
 """Helm's own engine on the chart of the operator, for tests:
 
     PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE install|upgrade RELEASE [VALUES-AS-JSON]
-    PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE uninstall RELEASE
+    PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE uninstall|list|values RELEASE
 
 Prints what Helm says of the release. It waits for nothing.
 """
@@ -13,7 +13,7 @@ import helm_python as helm
 
 CHART = pathlib.Path(__file__).parent.parent / "charts/lifeboat"
 
-if len(sys.argv) < 5 or sys.argv[3] not in ("install", "upgrade", "uninstall"):
+if len(sys.argv) < 5 or sys.argv[3] not in ("install", "upgrade", "uninstall", "list", "values"):
     sys.exit(__doc__)
 kubeconfig, namespace, command, release = sys.argv[1:5]
 values = json.loads(sys.argv[5]) if len(sys.argv) > 5 else {}
@@ -23,6 +23,10 @@ try:
             told = config.install(CHART, release, values, namespace=namespace, create_namespace=True)
         elif command == "upgrade":
             told = config.upgrade(CHART, release, values, namespace=namespace)
+        elif command == "list":
+            told = config.list(name_filter=release)
+        elif command == "values":
+            told = config.get_values(release)
         else:
             told = config.uninstall(release)
 except helm.HelmError as error:

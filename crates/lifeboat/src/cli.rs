@@ -96,6 +96,7 @@ pub(crate) enum Command {
     Log(member_data::LogArgs),
     #[command(subcommand)]
     Inspect(crate::inspect::InspectCommand),
+    Kubectl(crate::inspect::KubectlArgs),
     Export(backups::ExportArgs),
     Prune(backups::PruneArgs),
     Keep(backups::KeepArgs),
@@ -136,6 +137,7 @@ const OFFLINE_COMMANDS: &[&str] = &[
     "repair",
     "log",
     "inspect",
+    "kubectl",
     "export",
     "prune",
     "keep",
@@ -298,6 +300,7 @@ impl Cli {
             Command::Repair(args) => args.run(&context),
             Command::Log(args) => args.run(&context),
             Command::Inspect(command) => command.run(&context),
+            Command::Kubectl(args) => args.run(&context),
             Command::Export(args) => args.run(&context),
             Command::Prune(args) => args.run(&context),
             Command::Keep(args) => args.run(&context),

@@ -2,12 +2,17 @@
 
 pub(crate) mod args;
 mod deleted;
+mod kubeconfig;
+mod kubectl;
 mod list;
 mod past;
 mod read;
 mod render;
+mod serve;
 mod size;
 mod versions;
+
+pub(crate) use kubectl::KubectlArgs;
 
 use crate::{context::CommandContext, report::Failure};
 
@@ -27,6 +32,7 @@ pub(crate) enum InspectCommand {
     Deleted(deleted::DeletedArgs),
     Size(size::SizeArgs),
     Dump(read::DumpArgs),
+    Serve(serve::ServeArgs),
 }
 
 impl InspectCommand {
@@ -38,6 +44,7 @@ impl InspectCommand {
             Self::Deleted(args) => args.run(context),
             Self::Size(args) => args.run(context),
             Self::Dump(args) => args.run(context),
+            Self::Serve(args) => args.run(context),
         }
     }
 }

@@ -110,7 +110,7 @@ impl KubeApi {
     }
 
     /// The client URL of its etcd, if it was started here.
-    pub(crate) fn etcd_endpoint(&self) -> Option<String> {
+    pub fn etcd_endpoint(&self) -> Option<String> {
         Some(format!("http://127.0.0.1:{}", self.running.as_ref()?.ports[0].number))
     }
 

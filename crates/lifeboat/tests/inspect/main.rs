@@ -4,6 +4,7 @@
 
 mod past;
 mod read;
+mod serve;
 
 use serde_json::Value;
 use std::collections::BTreeMap;
