@@ -68,7 +68,13 @@ impl View {
         }
         // Custom resources stay listable if their CRD is deleted or cannot be decrypted.
         for kv in self.keys.range(&[prefix, b"/"].concat()) {
-            catalog.add_unknown(kv.key);
+            if catalog.locate(kv.key).is_none() {
+                catalog.add_unknown(kv.key);
+                // The object supplies the kind, also for a built-in resource of a later release.
+                if let Ok(Some(object)) = self.metadata(&kv) {
+                    catalog.add_object(kv.key, &object);
+                }
+            }
         }
         catalog
     }
