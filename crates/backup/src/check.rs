@@ -5,7 +5,7 @@
 
 use crate::{
     event::Watcher,
-    verify::{VerifyError, verify_backup, verify_stored},
+    verify::{ObjectFindings, ObjectScope, VerifyError, verify_stored, verify_with_objects},
 };
 use codec::Identities;
 use jiff::Timestamp;
@@ -81,6 +81,8 @@ pub struct CheckRun<'a> {
     pub quick: bool,
     /// Whether encrypted backups are checked by their stored checksums if there are no identities.
     pub allow_keyless: bool,
+    /// Whether Kubernetes objects are checked too.
+    pub objects: ObjectScope,
     /// Whether what is found is noted in the repository.
     pub record: bool,
     /// The result for history, if that was checked first.
@@ -101,8 +103,8 @@ pub struct HistoryCheck {
 /// What was found of one backup.
 #[derive(Debug)]
 pub enum CheckVerdict {
-    /// It is what its manifest says.
-    Sound,
+    /// It is what its manifest says. It has findings if Kubernetes objects were checked.
+    Sound(Option<ObjectFindings>),
     /// It is not: a line for each thing found.
     Damaged(Vec<String>),
     /// It could not be found out.
@@ -145,8 +147,8 @@ impl CheckRun<'_> {
                     tell(backup, verdict);
                     continue;
                 }
-                CheckVerdict::Sound if self.is_keyless(backup) => &mut checked.checksummed,
-                CheckVerdict::Sound => &mut checked.sound,
+                CheckVerdict::Sound(_) if self.is_keyless(backup) => &mut checked.checksummed,
+                CheckVerdict::Sound(_) => &mut checked.sound,
                 CheckVerdict::Damaged(findings) => {
                     let noted = self.note_damage(backup, begun, findings).await;
                     checked.unrecorded.extend(noted.err());
@@ -183,17 +185,19 @@ impl CheckRun<'_> {
             return CheckVerdict::Damaged(vec![backup.state.to_string()]);
         }
         if self.quick {
-            return CheckVerdict::Sound;
+            return CheckVerdict::Sound(None);
         }
         let store = self.repository.store();
         let problems = if self.is_keyless(backup) {
-            verify_stored(store, &backup.manifest).await
+            verify_stored(store, &backup.manifest).await.map(|problems| (problems, None))
         } else {
-            verify_backup(store, &backup.manifest, self.identities, self.spool_dir, watcher).await
+            let (manifest, identities) = (&backup.manifest, self.identities);
+            verify_with_objects(store, manifest, identities, &self.objects, self.spool_dir, watcher)
+                .await
         };
         match problems {
-            Ok(problems) if problems.is_empty() => CheckVerdict::Sound,
-            Ok(problems) => {
+            Ok((problems, objects)) if problems.is_empty() => CheckVerdict::Sound(objects),
+            Ok((problems, _)) => {
                 CheckVerdict::Damaged(problems.iter().map(ToString::to_string).collect())
             }
             Err(error) => CheckVerdict::Unknown(error),

@@ -1,11 +1,12 @@
 //! What the manifest says of a snapshot, read from the snapshot itself.
 
-use crate::{error::BackupError, hashkv};
+use crate::{error::BackupError, hashkv, objects::visit_live};
 use codec::ContentDigest;
 use etcd_live::{Candidate, Flaw, LAG_ENTRIES_MAX, Why};
 use etcd_schema::ClusterId;
 use jiff::Timestamp;
-use repository::manifest::{Etcd, Member, Source, SourceDoubt, Verification};
+use kube_encryption::{KeyCounts, KeyName};
+use repository::manifest::{Etcd, Member, NeededKey, Source, SourceDoubt, Verification};
 use snapshot::{DIGEST_BYTES, Snapshot, SnapshotError, Survey, Verified};
 use units::Revision;
 
@@ -48,6 +49,13 @@ pub(crate) fn etcd_of(
     hash_kv: &etcd_schema::HashKv,
 ) -> Result<Etcd, SnapshotError> {
     let survey = snapshot.survey();
+    let (mut live_keys, mut counts) = (0, KeyCounts::default());
+    visit_live(snapshot, |kv| {
+        live_keys += 1;
+        counts.add(kv.value);
+    })?;
+    let needed =
+        |(KeyName { provider, name, key_id }, values)| NeededKey { provider, name, key_id, values };
     Ok(Etcd {
         version: version_of(survey),
         cluster_id: None,
@@ -55,10 +63,11 @@ pub(crate) fn etcd_of(
         compact_revision: Revision(survey.meta.compact_revision().unwrap_or(0)),
         hash: survey.status_hash,
         total_key: survey.pairs(),
-        live_keys: snapshot.live_keys()?,
+        live_keys,
         hash_kv: hashkv::of_snapshot(hash_kv),
         members: survey.members.iter().map(member_of_snapshot).collect(),
         doubt: None,
+        encryption_keys: Some(counts.into_counts().map(needed).collect()),
     })
 }
 

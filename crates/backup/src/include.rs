@@ -12,8 +12,10 @@
 //! * Devices, sockets and pipes are refused when they are named, and when they lie in a folder.
 //! * [`unpack_files()`] puts files below one folder and nowhere else, and overwrites nothing.
 
+mod keyring;
 mod unpack;
 
+pub use keyring::{IncludedKeys, find_included_keys, read_included_keys, scan_for_keys};
 pub use unpack::{UnpackError, UnpackedFiles, check_absent_or_empty, unpack_files};
 
 use advice::{Advice, advise};

@@ -20,6 +20,7 @@ mod hashkv;
 pub mod import;
 pub mod include;
 mod names;
+mod objects;
 mod pulse;
 mod room;
 mod run;
@@ -31,6 +32,7 @@ pub use event::{Event, Watcher};
 pub use facts::Facts;
 pub use hashkv::HashKvPolicy;
 pub use names::NameDoubt;
+pub use objects::check_objects;
 pub use pulse::{RunPulse, run_in_turn};
 pub use run::{
     BackupReport, Job, Options, Source, Target, TargetReport, TargetResult, plain,

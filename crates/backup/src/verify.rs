@@ -13,14 +13,18 @@
 use crate::{
     error::is_damage,
     event::{Event, Watcher},
-    facts, room,
+    facts,
+    include::read_included_keys,
+    objects::check_objects,
+    room,
     spool::SpoolError,
 };
 use advice::{Advice, Explain, FailureKind};
 use codec::{CodecError, Identities};
+use kube_encryption::{ConfigError, Keyring, ObjectReport};
 use repository::{Manifest, manifest::Etcd};
-use snapshot::{DigestRule, Finding, Snapshot, SnapshotError};
-use std::{fmt, fs::File, io, path::Path};
+use snapshot::{DigestRule, Finding, Snapshot, SnapshotError, Verified};
+use std::{fmt, fs::File, path::Path};
 use stores::Store;
 
 /// How many findings of one database are kept: a damaged page may make thousands.
@@ -79,6 +83,27 @@ impl Explain for VerifyError {
     }
 }
 
+/// Whether a verification also checks that Kubernetes objects decode, and with which keys.
+#[derive(Clone, Debug)]
+pub enum ObjectScope {
+    /// It does not.
+    Skip,
+    /// With the encryption configuration that the backup includes, if any.
+    IncludedKeys,
+    /// With these keys.
+    Keys(Keyring),
+}
+
+/// What was found about the objects of an intact backup. None of it makes the backup damaged: the
+/// cluster had the same values.
+#[derive(Debug)]
+pub struct ObjectFindings {
+    /// The objects, and the keys that they need.
+    pub report: ObjectReport,
+    /// Included encryption configurations that cannot be loaded, if keys are missing.
+    pub unusable_configs: Vec<ConfigError>,
+}
+
 /// Reads a backup back, and says what is wrong with it: nothing, if it is sound.
 ///
 /// A backup that is pruned meanwhile looks like one whose objects are gone: whoever finds that lists again.
@@ -89,13 +114,35 @@ pub async fn verify_backup(
     spool_dir: &Path,
     watcher: &Watcher,
 ) -> Result<Vec<BackupProblem>, VerifyError> {
-    let mut problems = verify_db(store, manifest, identities, spool_dir, watcher).await?;
-    if let Some((path, expected)) = manifest.include_path().zip(manifest.expected_include()) {
-        let sink = io::sink();
-        let read = codec::download(store, &path, &expected, identities, sink, |_| {}).await;
-        problems.extend(object_problem(read)?.1);
-    }
-    Ok(problems)
+    let scope = &ObjectScope::Skip;
+    Ok(verify_with_objects(store, manifest, identities, scope, spool_dir, watcher).await?.0)
+}
+
+/// Like [`verify_backup`], and checks the Kubernetes objects of an intact database.
+pub(crate) async fn verify_with_objects(
+    store: &Store,
+    manifest: &Manifest,
+    identities: &Identities,
+    scope: &ObjectScope,
+    spool_dir: &Path,
+    watcher: &Watcher,
+) -> Result<(Vec<BackupProblem>, Option<ObjectFindings>), VerifyError> {
+    let (mut problems, snapshot) =
+        verify_db(store, manifest, identities, spool_dir, watcher).await?;
+    let (included, problem) =
+        object_problem(read_included_keys(store, manifest, identities).await)?;
+    problems.extend(problem);
+    let Some((snapshot, included)) = snapshot.zip(included) else { return Ok((problems, None)) };
+    let (keyring, mut unusable_configs) = match scope {
+        ObjectScope::Skip => return Ok((problems, None)),
+        ObjectScope::IncludedKeys => (included.keyring, included.unusable),
+        ObjectScope::Keys(keyring) => (keyring.clone(), Vec::new()),
+    };
+    let checking = tokio::task::spawn_blocking(move || check_objects(&snapshot, &keyring));
+    let report =
+        checking.await.expect("the check does not panic").map_err(VerifyError::Snapshot)?;
+    unusable_configs.retain(|_| report.unchecked() > 0);
+    Ok((problems, Some(ObjectFindings { report, unusable_configs })))
 }
 
 /// Reads a backup's objects back without decrypting them, and compares their sizes and checksums
@@ -114,13 +161,16 @@ pub(crate) async fn verify_stored(
     Ok(problems)
 }
 
+/// The problems of a database, and the database unless it is damaged.
+type VerifiedDb = (Vec<BackupProblem>, Option<Snapshot<Verified>>);
+
 async fn verify_db(
     store: &Store,
     manifest: &Manifest,
     identities: &Identities,
     spool_dir: &Path,
     watcher: &Watcher,
-) -> Result<Vec<BackupProblem>, VerifyError> {
+) -> Result<VerifiedDb, VerifyError> {
     let path = manifest.db_path();
     let file = room::create_temporary(spool_dir, manifest.db.bytes)?;
     let progress = {
@@ -131,7 +181,7 @@ async fn verify_db(
     let read = codec::download(store, &path, &expected, identities, file, progress).await;
     let file = match object_problem(read)? {
         (Some(downloaded), _) => downloaded.output,
-        (None, problem) => return Ok(problem.into_iter().collect()),
+        (None, problem) => return Ok((problem.into_iter().collect(), None)),
     };
     watcher.tell(Event::Verifying);
     let said = manifest.etcd.clone();
@@ -151,7 +201,7 @@ fn object_problem<T>(
 }
 
 /// Proves what was unpacked, and holds it against the manifest.
-fn prove(path: &str, file: &File, said: &Etcd) -> Result<Vec<BackupProblem>, SnapshotError> {
+fn prove(path: &str, file: &File, said: &Etcd) -> Result<VerifiedDb, SnapshotError> {
     let mut problems = Vec::new();
     let mut on_finding = |finding: Finding| {
         if problems.len() < FINDINGS_MAX && !finding.is_harmless() {
@@ -162,17 +212,20 @@ fn prove(path: &str, file: &File, said: &Etcd) -> Result<Vec<BackupProblem>, Sna
         .and_then(|snapshot| snapshot.verify(DigestRule::Required, &mut on_finding))
         .and_then(|snapshot| {
             let hash_kv = snapshot.hash_kv(None)?;
-            facts::etcd_of(&snapshot, &hash_kv)
+            Ok((facts::etcd_of(&snapshot, &hash_kv)?, snapshot))
         });
     match proved {
-        Ok(found) => problems.extend(compare_with_manifest(said, &found)),
+        Ok((found, snapshot)) => {
+            problems.extend(compare_with_manifest(said, &found));
+            return Ok((problems, Some(snapshot)));
+        }
         Err(error) if is_damage(&error) && problems.is_empty() => {
             problems.push(BackupProblem::Snapshot(error));
         }
         Err(error) if is_damage(&error) => {}
         Err(error) => return Err(error),
     }
-    Ok(problems)
+    Ok((problems, None))
 }
 
 fn compare_with_manifest(said: &Etcd, found: &Etcd) -> Vec<BackupProblem> {

@@ -4,11 +4,15 @@
 //! what belongs to the object, and then deletes the key. The deletion starts at the mark.
 
 use etcd_schema::{KeyValue, bucket};
+use kube_encryption::{KeySamples, Keyring};
 use kube_objects::is_being_deleted;
 use units::Revision;
 
 /// How many updates of an encrypted value a warning lists.
 const UPDATES_LISTED: usize = 5;
+
+/// How many values that cannot be decrypted are kept, to search for their keys.
+const UNREADABLE_VALUES_MAX: usize = 16;
 
 /// Whether a value has the deletion mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,20 +23,13 @@ pub enum DeletionMark {
     Absent,
     /// The value has the mark.
     Present,
-    /// The value is encrypted at rest. Any update may have set the mark; these are the latest.
+    /// The value cannot be decrypted. Any update may have set the mark; these are the latest.
     Encrypted(Vec<Revision>),
 }
 
 impl DeletionMark {
-    /// Returns the state after a change.
-    fn after(&self, revision: Revision, kv: &KeyValue<'_>, is_delete: bool) -> Self {
-        // An object is never created with the mark.
-        if is_delete || kv.version == 1 {
-            return Self::Absent;
-        }
-        if !kv.value.starts_with(b"k8s:enc:") {
-            return if is_being_deleted(kv.value) { Self::Present } else { Self::Absent };
-        }
+    /// Returns the state after an update to a value that cannot be decrypted.
+    fn after_unreadable(&self, revision: Revision) -> Self {
         match self {
             Self::Present => Self::Present,
             Self::Encrypted(updates) => {
@@ -55,12 +52,53 @@ pub struct KeySearch {
     before: DeletionMark,
     /// The state after the last observed change.
     current: DeletionMark,
+    keyring: Keyring,
+    /// The latest values that the keyring did not decrypt.
+    unreadable: Vec<Vec<u8>>,
 }
 
 impl KeySearch {
     pub(crate) fn new(key: String, up_to: Option<Revision>) -> Self {
         let (before, current) = (DeletionMark::Absent, DeletionMark::Unknown);
-        Self { key, up_to, change: None, before, current }
+        let (keyring, unreadable) = (Keyring::default(), Vec::new());
+        Self { key, up_to, change: None, before, current, keyring, unreadable }
+    }
+
+    /// Sets the keys that decrypt values to read their mark. Call this before observing changes.
+    pub fn with_keyring(self, keyring: Keyring) -> Self {
+        Self { keyring, ..self }
+    }
+
+    /// If encryption at rest makes the result doubtful, returns samples of the unreadable values.
+    pub fn missing_keys(&self) -> Option<KeySamples> {
+        let is_hidden = |mark: &DeletionMark| matches!(mark, DeletionMark::Encrypted(_));
+        let pairs = self.unreadable.iter().map(|value| (self.key.as_bytes(), &value[..]));
+        (is_hidden(&self.before) || is_hidden(&self.current)).then(|| pairs.collect())
+    }
+
+    /// Returns the state after a change.
+    fn mark_after(
+        &mut self,
+        previous: &DeletionMark,
+        revision: Revision,
+        kv: &KeyValue<'_>,
+        is_delete: bool,
+    ) -> DeletionMark {
+        // An object is never created with the mark.
+        if is_delete || kv.version == 1 {
+            return DeletionMark::Absent;
+        }
+        match self.keyring.decrypt(kv.key, kv.value) {
+            Ok(plain) if is_being_deleted(&plain) => DeletionMark::Present,
+            Ok(_) => DeletionMark::Absent,
+            Err(_) => {
+                if self.unreadable.len() == UNREADABLE_VALUES_MAX {
+                    self.unreadable.remove(0);
+                }
+                self.unreadable.push(kv.value.to_vec());
+                previous.after_unreadable(revision)
+            }
+        }
     }
 
     /// Processes the next change.
@@ -72,8 +110,8 @@ impl KeySearch {
             self.change = Some(revision);
             return;
         }
-        let next = self.current.after(revision, kv, is_delete);
-        let previous = std::mem::replace(&mut self.current, next);
+        let previous = self.current.clone();
+        self.current = self.mark_after(&previous, revision, kv, is_delete);
         let is_marked = self.current == DeletionMark::Present;
         if previous != DeletionMark::Present && (is_marked || is_delete) {
             // Kubernetes keys start with a slash, whatever the API server's `--etcd-prefix`.
@@ -110,13 +148,13 @@ impl KeySearch {
         }
     }
 
-    fn read_mark(&self, base: &bolt::Db<'_>) -> Option<DeletionMark> {
+    fn read_mark(&mut self, base: &bolt::Db<'_>) -> Option<DeletionMark> {
         let mut mark = DeletionMark::Absent;
         for record in etcd_schema::records(&base.bucket(bucket::KEY).ok()??) {
             let record = record.ok()?;
             if record.user_key().ok()? == self.key.as_bytes() {
                 let kv = KeyValue::parse(record.value).ok()?;
-                mark = mark.after(Revision(record.main()), &kv, record.key.tombstone);
+                mark = self.mark_after(&mark, Revision(record.main()), &kv, record.key.tombstone);
             }
         }
         Some(mark)
@@ -130,7 +168,8 @@ impl KeySearch {
             format!(
                 "the value of {key} is encrypted at rest, so its Kubernetes deletion mark cannot \
                  be read: {consequence}. Its latest updates are at revision {}; find the one that \
-                 started the deletion with `lifeboat log`, and use the point before:{key}@REVISION",
+                 started the deletion with `lifeboat log`, and use the point before:{key}@REVISION. \
+                 On the command line, --encryption-config FILE makes the mark readable",
                 list.join(", ")
             )
         };

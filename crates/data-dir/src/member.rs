@@ -1,6 +1,7 @@
 //! Which member is meant, what may help to read it, and which state is wanted of it.
 
 use crate::point::HistoryPoint;
+use kube_encryption::{KeySamples, Keyring};
 use snapshot::{Snapshot, Verified};
 use std::{fmt, path::PathBuf, sync::Arc};
 use units::Revision;
@@ -26,6 +27,8 @@ pub struct StoppedMember {
     pub salvage: bool,
     /// Whether a replay of the WAL is used even if the database has writes that the replay lacks.
     pub prefer_wal: bool,
+    /// The keys for values that Kubernetes encrypts at rest. By default, `backups` is searched.
+    pub keyring: Option<Keyring>,
 }
 
 /// How much of a stopped member's log is taken.
@@ -53,6 +56,11 @@ pub trait BackupSupply: fmt::Debug + Send + Sync {
     /// # Errors
     /// Why it cannot be had, for people.
     fn fetch(&self, name: &str) -> Result<Snapshot<Verified>, String>;
+
+    /// The keys for these values, from the encryption configurations that the backups include.
+    fn find_keyring(&self, _samples: &KeySamples) -> Keyring {
+        Keyring::default()
+    }
 }
 
 impl StoppedMember {
@@ -69,6 +77,12 @@ impl StoppedMember {
     /// The folder of the log.
     pub fn log_dir(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.data_dir.join("member/wal"))
+    }
+
+    /// The keys that the backups have for these values, unless keys were specified.
+    pub(crate) fn find_keyring(&self, samples: &KeySamples) -> Option<Keyring> {
+        let backups = self.backups.as_ref()?;
+        (self.keyring.is_none() && !samples.is_empty()).then(|| backups.find_keyring(samples))
     }
 
     pub(crate) fn snap_dir(&self) -> PathBuf {

@@ -3,6 +3,7 @@
 use crate::{
     clock::{Clock, TimeBounds},
     key_search::KeySearch,
+    member::StoppedMember,
     search::Unfit,
 };
 use etcd_apply::{Applied, ApplyError};
@@ -68,6 +69,7 @@ impl HistoryPoint {
         &self,
         history: &Applied<'_>,
         clock: &Clock,
+        member: &StoppedMember,
         warnings: &mut Vec<String>,
     ) -> Result<Revision, Unfit> {
         let (oldest, newest) = (
@@ -75,10 +77,19 @@ impl HistoryPoint {
             Revision(history.revision),
         );
         let found = match (self, self.search_key()) {
-            (_, Some(mut search)) => {
-                history.visit_changes(&mut |change, _| {
-                    search.observe(Revision(change.revision()), &change.kv, change.id.tombstone);
-                })?;
+            (_, Some(start)) => {
+                let scan = |keyring| {
+                    let mut search = start.clone().with_keyring(keyring);
+                    history.visit_changes(&mut |change, _| {
+                        let revision = Revision(change.revision());
+                        search.observe(revision, &change.kv, change.id.tombstone);
+                    })?;
+                    Ok::<_, ApplyError>(search)
+                };
+                let mut search = scan(member.keyring.clone().unwrap_or_default())?;
+                if let Some(found) = search.missing_keys().and_then(|it| member.find_keyring(&it)) {
+                    search = scan(found)?;
+                }
                 warnings.extend(search.describe_doubt());
                 search.found()
             }

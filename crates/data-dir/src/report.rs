@@ -3,6 +3,7 @@
 use crate::clock::TimeBounds;
 use etcd_apply::{Applied, RaftLog, SalvageReport};
 use etcd_raftfiles::wal::{End, SegmentName};
+use kube_encryption::ObjectReport;
 use std::{fmt, path::PathBuf};
 use units::Revision;
 
@@ -33,6 +34,8 @@ pub struct StateReport {
     pub point_warnings: Vec<String>,
     /// The verdict on each key, if pages were salvaged.
     pub salvage: Option<SalvageReport>,
+    /// Which Kubernetes objects decode, if a salvage was allowed.
+    pub objects: Option<Box<ObjectReport>>,
 }
 
 /// What a log is applied to.

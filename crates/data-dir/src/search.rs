@@ -124,7 +124,11 @@ impl<'a> Search<'a> {
         &self,
         on_finding: &mut dyn FnMut(Finding),
     ) -> Result<FoundState<'a>, OfflineError> {
-        self.find_history(on_finding, &|_| true)
+        let mut state = self.find_history(on_finding, &|_| true)?;
+        if self.member.salvage {
+            state.report.objects = Some(Box::new(self.check_objects(&state.applied)?));
+        }
+        Ok(state)
     }
 
     /// The same, but goes on to older bases until one has enough history.

@@ -42,7 +42,7 @@ pub use hash::{HashKv, HashKvError, StatusHash, hash_kv};
 pub use ids::{ClusterId, MemberId};
 pub use key_value::KeyValue;
 pub use lease::{Lease, lease_key};
-pub use live::count_live_keys;
+pub use live::{count_live_keys, visit_live_keys};
 pub use member::Member;
 pub use meta::{ConfState, Meta};
 pub use record::{Record, RecordDefect, records};

@@ -23,6 +23,7 @@ use codec::Identities;
 use data_dir::{GUESSED_TTL_SECONDS, HistoryPoint, KeySearch};
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
+use kube_encryption::Keyring;
 use reader::DeltaReader;
 use repository::history::RevisionRange;
 use snapshot::{DigestRule, Fetched, Snapshot, Verified};
@@ -45,6 +46,8 @@ pub struct ChainAccess {
     pub spool_dir: PathBuf,
     /// Is told of progress, findings and excluded files.
     pub watcher: Watcher,
+    /// Decrypts Kubernetes objects for `before-delete:`.
+    pub keyring: Keyring,
 }
 
 /// A point of a chain, ready to be restored.
@@ -117,7 +120,8 @@ impl ChainAccess {
         }
         files.sort_by_key(|file| (file.revisions.last, file.written));
         let mut warnings = Vec::new();
-        let mut search = at.and_then(HistoryPoint::search_key);
+        let search = at.and_then(HistoryPoint::search_key);
+        let mut search = search.map(|search| search.with_keyring(self.keyring.clone()));
         let end = self.find_end(&files, at, &mut search, &mut warnings).await?;
         let (full, base) = self.fetch_base(&files, end).await?;
         if let Some(mut search) = search {

@@ -7,6 +7,7 @@ use crate::{
 };
 use data_dir::HistoryPoint;
 use jiff::Timestamp;
+use kube_encryption::Keyring;
 use repository::{
     BackupId, RepositoryError,
     history::{
@@ -136,6 +137,18 @@ impl HistoryAccess {
         now: Timestamp,
         warn: &(dyn Fn(String) + Sync),
     ) -> Result<ChosenPoint, HistoryError> {
+        self.choose_point_with_keys(point, None, now, warn).await
+    }
+
+    /// Like [`choose_point`](Self::choose_point). `keyring` decrypts Kubernetes objects for
+    /// `before-delete:`, instead of the configurations that the backups include.
+    pub async fn choose_point_with_keys(
+        &self,
+        point: &RestorePoint,
+        keyring: Option<&Keyring>,
+        now: Timestamp,
+        warn: &(dyn Fn(String) + Sync),
+    ) -> Result<ChosenPoint, HistoryError> {
         let (catalog, target) = (self.repository.history(&self.cluster).await?, point.as_target());
         let listing = match &target {
             Some(target) if catalog.timelines.is_empty() => {
@@ -163,7 +176,8 @@ impl HistoryAccess {
             }
             (Some(target), _) => self.choose_nearest(target, &from, now).await?,
             (None, _) => {
-                self.choose_named(point, &catalog, &stretches, warn).await.inspect_err(|_| {
+                let choosing = self.choose_named(point, &catalog, &stretches, keyring, warn);
+                choosing.await.inspect_err(|_| {
                     status
                         .timelines
                         .iter()
@@ -283,6 +297,7 @@ impl HistoryAccess {
         point: &RestorePoint,
         catalog: &HistoryCatalog,
         stretches: &[Stretch<'_>],
+        keyring: Option<&Keyring>,
         warn: &(dyn Fn(String) + Sync),
     ) -> Result<ChosenPoint, HistoryError> {
         let cluster = self.cluster.clone();
@@ -312,7 +327,8 @@ impl HistoryAccess {
                 (stretch.revisions.reaches(search.up_to()), stretch.standing != Standing::Abandoned)
             });
             for stretch in ordered.into_iter().rev() {
-                if let Some(revision) = self.search_stretch(stretch, &search, warn).await? {
+                if let Some(revision) = self.search_stretch(stretch, &search, keyring, warn).await?
+                {
                     return self.plan_replay((stretch, revision)).await;
                 }
             }

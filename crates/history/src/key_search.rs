@@ -1,9 +1,10 @@
 //! Finds the revision before a change of a key. What people undo is mostly recent, so the search begins at the end.
 
 use crate::{HistoryAccess, HistoryError, run_blocking};
-use backup::Watcher;
+use backup::{Watcher, include::find_included_keys};
 use data_dir::{DeletionMark, KeySearch};
 use etcd_schema::KeyValue;
+use kube_encryption::Keyring;
 use repository::{
     Manifest,
     history::{RevisionRange, Stretch},
@@ -11,15 +12,49 @@ use repository::{
 use snapshot::DigestRule;
 use units::Revision;
 
+/// How often one search looks for encryption keys in the backups.
+const KEY_SEARCHES_MAX: usize = 3;
+
 impl HistoryAccess {
-    /// Reads from ever earlier bases until the start of the change is found: a deletion in
-    /// Kubernetes is several changes, and any number of backups may lie between them.
+    /// Returns the revision before the change. If the deletion mark is encrypted and no keyring was
+    /// specified, the search is repeated with the keys that the backups include.
     pub(crate) async fn search_stretch(
         &self,
         stretch: &Stretch<'_>,
         search: &KeySearch,
+        keyring: Option<&Keyring>,
         warn: &(dyn Fn(String) + Sync),
     ) -> Result<Option<Revision>, HistoryError> {
+        let start = search.clone().with_keyring(keyring.cloned().unwrap_or_default());
+        let mut result = self.scan_stretch(stretch, &start).await?;
+        let mut included = Keyring::default();
+        // A readable mark can send the search further back, to values under an older key.
+        for _ in 0..KEY_SEARCHES_MAX {
+            let Some(samples) = result.missing_keys().filter(|_| keyring.is_none()) else { break };
+            let base = stretch.base_for(result.found().unwrap_or(stretch.revisions.last));
+            let (place, base) = ((&self.repository, &self.cluster), Some(&base.manifest));
+            let found = find_included_keys(place, base, &self.identities, &samples, warn).await;
+            if found.is_empty() {
+                break;
+            }
+            included.add_keys(&found);
+            let start = search.clone().with_keyring(included.clone());
+            result = self.scan_stretch(stretch, &start).await?;
+            if samples.need_more_than(&included) {
+                break;
+            }
+        }
+        result.describe_doubt().into_iter().for_each(warn);
+        Ok(result.found())
+    }
+
+    /// Reads from ever earlier bases until the start of the change is found: a deletion in
+    /// Kubernetes is several changes, and any number of backups may lie between them.
+    async fn scan_stretch(
+        &self,
+        stretch: &Stretch<'_>,
+        search: &KeySearch,
+    ) -> Result<KeySearch, HistoryError> {
         let last = stretch.revisions.last.min(search.up_to());
         let mut starts: Vec<_> = stretch
             .bases
@@ -56,8 +91,7 @@ impl HistoryAccess {
                 break;
             }
         }
-        result.describe_doubt().into_iter().for_each(warn);
-        Ok(result.found())
+        Ok(result)
     }
 
     async fn inspect_base(

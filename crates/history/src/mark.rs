@@ -2,6 +2,7 @@
 
 use crate::{HistoryAccess, HistoryError, RestorePoint};
 use jiff::Timestamp;
+use kube_encryption::Keyring;
 use repository::{
     RepositoryError,
     history::{HistoryCatalog, Mark, SegmentName},
@@ -107,10 +108,11 @@ impl HistoryAccess {
         &self,
         name: &PinName,
         point: &RestorePoint,
+        keyring: Option<&Keyring>,
     ) -> Result<(Mark, Vec<String>), HistoryError> {
         let (warn, warnings) = std::sync::mpsc::channel();
-        let chosen =
-            self.choose_point(point, Timestamp::now(), &|text| _ = warn.send(text)).await?;
+        let warn = |text| _ = warn.send(text);
+        let chosen = self.choose_point_with_keys(point, keyring, Timestamp::now(), &warn).await?;
         let warnings: Vec<_> = warnings.try_iter().collect();
         let Some(replay) = chosen.replay.filter(|_| chosen.is_exact) else {
             let what = [vec![format!("the point {point}")], warnings].concat().join("; ");

@@ -396,7 +396,7 @@ async fn pruning_keeps_the_span_the_marks_and_what_a_restore_holds() {
         }
     }
     let name = "early".parse().unwrap();
-    archive.access.mark_point(&name, &"revision:375".parse().unwrap()).await.unwrap();
+    archive.access.mark_point(&name, &"revision:375".parse().unwrap(), None).await.unwrap();
     let held = archive.choose("revision:435").await.unwrap().backup.id();
     repository
         .hold_history(cluster, held, Mark::new(archive.timeline, Revision(435), now))
@@ -467,7 +467,11 @@ async fn objects_that_were_deleted_by_hand_are_missed() {
     let archive = Archive::new("3.6.14").await;
     archive.store(360, 450).await;
     let last = archive.file_of(archive.store(450, 600).await);
-    archive.access.mark_point(&"late".parse().unwrap(), &"latest".parse().unwrap()).await.unwrap();
+    archive
+        .access
+        .mark_point(&"late".parse().unwrap(), &"latest".parse().unwrap(), None)
+        .await
+        .unwrap();
     archive.verify().await;
     std::fs::remove_file(last).unwrap();
     let status = archive.access.read_status().await.unwrap();

@@ -4,7 +4,6 @@ use crate::{InspectError, View, keyring::choose_keyring};
 use backup::Watcher;
 use codec::Identities;
 use history::RestorePoint;
-use kube_encryption::Keyring;
 use source::{KeyView, Notice, ReadOptions, RepositoryPoint, ResolvedPoint, Source, SourceError};
 use std::sync::Arc;
 
@@ -13,14 +12,12 @@ use std::sync::Arc;
 pub struct Inspector {
     /// Where the data is read from.
     pub source: Source,
-    /// The directory for temporary files, and the receiver of notices.
+    /// The directory for temporary files, the receiver of notices, and any specified keyring.
     pub options: ReadOptions,
     /// Returns the identities. It is called only if a backup may need decrypting.
     pub identities: Arc<dyn Fn() -> Identities + Send + Sync>,
     /// Is given the size of a download, or 0, and returns the receiver of its progress.
     pub watch: Arc<dyn Fn(u64) -> Watcher + Send + Sync>,
-    /// The encryption-at-rest keys that the user has specified.
-    pub keyring: Option<Arc<Keyring>>,
     /// The API server's etcd prefix. By default it is detected.
     pub etcd_prefix: Option<String>,
 }

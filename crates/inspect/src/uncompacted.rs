@@ -93,7 +93,8 @@ impl Inspector {
 
     /// Finds `before-delete:KEY` or `before:KEY@REVISION` among the records of a snapshot.
     async fn find_change(&self, point: &HistoryPoint) -> Result<Option<KeyView>, SourceError> {
-        let Some(mut search) = point.search_key() else { return Ok(None) };
+        let Some(search) = point.search_key() else { return Ok(None) };
+        let mut search = search.with_keyring(self.options.keyring.clone().unwrap_or_default());
         let (keys, _) = self.open_keys(&RestorePoint::Latest).await?;
         for change in keys.changes() {
             search.observe(change.revision, &change.kv, change.is_deletion);

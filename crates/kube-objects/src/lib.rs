@@ -20,6 +20,7 @@ mod resources;
 mod selector;
 mod table;
 mod unknown;
+mod validate;
 
 pub use catalog::{Catalog, LookupError, ObjectRef, find_prefixes};
 pub use convert::convert_to_stable;
@@ -31,3 +32,4 @@ pub use mask::{MASK, mask_secrets};
 pub use resources::Resource;
 pub use selector::{LabelSelector, SelectorError};
 pub use unknown::{UNKNOWN_FIELDS, remove_unknown_fields};
+pub use validate::validate;

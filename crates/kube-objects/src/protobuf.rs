@@ -16,7 +16,7 @@ pub(crate) const OBJECT: u8 = 2;
 pub(crate) const METADATA: u8 = 1;
 const MANAGED_FIELDS: u64 = 17;
 /// No message in the table contains itself. This limit keeps a future one from overflowing the stack.
-const DEPTH_MAX: usize = 64;
+pub(crate) const DEPTH_MAX: usize = 64;
 
 /// A `runtime.Unknown` message: the type of an object, and the object.
 pub(crate) struct Envelope<'a> {
@@ -162,7 +162,11 @@ fn read_known_field(
     Ok(())
 }
 
-fn read_value(item: Type, content: Wire<'_>, depth: usize) -> Result<Value, DecodeError> {
+pub(crate) fn read_value(
+    item: Type,
+    content: Wire<'_>,
+    depth: usize,
+) -> Result<Value, DecodeError> {
     Ok(match item {
         Type::String => to_text(bytes(content)?).into(),
         Type::Bytes => BASE64_STANDARD.encode(bytes(content)?).into(),
@@ -224,7 +228,9 @@ fn read_time(encoded: &[u8], with_microseconds: bool) -> Result<Value, DecodeErr
 }
 
 /// Returns fields 1 to `N` of a message.
-fn first_fields<const N: usize>(encoded: &[u8]) -> Result<[Option<Wire<'_>>; N], DecodeError> {
+pub(crate) fn first_fields<const N: usize>(
+    encoded: &[u8],
+) -> Result<[Option<Wire<'_>>; N], DecodeError> {
     let (mut found, mut fields) = ([None; N], Fields(encoded));
     while let Some((number, field)) = fields.read_field()? {
         if let Some(slot) = usize::try_from(number - 1).ok().and_then(|at| found.get_mut(at)) {

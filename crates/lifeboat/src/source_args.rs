@@ -14,6 +14,7 @@ use crate::{
 use backup::fetch::From as FetchFrom;
 use data_dir::{StoppedMember, UseLog};
 use history::RestorePoint;
+use kube_encryption::Keyring;
 use repository::ClusterName;
 use snapshot::DigestRule;
 use std::{path::PathBuf, str::FromStr};
@@ -112,7 +113,8 @@ impl SourceArgs {
         spool: PathBuf,
     ) -> Result<OpenedSource, Failure> {
         let (at, cluster) = (self.at().point, self.cluster.as_ref());
-        match (external, &self.data_dir) {
+        let keyring = self.encryption_config.as_deref().map(Keyring::load).transpose()?;
+        let source = match (external, &self.data_dir) {
             (Some(external), _) => {
                 let rule =
                     if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
@@ -144,7 +146,8 @@ impl SourceArgs {
                 let place = self.repository.place()?;
                 OpenedSource::repository(place, cluster.cloned(), &self.identities, at, spool)
             }
-        }
+        };
+        Ok(source?.with_keyring(keyring))
     }
 }
 

@@ -76,6 +76,9 @@ pub struct RescueSource {
     /// Whether damaged pages are salvaged where nothing gives the data exactly.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub salvage: bool,
+    /// The Kubernetes `EncryptionConfiguration` on this machine, for `at` and `salvage`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption_config: Option<std::path::PathBuf>,
     /// Whether it is known beforehand that the state is made on this machine, of the files of all members and the backup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_gathered: bool,

@@ -259,6 +259,24 @@ pub struct Etcd {
     /// Why there may be newer data than these, if the member that sent them gave reason to think so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<SourceDoubt>,
+    /// The Kubernetes encryption keys that the live values need. `None` if that is not known:
+    /// earlier releases do not record it, and drop it when they copy or rekey a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_keys: Option<Vec<NeededKey>>,
+}
+
+/// A key with which a Kubernetes API server has encrypted values. None of this is secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NeededKey {
+    /// `aescbc`, `aesgcm`, `secretbox`, `kms-v1` or `kms-v2`.
+    pub provider: String,
+    /// The name of the key or of the KMS provider in the `EncryptionConfiguration`.
+    pub name: String,
+    /// The ID of the key in the external KMS. Only KMS v2 records it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
+    /// The number of values.
+    pub values: u64,
 }
 
 /// What spoke against the member that a snapshot came from.

@@ -21,7 +21,7 @@ pub(crate) async fn load(
 
 fn read_member(
     member: &StoppedMember,
-    ReadOptions { spool_dir, notices }: &ReadOptions,
+    ReadOptions { spool_dir, notices, .. }: &ReadOptions,
     is_cancelled: &dyn Fn() -> bool,
 ) -> Result<LoadedPoint, Box<OfflineError>> {
     let file = tempfile::tempfile_in(spool_dir)

@@ -18,7 +18,9 @@ pub(crate) async fn load(
     identities: &Identities,
     options: &ReadOptions,
 ) -> Result<LoadedPoint, HistoryError> {
-    let chain = ChainAccess { from: location, rule, spool_dir: options.spool_dir.clone(), watcher };
+    let (spool_dir, keyring) =
+        (options.spool_dir.clone(), options.keyring.clone().unwrap_or_default());
+    let chain = ChainAccess { from: location, rule, spool_dir, watcher, keyring };
     let Some(point) = chain.fetch_point(at.as_ref()).await? else {
         let snapshot = fetch(&chain.from, identities, &chain.spool_dir, &chain.watcher).await?;
         let is_named = match &chain.from {

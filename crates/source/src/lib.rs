@@ -31,6 +31,7 @@ use ::repository::{ClusterName, Repository};
 use backup::{Watcher, fetch::From as SnapshotLocation};
 use codec::Identities;
 use history::RestorePoint;
+use kube_encryption::Keyring;
 use snapshot::DigestRule;
 use std::path::PathBuf;
 
@@ -60,6 +61,9 @@ pub struct ReadOptions {
     pub spool_dir: PathBuf,
     /// Receives warnings and notes.
     pub notices: Notices,
+    /// The encryption-at-rest keys that the user has specified. By default, those that the backups
+    /// include are used.
+    pub keyring: Option<Keyring>,
 }
 
 impl Source {
@@ -82,8 +86,8 @@ impl Source {
                 external::load(location, rule, watcher, at, &load_identities(), options).await?
             }
             Self::DataDir(member) => {
-                data_dir::load(StoppedMember { at: to_unnamed_point(at)?, ..*member }, options)
-                    .await?
+                let (at, keyring) = (to_unnamed_point(at)?, options.keyring.clone());
+                data_dir::load(StoppedMember { at, keyring, ..*member }, options).await?
             }
         };
         Ok(ResolvedPoint::Loaded(Box::new(loaded)))

@@ -59,13 +59,14 @@ impl RepositoryPoint {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<Self, HistoryError> {
-        let ReadOptions { spool_dir, notices } = options.clone();
+        let ReadOptions { spool_dir, notices, keyring } = options.clone();
         let mut load_identities = Some(load_identities);
         let load = load_identities.take_if(|_| at.names_key());
         let identities = load.map_or_else(Identities::none, |load| load());
         let mut access = HistoryAccess { repository, cluster, identities, spool_dir };
         let warn = |warning| notices.emit(Notice::Doubt(warning));
-        let chosen = access.choose_point(at, Timestamp::now(), &warn).await?;
+        let chosen =
+            access.choose_point_with_keys(at, keyring.as_ref(), Timestamp::now(), &warn).await?;
         for (id, reason) in &chosen.skipped {
             notices.emit(Notice::SkippedBackup(*id, reason.clone()));
         }

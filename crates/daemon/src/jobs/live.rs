@@ -309,6 +309,7 @@ impl LiveJobs {
             spool_dir: &self.spool,
             quick: false,
             allow_keyless: is_keyless,
+            objects: backup::verify::ObjectScope::Skip,
             record: true,
             history: match &history {
                 Ok(found) => HistoryCheck {
@@ -321,7 +322,7 @@ impl LiveJobs {
         };
         let mut unknown = None;
         let tell = |backup: &ListedBackup, verdict: CheckVerdict| match verdict {
-            CheckVerdict::Sound | CheckVerdict::Gone => {}
+            CheckVerdict::Sound(_) | CheckVerdict::Gone => {}
             CheckVerdict::Damaged(findings) => {
                 tracing::error!(%cluster, backup = %backup.id(), ?findings, "backup is damaged");
             }

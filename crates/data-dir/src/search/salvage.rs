@@ -8,10 +8,12 @@ use crate::{
     report::{BaseOrigin, StateReport},
 };
 use bolt::Db;
-use etcd_apply::{MemberList, Salvage, Salvaged};
+use etcd_apply::{Applied, MemberList, Salvage, Salvaged};
 use etcd_raftfiles::snap::{self, SnapName};
 use etcd_schema::{Member, ReadError};
+use kube_encryption::{ObjectCheck, ObjectReport};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use units::Revision;
 
 impl<'a> Search<'a> {
@@ -28,6 +30,22 @@ impl<'a> Search<'a> {
             ..StateReport::default()
         };
         Ok(FoundState { applied, report, stretch: None, reach: 0 })
+    }
+
+    /// Checks that the Kubernetes objects of a state decode. Like a salvage, this holds all keys.
+    pub(super) fn check_objects(&self, state: &Applied<'a>) -> Result<ObjectReport, OfflineError> {
+        let mut live = BTreeMap::new();
+        let visited = state.visit_changes(&mut |change, _| match change.id.tombstone {
+            true => _ = live.remove(change.kv.key),
+            false => _ = live.insert(change.kv.key, change.kv.value),
+        });
+        visited.map_err(|error| OfflineError::of_apply(self.member, error))?;
+        let pairs = || live.iter().map(|(key, value)| (*key, *value));
+        let found = self.member.find_keyring(&pairs().collect());
+        let keyring = found.or_else(|| self.member.keyring.clone()).unwrap_or_default();
+        let mut check = ObjectCheck::new(&keyring, pairs);
+        pairs().for_each(|(key, value)| check.add(key, value));
+        Ok(check.finish())
     }
 
     /// If a salvage is allowed, rejects a base whose pages are valid but hold a damaged value.

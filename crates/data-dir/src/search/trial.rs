@@ -240,7 +240,7 @@ impl<'a> Search<'a> {
     fn rewind(&self, state: &mut FoundState<'_>, point: &HistoryPoint) -> Result<(), Unfit> {
         let clock = Clock::read(&state.applied, self.sources.files.segment_times())?;
         let (revision, newest) = (
-            point.resolve(&state.applied, &clock, &mut state.report.point_warnings)?,
+            point.resolve(&state.applied, &clock, self.member, &mut state.report.point_warnings)?,
             Revision(state.applied.revision),
         );
         if revision == newest {

@@ -23,6 +23,7 @@ async fn verify_backups(archive: &Archive, history: HistoryCheck) {
         spool_dir,
         quick: false,
         allow_keyless: true,
+        objects: backup::verify::ObjectScope::Skip,
         record: true,
         history,
     };

@@ -45,7 +45,7 @@ async fn a_segment_that_was_never_verified_is_missed_wherever_it_was() {
         ];
         archive
             .access
-            .mark_point(&"end".parse().unwrap(), &"latest".parse().unwrap())
+            .mark_point(&"end".parse().unwrap(), &"latest".parse().unwrap(), None)
             .await
             .unwrap();
         let file = archive.file_of(segments[lost]);

@@ -3,6 +3,7 @@
 mod edits;
 mod fixtures;
 mod properties;
+mod validation;
 mod values;
 
 use etcd_schema::wire::push_varint;

@@ -267,7 +267,7 @@ impl BackupArgs {
             });
         }
         if let Some(data_dir) = &self.from_data_dir {
-            let mut member = self.state.choose_state(data_dir, self.wal_dir.clone());
+            let mut member = self.state.choose_state(data_dir, self.wal_dir.clone())?;
             let first = RepositoryArgs { repo: first_repo.cloned(), config: self.config.clone() };
             member.backups =
                 RepositoryBackups::if_named(&first, Some(cluster), &self.identities, spool);

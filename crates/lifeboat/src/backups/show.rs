@@ -6,14 +6,16 @@ use super::{
 };
 use crate::{
     context::CommandContext,
+    encryption_at_rest::describe_key,
     output::{self, Format, humanize_bytes},
     report::Failure,
 };
 use jiff::Timestamp;
+use kube_encryption::KeyName;
 use repository::{
     ClusterName,
     listing::{ListedBackup, Target},
-    manifest::{HashKvCheck, HashKvComparison, Source},
+    manifest::{HashKvCheck, HashKvComparison, NeededKey, Source},
 };
 use units::ago;
 
@@ -108,6 +110,9 @@ fn text(url: &str, backup: &ListedBackup) -> String {
     for recipient in manifest.encryption.iter().flat_map(|encryption| &encryption.recipients) {
         text += &format!("recipient   {recipient}\n");
     }
+    for key in needed_keys(etcd.encryption_keys.as_deref()) {
+        text += &format!("k8s key     {key}\n");
+    }
     for pin in &backup.pins {
         text += &format!("kept as     {pin}\n");
     }
@@ -119,6 +124,18 @@ fn text(url: &str, backup: &ListedBackup) -> String {
             &format!("member      {} {} {}\n", member.name, member.id, member.peer_urls.join(","));
     }
     text
+}
+
+/// The Kubernetes encryption keys that the backup needs, one per line.
+fn needed_keys(keys: Option<&[NeededKey]>) -> Vec<String> {
+    let describe = |NeededKey { provider, name, key_id, values }| {
+        describe_key(&KeyName { provider, name, key_id }, values)
+    };
+    match keys {
+        None => vec!["not recorded; `lifeboat verify` reports the keys that are needed".to_owned()],
+        Some([]) => vec!["none needed: no value is encrypted at rest".to_owned()],
+        Some(keys) => keys.iter().cloned().map(describe).collect(),
+    }
 }
 
 fn source(source: &Source) -> String {

@@ -8,12 +8,16 @@ use super::{
 };
 use crate::{
     context::CommandContext,
+    encryption_at_rest::{EncryptionArgs, ObjectsJson, report_objects},
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure, help},
 };
 use advice::Explain;
-use backup::check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups};
+use backup::{
+    check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups},
+    verify::ObjectScope,
+};
 use codec::Identities;
 use history::{HistoryAccess, ProofOptions};
 use jiff::Timestamp;
@@ -30,6 +34,9 @@ use std::{num::NonZeroU32, path::PathBuf, str::FromStr};
 /// and records. New history is replayed and compared with etcd's hashes. Damaged
 /// backups are marked, and restored only by name. Exits with 3 on damage, and
 /// with 1 or 4 if the check could not run or there was nothing to check.
+///
+/// Also reports the Kubernetes encryption keys that a backup needs, and warns of
+/// Kubernetes objects that do not decode.
 ///
 /// Example:
 ///   lifeboat verify --repo s3://backups/etcd --all --identity identity.txt
@@ -60,6 +67,9 @@ pub(crate) struct VerifyArgs {
     /// LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    encryption: EncryptionArgs,
 
     #[command(flatten)]
     filter: BackupFilter,
@@ -94,18 +104,24 @@ struct VerdictJson<'a> {
     result: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     findings: Vec<String>,
+    #[serde(flatten)]
+    objects: Option<ObjectsJson>,
 }
 
 impl<'a> VerdictJson<'a> {
     fn of(backup: &'a ListedBackup, verdict: &CheckVerdict, quick: bool) -> Self {
         let (result, findings) = match verdict {
-            CheckVerdict::Sound if quick => ("whole", Vec::new()),
-            CheckVerdict::Sound => ("verified", Vec::new()),
+            CheckVerdict::Sound(_) if quick => ("whole", Vec::new()),
+            CheckVerdict::Sound(_) => ("verified", Vec::new()),
             CheckVerdict::Damaged(findings) => ("damaged", findings.clone()),
             CheckVerdict::Unknown(error) => ("unknown", vec![etcd_live::one_line(error)]),
             CheckVerdict::Gone => ("gone", Vec::new()),
         };
-        Self { cluster: &backup.manifest.cluster, name: backup.id(), result, findings }
+        let objects = match verdict {
+            CheckVerdict::Sound(Some(found)) => ObjectsJson::new(&found.report),
+            _ => None,
+        };
+        Self { cluster: &backup.manifest.cluster, name: backup.id(), result, findings, objects }
     }
 }
 
@@ -129,6 +145,7 @@ impl VerifyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.targets);
         let place = self.repository.place()?;
+        let objects = self.encryption.load()?.map_or(ObjectScope::IncludedKeys, ObjectScope::Keys);
         let interrupt = Interrupt::watch()?;
         context.block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
@@ -142,7 +159,7 @@ impl VerifyArgs {
                 tokio::select! {
                     biased;
                     () = interrupt.wait() => return Err(Failure::interrupted()),
-                    result = self.cluster(context, &place, &repository, cluster, &mut sought) => {
+                    result = self.cluster(context, &place, &repository, cluster, &objects, &mut sought) => {
                         let (count, found) = result?;
                         looked_at += count;
                         failure = worse(failure, found);
@@ -207,6 +224,7 @@ impl VerifyArgs {
         place: &ChosenRepository,
         repository: &Repository,
         cluster: &ClusterName,
+        objects: &ObjectScope,
         sought: &mut Sought,
     ) -> Result<(usize, Option<Failure>), Failure> {
         let begun = Timestamp::now();
@@ -232,6 +250,7 @@ impl VerifyArgs {
             spool_dir: &spool_dir(self.spool_dir.as_ref(), &self.repository)?,
             quick: self.quick,
             allow_keyless: false,
+            objects: objects.clone(),
             history: backup::check::HistoryCheck::default(),
             record: !self.no_record,
         };
@@ -241,6 +260,12 @@ impl VerifyArgs {
             failure = worse(failure.take(), failure_of(backup, &verdict));
             let printed = tell(context, &VerdictJson::of(backup, &verdict, self.quick));
             told = std::mem::replace(&mut told, Ok(())).and(printed);
+            if let CheckVerdict::Sound(Some(found)) = &verdict {
+                for error in &found.unusable_configs {
+                    stderr_line!("warning: included file: {}", etcd_live::one_line(error));
+                }
+                report_objects(&format!("backup {}", backup.id()), &found.report);
+            }
         };
         let checked = checking.run(&backups, share, begun, watch, tell).await;
         for error in &checked.unrecorded {
@@ -309,7 +334,7 @@ impl VerifyArgs {
 /// What a verdict makes of the exit code.
 fn failure_of(backup: &ListedBackup, verdict: &CheckVerdict) -> Option<Failure> {
     match verdict {
-        CheckVerdict::Sound | CheckVerdict::Gone => None,
+        CheckVerdict::Sound(_) | CheckVerdict::Gone => None,
         CheckVerdict::Damaged(_) => Some(Failure::damaged(
             format!("backup {} is damaged", backup.id()),
             "restore from another backup; `lifeboat prune` removes this one once a newer one is verified",

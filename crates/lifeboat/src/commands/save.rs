@@ -157,7 +157,7 @@ impl SnapshotSaveArgs {
     fn save_data_dir(&self, context: &CommandContext, data_dir: &Path) -> Result<(), Failure> {
         let member = StoppedMember {
             log: self.log_choice(),
-            ..self.state.choose_state(data_dir, self.wal_dir.clone())
+            ..self.state.choose_state(data_dir, self.wal_dir.clone())?
         };
         let spool = std::env::temp_dir();
         let member = self.repository.add_to(member, &self.state.bases, &spool)?;

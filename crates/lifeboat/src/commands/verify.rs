@@ -1,9 +1,11 @@
 use super::{findings, unpack::UnpackArgs};
 use crate::{
     context::CommandContext,
+    encryption_at_rest::{ObjectsJson, report_objects},
     output::{self, Format},
     report::Failure,
 };
+use kube_encryption::Keyring;
 use snapshot::DigestRule;
 use std::path::PathBuf;
 use units::Revision;
@@ -13,6 +15,7 @@ use units::Revision;
 /// Checks the SHA-256 checksum, both meta pages, every page, key order, the
 /// freelist, every record, and that no revision is missing above the compact
 /// revision. Exits with 3 on damage, and prints each finding to stderr.
+/// Kubernetes objects that do not decode are a warning.
 ///
 /// Example:
 ///   lifeboat snapshot verify backup.db
@@ -26,6 +29,10 @@ pub(crate) struct SnapshotVerifyArgs {
     /// Accept a missing or wrong checksum
     #[arg(long)]
     skip_hash_check: bool,
+
+    /// Kubernetes EncryptionConfiguration, to check encrypted objects too
+    #[arg(long, value_name = "FILE")]
+    encryption_config: Option<PathBuf>,
 
     #[command(flatten)]
     unpack: UnpackArgs,
@@ -41,13 +48,18 @@ struct VerifiedSnapshotJson {
     records: u64,
     total_key: u64,
     total_size: u64,
+    #[serde(flatten)]
+    objects: Option<ObjectsJson>,
 }
 
 impl SnapshotVerifyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+        let keyring = self.encryption_config.as_deref().map(Keyring::load).transpose()?;
         let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let snapshot = snapshot.verify(rule, &mut |finding| findings::print_finding(&finding))?;
+        let objects = backup::check_objects(&snapshot, &keyring.unwrap_or_default())?;
+        report_objects("the snapshot", &objects);
         let survey = snapshot.survey();
         let report = VerifiedSnapshotJson {
             verified: true,
@@ -58,6 +70,7 @@ impl SnapshotVerifyArgs {
             records: survey.pairs_in(etcd_schema::bucket::KEY),
             total_key: survey.pairs(),
             total_size: snapshot.db().size(),
+            objects: ObjectsJson::new(&objects),
         };
         output::print_result(&report.render(context.format))
     }

@@ -8,9 +8,8 @@ use crate::{
 };
 use history::RestorePoint;
 use inspect::{Inspector, Selection, View};
-use kube_encryption::Keyring;
 use kube_objects::LabelSelector;
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 /// A source, a point, and what is needed to read its objects.
 #[derive(Debug, clap::Args)]
@@ -78,11 +77,9 @@ impl ViewArgs {
 
     /// Opens the source. Call this inside the runtime that will read from it.
     pub(crate) async fn inspector(&self) -> Result<Inspector, Failure> {
-        let keyring =
-            self.source_args.encryption_config.as_deref().map(Keyring::load).transpose()?;
         let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
         let source = self.source_args.open(self.from.as_deref(), spool)?;
-        source.into_inspector(keyring.map(Arc::new), self.etcd_prefix.clone()).await
+        source.into_inspector(self.etcd_prefix.clone()).await
     }
 
     /// Opens the source at `--at`, and reports which point was used.

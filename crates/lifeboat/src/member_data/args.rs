@@ -5,6 +5,7 @@ use crate::{
     backups::{IdentityArgs, RepositoryArgs},
     commands::findings::print_finding,
     context::block_on,
+    encryption_at_rest::EncryptionArgs,
     report::Failure,
 };
 use backup::{
@@ -46,6 +47,9 @@ pub(crate) struct StateArgs {
     /// lost ones
     #[arg(long, requires = "member_dir", conflicts_with = "at", help_heading = HEADING)]
     salvage: bool,
+
+    #[command(flatten)]
+    encryption: EncryptionArgs,
 
     #[command(flatten)]
     pub(crate) bases: BaseArgs,
@@ -99,12 +103,17 @@ impl BaseArgs {
 }
 
 impl StateArgs {
-    pub(crate) fn choose_state(&self, data_dir: &Path, wal_dir: Option<PathBuf>) -> StoppedMember {
-        StoppedMember {
+    pub(crate) fn choose_state(
+        &self,
+        data_dir: &Path,
+        wal_dir: Option<PathBuf>,
+    ) -> Result<StoppedMember, Failure> {
+        Ok(StoppedMember {
             at: self.at.clone().and_then(|at| at.0),
             salvage: self.salvage,
+            keyring: self.encryption.load()?,
             ..StoppedMember::new(data_dir, wal_dir)
-        }
+        })
     }
 }
 

@@ -7,9 +7,13 @@ use crate::{
     context::block_on,
     report::Failure,
 };
-use backup::fetch::{From as FetchFrom, fetch};
+use backup::{
+    fetch::{From as FetchFrom, fetch},
+    include::find_included_keys,
+};
 use data_dir::BackupSupply;
 use jiff::Timestamp;
+use kube_encryption::{KeySamples, Keyring};
 use repository::{
     ClusterName, Manifest, Repository,
     listing::{State, Target},
@@ -97,6 +101,22 @@ impl BackupSupply for RepositoryBackups {
         self.fetch_backup(&Target::Name(name.to_owned()))
             .map(|(snapshot, _)| snapshot)
             .map_err(describe_failure)
+    }
+
+    fn find_keyring(&self, samples: &KeySamples) -> Keyring {
+        let warn = |warning| stderr_line!("warning: {warning}");
+        let found = block_on(async {
+            let place = self.repository.place()?;
+            let repository = Repository::open(place.store.clone()).await?;
+            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            let identities = place.configured_identities(&self.identities)?;
+            Ok(find_included_keys((&repository, &cluster), None, &identities, samples, &warn).await)
+        });
+        found.unwrap_or_else(|failure| {
+            let reason = describe_failure(failure);
+            warn(format!("cannot search the backups for an encryption configuration: {reason}"));
+            Keyring::default()
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     commands::findings::print_finding,
     context::CommandContext,
     control_characters::escape_bytes,
+    encryption_at_rest::EncryptionArgs,
     output::{self, Format},
     report::{Exit, Failure},
     source_args::{OpenedSource, report_choice},
@@ -79,6 +80,9 @@ pub(crate) struct LogArgs {
     /// WAL directory of that member [default: DIR/member/wal]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    encryption: EncryptionArgs,
 
     #[command(flatten)]
     bases: BaseArgs,
@@ -193,7 +197,7 @@ impl LogArgs {
             Some(at) => {
                 let place = repository.place()?;
                 let source = OpenedSource::repository(place, cluster, &identities, at, spool)?;
-                context.block_on(fetch_point(source))?
+                context.block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
             }
             None if self.source.is_dir() => {
                 let (from, at) = (FetchFrom::File(self.source.clone()), RestorePoint::Latest);

@@ -76,7 +76,7 @@ struct RepairJson<'a> {
 
 impl RepairArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let mut member = self.state.choose_state(&self.data_dir, self.wal_dir.clone());
+        let mut member = self.state.choose_state(&self.data_dir, self.wal_dir.clone())?;
         member.prefer_wal = self.prefer_wal;
         let (aside_dir, dry_run) = (self.aside_dir.as_deref(), self.dry_run);
         if let Some(outdated) = find_outdated_repair(&member)? {

@@ -1,6 +1,7 @@
 //! What a state was made of and what may be missing in it, for people and as JSON.
 
 use super::salvage::{SalvageJson, report_salvage};
+use crate::encryption_at_rest::{ObjectsJson, report_objects};
 use crate::{commands::findings::print_finding, control_characters::escape_bytes};
 use data_dir::{
     BaseOrigin, DatabaseCheck, Disagreement, GUESSED_TTL_SECONDS, Replayed, StateReport, TimeBounds,
@@ -40,6 +41,7 @@ pub(crate) fn report_state(report: &StateReport) {
         (Some(replayed), None) => report_log(report, replayed),
         (None, None) => info_line!("skipped the WAL (--db-only)"),
     }
+    report.objects.iter().for_each(|objects| report_objects("the data", objects));
     report.point_warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
     if let Some(point) = report.point {
         let later = point.newest.writes_since(report.revision);
@@ -130,6 +132,8 @@ pub(crate) struct StateJson {
     at: Option<PointJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
     salvage: Option<SalvageJson>,
+    #[serde(flatten)]
+    objects: Option<ObjectsJson>,
 }
 
 /// What the write-ahead log has added to its base.
@@ -205,6 +209,7 @@ impl From<&StateReport> for StateJson {
                 guessed_leases: point.guessed_leases,
             }),
             salvage: report.salvage.as_ref().map(SalvageJson::new),
+            objects: report.objects.as_deref().and_then(ObjectsJson::new),
         }
     }
 }

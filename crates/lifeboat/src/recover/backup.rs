@@ -9,6 +9,7 @@ use crate::{
     backups::{IdentityArgs, RepositoryArgs, Show, join_names, place},
     context::CommandContext,
     default_config,
+    encryption_at_rest::EncryptionArgs,
     interrupt::Interrupt,
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
@@ -91,6 +92,9 @@ pub(super) struct BackupArgs {
     /// Private key file (age) on the hosts, for --pull
     #[arg(long, value_name = "FILE", requires = "pull")]
     pull_identity: Option<PathBuf>,
+
+    #[command(flatten)]
+    encryption: EncryptionArgs,
 
     #[command(flatten)]
     identities: IdentityArgs,
@@ -329,6 +333,7 @@ impl BackupArgs {
             pull: self.pull,
             pull_env: self.pull_env.clone(),
             pull_identity: self.pull_identity.clone(),
+            encryption: self.encryption.clone(),
             identities: self.identities.clone(),
             repository: self.repository.clone(),
             rescue: self.rescue.clone(),
@@ -486,7 +491,8 @@ impl BackupArgs {
         // The run's folder does not exist yet, and nothing is unpacked to choose a point.
         let source =
             OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
-        let point = context.block_on(resolve_point(source))?;
+        let point =
+            context.block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
         Ok(BackupSource { chosen: to_planned(&point), data: SourceData::Point(point) })
     }
 
@@ -515,7 +521,11 @@ impl BackupArgs {
         for line in survey.compare_with_backup(spec, backup) {
             stderr_line!("{line}");
         }
-        self.rescue.choose_source(spec, survey, self.history_point()?, backup.cloned())
+        // A faulty file must be reported before etcd is stopped.
+        self.encryption.load()?;
+        let config = self.encryption.encryption_config.as_ref();
+        let config = config.and_then(|path| std::path::absolute(path).ok());
+        self.rescue.choose_source(spec, survey, self.history_point()?, config, backup.cloned())
     }
 
     /// Plans to restore what was chosen.

@@ -65,6 +65,7 @@ impl RescueArgs {
         spec: &ClusterSpec,
         survey: &ClusterSurvey,
         at: Option<HistoryPoint>,
+        encryption_config: Option<std::path::PathBuf>,
         backup: Option<ChosenBackup>,
     ) -> Result<ChosenSource, Failure> {
         let Some(wanted) = &self.from_member else {
@@ -76,6 +77,7 @@ impl RescueArgs {
             db_only: self.db_only,
             at,
             salvage: self.salvage,
+            encryption_config,
             ..RescueSource::default()
         };
         let chosen = ChosenSource::from_member(spec, survey, wanted, asked, backup);

@@ -26,6 +26,7 @@ pub(crate) struct OpenedSource {
     identities: Identities,
     at: RestorePoint,
     spool_dir: PathBuf,
+    keyring: Option<Keyring>,
 }
 
 enum Location {
@@ -44,7 +45,7 @@ impl OpenedSource {
     ) -> Result<Self, Failure> {
         let identities = place.identities_to_find(identity_args, &at)?;
         let location = Location::Repository(Box::new(place), cluster, identity_args.clone());
-        Ok(Self { location, identities, at, spool_dir })
+        Ok(Self { location, identities, at, spool_dir, keyring: None })
     }
 
     pub(crate) fn external(
@@ -55,18 +56,23 @@ impl OpenedSource {
         spool_dir: PathBuf,
     ) -> Result<Self, Failure> {
         let (location, identities) = (Location::External(from, rule), identity_args.read()?);
-        Ok(Self { location, identities, at, spool_dir })
+        Ok(Self { location, identities, at, spool_dir, keyring: None })
     }
 
     pub(crate) fn data_dir(member: StoppedMember, at: RestorePoint, spool_dir: PathBuf) -> Self {
         let location = Location::DataDir(Box::new(member));
-        Self { location, identities: Identities::none(), at, spool_dir }
+        Self { location, identities: Identities::none(), at, spool_dir, keyring: None }
+    }
+
+    /// Sets the encryption-at-rest keys that the user has specified.
+    pub(crate) fn with_keyring(self, keyring: Option<Keyring>) -> Self {
+        Self { keyring, ..self }
     }
 
     /// Resolves the point and prints its notices. A failure to read a repository's identities is
     /// returned next to the point, so that a plan can list it among its problems.
     pub(crate) async fn resolve(self) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
-        let Self { location, identities, at, spool_dir } = self;
+        let Self { location, identities, at, spool_dir, keyring } = self;
         let (source, configured) = location.open(|| Show::reading(0).watcher()).await?;
         let mut identity_failure = None;
         let load_identities = || match configured.filter(|_| identities.is_empty()) {
@@ -76,7 +82,7 @@ impl OpenedSource {
             }),
             None => identities,
         };
-        let options = ReadOptions { spool_dir, notices: print_notices() };
+        let options = ReadOptions { spool_dir, notices: print_notices(), keyring };
         let point = source.resolve(&at, load_identities, &options).await?;
         Ok((point, identity_failure))
     }
@@ -84,10 +90,9 @@ impl OpenedSource {
     /// Prepares to read any number of points. Configured identities are read on first use.
     pub(crate) async fn into_inspector(
         self,
-        keyring: Option<Arc<Keyring>>,
         etcd_prefix: Option<String>,
     ) -> Result<Inspector, Failure> {
-        let Self { location, identities, spool_dir, .. } = self;
+        let Self { location, identities, spool_dir, keyring, .. } = self;
         let (source, configured) = location.open(Watcher::none).await?;
         let identities =
             LazyLock::new(move || match configured.filter(|_| identities.is_empty()) {
@@ -101,10 +106,9 @@ impl OpenedSource {
             });
         Ok(Inspector {
             source,
-            options: ReadOptions { spool_dir, notices: print_notices() },
+            options: ReadOptions { spool_dir, notices: print_notices(), keyring },
             identities: Arc::new(move || Identities::clone(&identities)),
             watch: Arc::new(|bytes| Show::reading(bytes).watcher()),
-            keyring,
             etcd_prefix,
         })
     }

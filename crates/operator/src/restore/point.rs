@@ -40,6 +40,7 @@ pub(super) async fn resolve_point(
     let options = ReadOptions {
         spool_dir: context.settings.spool.clone(),
         notices: Notices::new(move |notice| _ = warn.send(notice.to_warning())),
+        keyring: None,
     };
     let namespace = restore.namespace().unwrap_or_default();
     let place = secrets::resolve_store_with_keys(context, &namespace, &asked.name).await?;

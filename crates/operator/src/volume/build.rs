@@ -146,7 +146,8 @@ impl SnapshotSource {
                         eprintln!("warning: {warning}");
                     }
                 });
-                let options = ReadOptions { spool_dir: std::env::temp_dir(), notices };
+                let options =
+                    ReadOptions { spool_dir: std::env::temp_dir(), notices, keyring: None };
                 let (repository, keys) = (Repository::open(store).await?, || identities.clone());
                 let point =
                     RepositoryPoint::choose(repository, cluster.clone(), point, keys, &options);

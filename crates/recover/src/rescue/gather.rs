@@ -11,6 +11,7 @@ use data_dir::{
     BackupSupply, OfflineError, SavedOffline, StateReport, StoppedMember, UseLog, save_offline,
 };
 use etcd_raftfiles::wal::SegmentName;
+use kube_encryption::Keyring;
 use snapshot::Existing;
 use std::{
     fs,
@@ -34,6 +35,7 @@ impl RecoveryRun<'_> {
             at: rescue.at.clone(),
             backups,
             salvage: rescue.salvage,
+            keyring: rescue.encryption_config.as_deref().map(Keyring::load).transpose()?,
             ..StoppedMember::default()
         };
         for (index, host) in self.fleet.hosts().iter().enumerate() {

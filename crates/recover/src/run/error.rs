@@ -37,6 +37,9 @@ pub enum RunError {
     /// The files of the members do not give the state that was asked for.
     #[error(transparent)]
     MemberData(#[from] Box<data_dir::OfflineError>),
+    /// The Kubernetes encryption configuration cannot be loaded.
+    #[error(transparent)]
+    EncryptionConfig(#[from] kube_encryption::ConfigError),
     /// Hosts need data, but none were built.
     #[error("the hosts need new data, but none was built")]
     NothingBuilt,
@@ -95,6 +98,7 @@ impl Explain for RunError {
         match self {
             Self::Build(error) => error.kind(),
             Self::MemberData(error) => error.kind(),
+            Self::EncryptionConfig(error) => error.kind(),
             Self::Cluster { .. } => FailureKind::Damaged,
             Self::Overtaken { .. } | Self::Elsewhere { .. } => FailureKind::Refused,
             _ if self.is_preempted() => FailureKind::Refused,
@@ -119,7 +123,8 @@ impl Explain for RunError {
             Self::Write { .. } => advise!("check the directory's permissions and free disk space"),
             Self::Journal(error) => error.advice(),
             Self::Build(error) => error.advice(),
-Self::MemberData(error) => error.advice(),
+            Self::MemberData(error) => error.advice(),
+            Self::EncryptionConfig(error) => error.advice(),
             Self::NothingBuilt => advise!("run the same command again"),
             Self::Overtaken { is_final: true, .. } => advise!(
                 "nothing was changed, and no action is needed: the later run was committed, so \

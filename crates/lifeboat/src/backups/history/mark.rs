@@ -1,6 +1,7 @@
 use crate::{
     backups::args::{IdentityArgs, RepositoryArgs, one_cluster},
     context::CommandContext,
+    encryption_at_rest::EncryptionArgs,
     output::{self, Format},
     report::Failure,
 };
@@ -40,6 +41,9 @@ pub(crate) struct MarkArgs {
     cluster: Option<ClusterName>,
 
     #[command(flatten)]
+    encryption: EncryptionArgs,
+
+    #[command(flatten)]
     repository: RepositoryArgs,
 
     #[command(flatten)]
@@ -53,6 +57,7 @@ impl MarkArgs {
             &self.identities,
             self.at.as_ref().unwrap_or(&RestorePoint::Latest),
         )?;
+        let keyring = self.encryption.load()?;
         let (json, text) = context.block_on(async {
             let repository = Repository::open(place.store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
@@ -63,7 +68,7 @@ impl MarkArgs {
             let access = HistoryAccess { repository, cluster: cluster.clone(), identities, spool_dir: std::env::temp_dir() };
             let mark = match self.at {
                 Some(point) => {
-                    let (mark, warnings) = access.mark_point(name, &point).await?;
+                    let (mark, warnings) = access.mark_point(name, &point, keyring.as_ref()).await?;
                     warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
                     mark
                 }

@@ -33,10 +33,9 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
         let repository = repository::Repository::open(store).await.unwrap();
         let inspector = Inspector {
             source: Source::Repository(repository, "prod".parse().unwrap()),
-            options: ReadOptions { spool_dir: cluster.folder().into(), notices },
+            options: ReadOptions { spool_dir: cluster.folder().into(), notices, keyring: None },
             identities: Arc::new(codec::Identities::none),
             watch: Arc::new(|_| backup::Watcher::none()),
-            keyring: None,
             etcd_prefix: None,
         };
         let chosen = undelete::choose_view(&inspector, &selection, count_lost).await.unwrap();
