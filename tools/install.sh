@@ -2,7 +2,7 @@
 # Fetches what parts of ./test, ./demo or ./bench need, and prints variables for the shell:
 #   env=$(tools/install.sh PART...) && eval "$env"
 # PART is a part of ./test (see ./test --help), or `test` for every server that a test can use.
-# ./demo requests `etcd`, `sshd` and `compiler` separately.
+# ./demo requests `etcd`, `sshd`, `control-plane` and `compiler` separately.
 #
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
 # starts and several versions can coexist. System packages are listed before they are installed;
@@ -21,7 +21,7 @@ parts=("$@")
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd compiler '
+known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -132,6 +132,32 @@ kubernetes() {
   echo "$directory"
 }
 
+conda_kubernetes() {
+  say "fetching Kubernetes from conda-forge"
+  retry micromamba create --quiet --yes --no-rc --root-prefix "$1/root" --prefix "$1/environment" \
+    --override-channels --channel conda-forge kubernetes-server=1.34.3 kubernetes-client=1.34.3
+  mv "$1"/environment/bin/{kube-apiserver,kube-controller-manager,kubectl} "$1"
+  rm -rf "$1/root" "$1/environment"
+}
+
+# Prints a directory with kube-apiserver, kube-controller-manager and kubectl, for ./demo. Building
+# them takes ten minutes, so that is the last choice.
+any_control_plane() {
+  local programs
+  if [ -n "${LIFEBOAT_KUBE_ASSETS:-}" ]; then
+    echo "$LIFEBOAT_KUBE_ASSETS"
+  elif have kube-apiserver && have kube-controller-manager && have kubectl; then
+    mapfile -t programs < <(command -v kube-apiserver kube-controller-manager kubectl |
+      xargs -d '\n' realpath --no-symlinks)
+    cached kubernetes-on-path "${programs[*]}" link_programs "${programs[@]}"
+  elif have micromamba && [ "$(uname -m)" = x86_64 ]; then
+    cached kubernetes-conda 1.34.3 conda_kubernetes
+  else
+    say "with micromamba on PATH, Kubernetes would be downloaded instead of built"
+    built kubernetes-1.37
+  fi
+}
+
 # with_mirror COMMAND... DIRECTORY: passes a Debian mirror before the directory.
 with_mirror() {
   local mirror
@@ -240,6 +266,7 @@ if wanted deploy e2e old kube; then
   put LIFEBOAT_KUBE_ASSETS kubernetes
   put LIFEBOAT_KUBECTL echo "$LIFEBOAT_KUBE_ASSETS/kubectl"
 fi
+! wanted control-plane || put LIFEBOAT_CONTROL_PLANE any_control_plane
 ! wanted kube || put LIFEBOAT_CONTAINERD built containerd-2.1
 # A name service module and its C library, which is newer than bookworm's.
 ! wanted packages || put LIFEBOAT_FOREIGN_NSS from_suite trixie libnss-myhostname libc6 libcap2
