@@ -7,9 +7,10 @@ mod render;
 use crate::{
     confirm::confirm,
     context::CommandContext,
-    inspect::args::{SelectionArgs, ViewArgs},
+    inspect::args::{SelectionArgs, ViewArgs, report_view},
     report::{Exit, Failure},
 };
+use etcd_schema::KeyValue;
 use inspect::{Selection, View};
 use std::path::{Path, PathBuf};
 use undelete::{Backup, Live, Plan, SourcePoint, Target};
@@ -93,7 +94,7 @@ impl UndeleteArgs {
         context: &CommandContext,
         selection: &Selection,
     ) -> Result<(), Failure> {
-        self.read_backup(context, selection)?;
+        self.read_backup(&self.open_view(context, selection)?, selection)?;
         Err(Failure::new(
             Exit::Usage,
             "this build of lifeboat has no Kubernetes client",
@@ -108,7 +109,7 @@ impl UndeleteArgs {
         directory: &Path,
     ) -> Result<(), Failure> {
         undelete::check_directory(directory)?;
-        let (backup, source) = self.read_backup(context, selection)?;
+        let (backup, source) = self.read_backup(&self.open_view(context, selection)?, selection)?;
         let target = Target::Manifests { directory: directory.display().to_string() };
         let plan = undelete::plan(&backup, &Live::default(), false, source, target);
         render::print_plan(context, &plan, self.dry_run)?;
@@ -127,16 +128,33 @@ impl UndeleteArgs {
 
     fn read_backup(
         &self,
-        context: &CommandContext,
+        view: &View,
         selection: &Selection,
     ) -> Result<(Backup, SourcePoint), Failure> {
-        let view = self.open_view(context, selection)?;
-        let backup = Backup::read(&view, &undelete::collect(&view, selection)?)?;
-        Ok((backup, self.describe_source(&view)))
+        let backup = Backup::read(view, &undelete::collect(view, selection)?)?;
+        Ok((backup, self.describe_source(view)))
     }
 
-    fn open_view(&self, context: &CommandContext, _selection: &Selection) -> Result<View, Failure> {
-        self.view.open(context)
+    /// Opens the source without consulting a cluster.
+    fn open_view(&self, context: &CommandContext, selection: &Selection) -> Result<View, Failure> {
+        context.block_on(self.choose_view(selection, async |_: &View, _: &[KeyValue<'_>]| Ok(None)))
+    }
+
+    /// Opens the source at `--at`, or else before the deletion. See [`undelete::choose_view`].
+    async fn choose_view(
+        &self,
+        selection: &Selection,
+        count_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<usize>, Failure>,
+    ) -> Result<View, Failure> {
+        let inspector = self.view.inspector().await?;
+        if let Some(at) = self.view.at() {
+            let view = inspector.view(at).await?;
+            report_view(&view);
+            return Ok(view);
+        }
+        let chosen = undelete::choose_view(&inspector, selection, count_lost).await?;
+        info_line!("using --at {}: {}", chosen.at, chosen.reason);
+        Ok(chosen.view)
     }
 
     fn describe_source(&self, view: &View) -> SourcePoint {

@@ -27,6 +27,8 @@ pub struct Object {
     pub is_custom: bool,
     /// The unmasked object. If it is unreadable, this has at most an `apiVersion`.
     pub value: Value,
+    /// The object in its stored version, if `value` was converted to a newer one.
+    pub unconverted: Option<Value>,
     /// Why it cannot be read.
     pub unreadable: Option<String>,
 }
@@ -47,7 +49,7 @@ impl Object {
 /// Everything that planning needs from the backup.
 #[derive(Clone, Debug, Default)]
 pub struct Backup {
-    objects: Vec<Object>,
+    pub(crate) objects: Vec<Object>,
     positions: HashMap<ObjectId, usize>,
     /// The objects that owner references can name, by their uid in the backup.
     pub(crate) owners: HashMap<String, ObjectId>,
@@ -108,14 +110,16 @@ impl Backup {
                 plain_keys.push((key, reason));
                 continue;
             };
-            let (value, unreadable) = match check(id, view.object(&item.kv)) {
+            let (mut value, unreadable) = match check(id, view.object(&item.kv)) {
                 Ok(value) => (value, None),
                 Err(cause) => {
                     (serde_json::json!({"apiVersion": api_version_of(resource)}), Some(cause))
                 }
             };
             let (id, role, is_custom) = (id.clone(), item.role, resource.is_custom);
-            objects.push(Object { key, id, role, is_custom, value, unreadable });
+            let unconverted = (!is_custom).then(|| value.clone());
+            let unconverted = unconverted.filter(|_| convert_to_stable(&mut value));
+            objects.push(Object { key, id, role, is_custom, value, unconverted, unreadable });
         }
         use_served_versions(&mut objects);
 
@@ -174,12 +178,12 @@ impl Backup {
     }
 }
 
-/// Returns the object in a version that current servers serve, or why it must not be written.
+/// Returns the object, or why it must not be written.
 fn check(
     id: &ObjectId,
     decoded: Result<Option<Value>, inspect::ObjectError>,
 ) -> Result<Value, String> {
-    let mut value = decoded
+    let value = decoded
         .map_err(|error| etcd_live::one_line(&error))?
         .ok_or("the value is not an object")?;
     if value["metadata"]["name"] != id.name {
@@ -189,7 +193,6 @@ fn check(
     if id.resource == SECRETS && data.any(|value| value == MASK) {
         return Err("its values are masked".to_owned());
     }
-    convert_to_stable(&mut value);
     Ok(value)
 }
 

@@ -23,6 +23,7 @@ mod planner;
 mod point;
 mod prepare;
 mod warnings;
+mod yaml;
 
 pub use backup::{Backup, Object};
 pub use collect::{Collected, Item, Role, collect};

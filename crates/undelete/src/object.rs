@@ -20,7 +20,8 @@ pub(crate) const VOLUMES: &str = "persistentvolumes";
 /// controllers copy annotations to the objects that they own.
 pub(crate) const MANAGER: &str = "lifeboat-undelete";
 
-/// Gives [`MANAGER`] a field to own in an object that might have no other.
+/// The mark where [`MANAGER`] might not be recorded: in an object without other fields, or in an
+/// existing one without `managedFields`.
 pub(crate) const UNFINISHED_ANNOTATION: &str = "lifeboat.dev/undelete-unfinished";
 
 /// The reclaim policy that a volume gets back once it is bound.
@@ -85,6 +86,7 @@ pub(crate) fn is_terminating(object: &Value) -> bool {
 
 pub(crate) fn is_unfinished(object: &Value) -> bool {
     list(&object["metadata"]["managedFields"]).iter().any(|entry| entry["manager"] == MANAGER)
+        || annotation(object, UNFINISHED_ANNOTATION).is_some()
 }
 
 /// The account that a controller creates in every namespace.

@@ -26,6 +26,11 @@ impl Plan {
         self.entries.iter().filter(|entry| entry.action.writes()).count()
     }
 
+    /// Whether the target is known not to be the cluster that was backed up.
+    pub fn is_for_other_cluster(&self) -> bool {
+        self.warnings.iter().any(|warning| matches!(warning, Warning::OtherCluster { .. }))
+    }
+
     /// The entries that should be restored but cannot be.
     pub fn problems(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.action.is_problem())

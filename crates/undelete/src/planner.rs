@@ -144,7 +144,9 @@ impl Planner<'_> {
         let label = |name: &str| text(&value["metadata"]["labels"][name]);
         let is_managed = match id.resource.as_str() {
             "events" | "events.events.k8s.io" => return Some(SkipReason::Transient),
-            "leases.coordination.k8s.io" if !is_named => return Some(SkipReason::Transient),
+            "leases.coordination.k8s.io" | "leasecandidates.coordination.k8s.io" if !is_named => {
+                return Some(SkipReason::Transient);
+            }
             PODS if controller.is_some() => true,
             PODS if ["Succeeded", "Failed"].contains(&text(&value["status"]["phase"])) => {
                 return Some(SkipReason::WouldRunAgain);

@@ -50,13 +50,14 @@ pub(crate) fn for_creation(id: &ObjectId, stored: &Value, is_custom: bool) -> Va
         }
         JOBS if stored["spec"]["manualSelector"] != true => {
             remove(&mut value, "/spec", &["selector"]);
-            for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
-                remove(
-                    &mut value,
-                    labels,
-                    &["controller-uid", "batch.kubernetes.io/controller-uid"],
-                );
+            // A Job without labels is given those of its template, including the generated ones.
+            if stored["metadata"]["labels"] == stored["spec"]["template"]["metadata"]["labels"] {
+                remove(&mut value, "/metadata", &["labels"]);
             }
+            let is_generated =
+                |label: &str| label.trim_start_matches("batch.kubernetes.io/") == "controller-uid";
+            remove_where(&mut value, "/metadata/labels", is_generated);
+            remove_where(&mut value, "/spec/template/metadata/labels", is_generated);
         }
         PODS => {
             remove(&mut value, "/spec", &["ephemeralContainers"]);

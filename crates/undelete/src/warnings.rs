@@ -115,7 +115,10 @@ fn about_written(planner: &Planner<'_>, it: &Object, is_new: bool, warnings: &mu
         }
     }
     if it.id.resource == SERVICES && is_new {
-        let wanted = addresses(&it.value);
+        // In another cluster, the Service gets a new cluster IP.
+        let keeps_ips = !matches!(about_cluster(planner), Some(Warning::OtherCluster { .. }));
+        let mut wanted = addresses(&it.value);
+        wanted.retain(|address| keeps_ips || !address.starts_with("cluster IP"));
         for service in &planner.live.services {
             let metadata = &service["metadata"];
             let holder =

@@ -6,8 +6,13 @@ use crate::{
     output::escape_to_one_line,
     report::{Exit, Failure},
 };
-use inspect::Selection;
-use undelete::api::{Client, execute, read_live};
+use etcd_schema::KeyValue;
+use inspect::{Selection, View};
+use tokio::sync::OnceCell;
+use undelete::{
+    Action,
+    api::{Client, count_lost, execute, read_live},
+};
 
 impl UndeleteArgs {
     pub(super) fn write_through_api(
@@ -15,15 +20,34 @@ impl UndeleteArgs {
         context: &CommandContext,
         selection: &Selection,
     ) -> Result<(), Failure> {
-        let (backup, source) = self.read_backup(context, selection)?;
+        // Loaded on first use, so that plain etcd keys are reported before a missing kubeconfig.
+        let client = OnceCell::new();
+        let (file, name) = (self.kubeconfig.as_deref(), self.context.as_deref());
+        let connect = || client.get_or_try_init(|| Client::new(file, name));
+        let count = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
+            if keys.iter().all(|kv| view.locate(kv.key).is_none()) {
+                return Ok(None);
+            }
+            Ok(Some(count_lost(connect().await?, view, keys).await?))
+        };
         context.block_on(async {
-            let client = Client::new(self.kubeconfig.as_deref(), self.context.as_deref()).await?;
-            let live = read_live(&client, &backup).await?;
+            let view = self.choose_view(selection, count).await?;
+            let (mut backup, source) = self.read_backup(&view, selection)?;
+            let client = connect().await?;
+            let live = read_live(client, &mut backup).await?;
             let plan = undelete::plan(&backup, &live, self.replace, source, client.target());
             if !self.approve(context, &plan)? {
                 return Ok(());
             }
-            let report = execute(&client, &backup, &plan).await?;
+            let replaces = plan.entries.iter().any(|entry| entry.action == Action::Replace);
+            if replaces && plan.is_for_other_cluster() && self.yes && name.is_none() {
+                return Err(Failure::new(
+                    Exit::Refused,
+                    "refusing to overwrite objects in a cluster other than the one that was backed up",
+                    "if this is the right cluster, name it with --context NAME; nothing was changed",
+                ));
+            }
+            let report = execute(client, &backup, &plan).await?;
             render::print_warnings(&report.warnings);
             for failure in &report.failures {
                 let line = format!("{}: {}", failure.object, failure.cause);

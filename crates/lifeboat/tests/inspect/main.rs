@@ -6,6 +6,7 @@ mod encryption;
 mod past;
 mod read;
 mod serve;
+mod undelete;
 
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -69,8 +69,7 @@ pub async fn execute(
     let mut run = Run {
         client,
         backup,
-        // The original cluster may still use the same storage.
-        keeps_retain: plan.warnings.iter().any(|it| matches!(it, Warning::OtherCluster { .. })),
+        is_other_cluster: plan.is_for_other_cluster(),
         missing: plan.problems().filter_map(|entry| entry.object.clone()).collect(),
         failed: Vec::new(),
         live: HashMap::new(),
@@ -104,7 +103,8 @@ pub async fn execute(
 struct Run<'a> {
     client: &'a Client,
     backup: &'a Backup,
-    keeps_retain: bool,
+    /// Then volumes stay Retain, because the original cluster may still use the same storage.
+    is_other_cluster: bool,
     /// Objects that failed, or that the plan could not restore.
     missing: HashSet<ObjectId>,
     failed: Vec<&'a Object>,
@@ -134,7 +134,7 @@ impl<'a> Run<'a> {
         };
         self.missing.remove(&it.id);
         if it.id.resource == VOLUMES && (*action != Action::Create || !is_ours) {
-            volume::reserve(self.client, it, self.keeps_retain).await?;
+            volume::reserve(self.client, it, self.is_other_cluster).await?;
             return Ok(true);
         }
         if is_ours && it.id.resource == JOBS {
@@ -237,7 +237,14 @@ impl<'a> Run<'a> {
             body["metadata"]["annotations"][UNFINISHED_ANNOTATION] = "true".into();
         }
         if it.id.resource == VOLUMES {
-            volume::prepare(&mut body, it, self.keeps_retain);
+            volume::prepare(&mut body, it, self.is_other_cluster);
+        }
+        if it.id.resource == SERVICES
+            && self.is_other_cluster
+            && body["spec"]["clusterIP"] != "None"
+        {
+            // The address means nothing there, and may be outside the Service range.
+            object::remove(&mut body, "/spec", &["clusterIP", "clusterIPs"]);
         }
         if it.id.resource == JOBS {
             status::pause_finished_job(&mut body, it);

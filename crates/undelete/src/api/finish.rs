@@ -52,8 +52,7 @@ pub(super) async fn restore_managed_fields(
         owners.iter().fold(stored, |json, (old, new)| json.replace(old, text(&new["uid"])));
     let original: Value = serde_json::from_str(&remapped).unwrap_or_default();
     let change = |live: &Value| {
-        let is_annotated = object::annotation(live, UNFINISHED_ANNOTATION).is_some();
-        if !object::is_unfinished(live) && !is_annotated {
+        if !object::is_unfinished(live) {
             return Ok(None);
         }
         let mut entries = merge_entries(list(&original), list(&live["metadata"]["managedFields"]));
@@ -62,7 +61,7 @@ pub(super) async fn restore_managed_fields(
             entries.push(json!({}));
         }
         let mut patch = json!({"metadata": {"managedFields": entries}});
-        if is_annotated {
+        if object::annotation(live, UNFINISHED_ANNOTATION).is_some() {
             patch["metadata"]["annotations"] = json!({UNFINISHED_ANNOTATION: null});
         }
         Ok(Some(patch))

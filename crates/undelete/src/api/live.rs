@@ -1,47 +1,105 @@
 //! Reads the live state that planning needs.
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::collections::HashMap;
 
+use etcd_schema::KeyValue;
+use inspect::View;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::client::{Client, StepError, object_path, version_path};
 use crate::{
-    backup::Backup,
+    backup::{Backup, Object},
+    collect::{Collected, Item, Role},
     error::UndeleteError,
-    object::{self, SERVICES, list},
+    object::{self, SERVICES, list, text},
     plan::ObjectId,
     planner::Live,
 };
 
 const CONCURRENT_READS: usize = 8;
 
-/// Looks up the backup's objects, their owners and their claims in the cluster.
-pub async fn read_live(client: &Client, backup: &Backup) -> Result<Live, UndeleteError> {
-    let mut live = Live::default();
+/// Looks up the backup's objects, their owners and their claims in the cluster. Objects return to
+/// their stored version if the server is too old for the version that they were converted to.
+pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, UndeleteError> {
+    let mut live = read_objects(client, backup).await?;
     let system = optional(client.get("/api/v1/namespaces/kube-system").await)?;
     live.cluster_uid = system.map(|namespace| object::uid(&namespace).to_owned());
+    let is_missing = |id: &ObjectId| id.resource == SERVICES && !live.objects.contains_key(id);
+    if backup.objects().iter().any(|it| is_missing(&it.id)) {
+        let services = optional(client.get("/api/v1/services").await)?.unwrap_or_default();
+        live.services = list(&services["items"]).to_vec();
+    }
+    Ok(live)
+}
+
+/// Counts the objects among the keys that are missing, terminating or recreated in the cluster.
+pub async fn count_lost(
+    client: &Client,
+    view: &View,
+    keys: &[KeyValue<'_>],
+) -> Result<usize, UndeleteError> {
+    let items = keys.iter().map(|&kv| Item {
+        kv,
+        id: view.locate(kv.key).map(ObjectId::from),
+        role: Role::Selected,
+    });
+    let collected = Collected { items: items.collect(), warnings: Vec::new() };
+    let mut backup = Backup::read(view, &collected)?;
+    let live = read_objects(client, &mut backup).await?;
+    let is_lost = |it: &&Object| match live.objects.get(&it.id) {
+        Some(found) => {
+            object::is_terminating(found)
+                || it.unreadable.is_none() && object::uid(found) != object::uid(&it.value)
+        }
+        None => !live.errors.contains_key(&it.id),
+    };
+    Ok(backup.objects().iter().filter(is_lost).count())
+}
+
+/// The discovery documents by `apiVersion`. `None` is one that cannot be read.
+#[derive(Default)]
+struct Discovery(HashMap<String, Option<Value>>);
+
+impl Discovery {
+    async fn is_served(
+        &mut self,
+        client: &Client,
+        id: &ObjectId,
+        version: &str,
+    ) -> Result<bool, UndeleteError> {
+        if !self.0.contains_key(version) {
+            let document = client.get(&version_path(version)).await;
+            let document = optional(document.map(|found| Some(found.unwrap_or_default())))?;
+            self.0.insert(version.to_owned(), document);
+        }
+        Ok(self.0[version].as_ref().is_none_or(|document| {
+            list(&document["resources"]).iter().any(|it| it["name"] == id.split_resource().0)
+        }))
+    }
+}
+
+async fn read_objects(client: &Client, backup: &mut Backup) -> Result<Live, UndeleteError> {
+    let (mut live, mut discovery) = (Live::default(), Discovery::default());
+    for it in &mut backup.objects {
+        if let Some(old) = it.unconverted.take()
+            && !discovery.is_served(client, &it.id, it.api_version()).await?
+            && discovery.is_served(client, &it.id, text(&old["apiVersion"])).await?
+        {
+            it.value = old;
+        }
+    }
 
     // Events are never restored, and may outnumber all other objects.
     let objects = backup.objects().iter().filter(|it| it.id.resource != "events");
     let objects = objects.map(|it| (&it.id, it.api_version()));
     let related = backup.related.iter().map(|(id, version)| (id, version.as_str()));
-    let mut discovery = HashMap::new();
     let mut lookups: Vec<(ObjectId, String)> = Vec::new();
     for (id, version) in objects.chain(related).filter(|(_, version)| !version.is_empty()) {
-        if let Entry::Vacant(entry) = discovery.entry(version) {
-            entry.insert(match client.get(&version_path(version)).await {
-                Ok(document) => Ok(document.unwrap_or_default()),
-                Err(error) => Err(error.into_cause()?),
-            });
-        }
-        let is_served = |document: &Value| {
-            list(&document["resources"]).iter().any(|it| it["name"] == id.split_resource().0)
-        };
-        if discovery[version].as_ref().is_ok_and(|document| !is_served(document)) {
-            live.not_served.insert(id.clone());
-        } else {
+        if discovery.is_served(client, id, version).await? {
             lookups.push((id.clone(), object_path(version, id)));
+        } else {
+            live.not_served.insert(id.clone());
         }
     }
 
@@ -57,12 +115,6 @@ pub async fn read_live(client: &Client, backup: &Backup) -> Result<Live, Undelet
                 Err(error) => drop(live.errors.insert(id, error.into_cause()?)),
             }
         }
-    }
-
-    let is_missing = |id: &ObjectId| id.resource == SERVICES && !live.objects.contains_key(id);
-    if backup.objects().iter().any(|it| is_missing(&it.id)) {
-        let services = optional(client.get("/api/v1/services").await)?.unwrap_or_default();
-        live.services = list(&services["items"]).to_vec();
     }
     Ok(live)
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     backup::Object,
-    object::{self, POLICY_ANNOTATION, text},
+    object::{self, POLICY_ANNOTATION, UNFINISHED_ANNOTATION, text},
 };
 
 /// The controller completes a reservation by itself, unless the claim is Lost. Writing at the same
@@ -49,7 +49,8 @@ pub(super) async fn reserve(
         }
         let (uid, policy) = (text(&live["spec"]["claimRef"]["uid"]), object::reclaim_policy(live));
         let is_bound = live_claim.as_ref().is_some_and(|claim| object::uid(claim) == uid);
-        if is_bound || holder.is_some() && uid.is_empty() && policy == "Retain" {
+        let is_reserved = holder.is_some() && uid.is_empty() && policy == "Retain";
+        if is_bound || is_reserved && object::is_unfinished(live) {
             return Ok(None);
         }
         let mut patch = json!({"spec": {
@@ -60,6 +61,7 @@ pub(super) async fn reserve(
                 "uid": null, "resourceVersion": null,
             },
         }});
+        patch["metadata"]["annotations"][UNFINISHED_ANNOTATION] = "true".into();
         if policy != "Retain" && !keeps_retain {
             patch["metadata"]["annotations"][POLICY_ANNOTATION] = policy.into();
         }

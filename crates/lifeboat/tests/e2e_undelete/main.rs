@@ -1,0 +1,9 @@
+//! `lifeboat undelete` against a real kube-apiserver and kube-controller-manager.
+
+#![cfg(feature = "operator")]
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod interrupted;
+mod namespace;
+mod obstacles;
+mod shop;

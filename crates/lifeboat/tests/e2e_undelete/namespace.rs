@@ -1,0 +1,67 @@
+//! A deleted namespace, a deleted CRD and an overwritten Secret.
+
+use testbed::{ControlPlane, Run};
+
+use crate::shop::{Shop, items};
+
+#[test]
+fn a_namespace_and_a_crd_are_undeleted() {
+    delete_and_undelete(&mut Shop::create(ControlPlane::start()));
+}
+
+#[test]
+fn they_are_undeleted_with_encryption_at_rest() {
+    let mut shop = Shop::create(ControlPlane::start_encrypted());
+    delete_and_undelete(&mut shop);
+
+    shop.kubectl(&["delete", "secret/payments"]).ok();
+    let mut without_keys = shop.command_without_keys(&["secret/payments", "-nshop", "--yes"]);
+    Run::of(&mut without_keys).code_is(1).stderr_has(&["key1", "--encryption-config"]);
+    assert_eq!(shop.plane.get(&["-nshop", "secret/payments"]), None);
+}
+
+fn delete_and_undelete(shop: &mut Shop) {
+    shop.delete_namespace();
+    shop.plane.kubectl(&["-ndefault", "create", "configmap", "meanwhile"]).ok();
+    // The latest backup no longer has the namespace.
+    shop.back_up();
+
+    let plan = shop.undelete(&["namespace/shop", "--dry-run", "-wjson"]).ok().json();
+    let entries = plan["entries"].as_array().unwrap();
+    let action = |name: &str| &entries.iter().find(|it| it["name"] == name).unwrap()["action"];
+    assert_eq!(["disk-0", "disk-1", "db-0"].map(action), ["create", "rebind", "skip"]);
+    shop.undelete(&["namespace/shop"]).code_is(5).stderr_has(&["--yes"]);
+    assert_eq!(shop.plane.get(&["namespace/shop"]), None);
+
+    let run = shop.undelete(&["namespace/shop", "--yes"]).ok();
+    assert!(!run.stderr.contains("cluster that was backed up"), "{run}");
+    run.stderr_has(&["the data of volume disk-0 is probably gone"]);
+    shop.assert_restored();
+    assert!(shop.plane.get(&["-ndefault", "configmap/meanwhile"]).is_some());
+    let again = shop.undelete(&["namespace/shop"]).ok();
+    assert!(again.stdout.contains("Nothing to restore"), "{again}");
+
+    // The Secret is deleted with its owner.
+    shop.kubectl(&["delete", "widget/parent"]).ok();
+    shop.wait_for("secrets", |all| items(all).len() == 2);
+    shop.kubectl(&["delete", "crd/widgets.example.com"]).ok();
+    shop.undelete(&["crd/widgets.example.com", "--yes"]).ok();
+    shop.assert_restored();
+
+    // A server-side apply by the original manager has no conflict.
+    shop.plane.apply(
+        "{apiVersion: v1, kind: Secret, metadata: {name: payments, namespace: shop}, \
+         data: {password: bmV3}}",
+    );
+    let changed = shop.get("secret/payments");
+    shop.undelete(&["secret/payments", "-nshop", "--yes"]).ok();
+    assert_eq!(shop.get("secret/payments"), changed);
+    shop.patch(&["svc/web"], r#"{"spec":{"selector":{"app":"other"}}}"#);
+    let claims = shop.get("pvc");
+    shop.undelete(&["namespace/shop", "--replace", "--yes"]).ok();
+    let replaced = shop.get("secret/payments");
+    assert_eq!(replaced["data"]["password"], "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5");
+    assert_eq!(replaced["metadata"]["uid"], changed["metadata"]["uid"]);
+    assert_eq!(shop.get("svc/web")["spec"]["selector"]["app"], "web");
+    assert_eq!(shop.get("pvc"), claims);
+}

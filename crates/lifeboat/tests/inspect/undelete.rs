@@ -1,0 +1,59 @@
+//! `lifeboat undelete` without a cluster.
+
+use super::on_fixture;
+use std::fs;
+
+#[test]
+fn old_and_new_releases_yield_manifests_without_uids() {
+    for release in ["1.20", "1.37"] {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("out");
+        let line = format!(
+            "undelete --prefix / --at latest -wjson --as-manifests {}",
+            directory.display()
+        );
+        assert!(on_fixture(release, &format!("{line} --dry-run")).ok().json()["result"].is_null());
+        assert!(!directory.exists());
+
+        let plan = on_fixture(release, &line).json();
+        let entries = plan["entries"].as_array().unwrap();
+        let problems = ["unreadable", "blocked"];
+        assert_eq!(entries.iter().find(|it| problems.iter().any(|p| it["reason"] == *p)), None);
+        let files: Vec<_> =
+            fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path()).collect();
+        assert_eq!(files.len(), entries.iter().filter(|it| it["action"] == "create").count());
+        for file in files {
+            let yaml = fs::read_to_string(&file).unwrap();
+            let object: serde_json::Value = serde_saphyr::from_str(&yaml).unwrap();
+            assert!(object["metadata"]["uid"].is_null() && !yaml.contains("<masked>"), "{file:?}");
+            assert_ne!(object["apiVersion"], "apiextensions.k8s.io/v1beta1");
+        }
+        on_fixture(release, &line).code_is(5).stderr_has(&["already exists"]);
+    }
+}
+
+#[test]
+fn encrypted_secrets_are_not_written_without_their_keys() {
+    let parent = tempfile::tempdir().unwrap();
+    let write = |name: &str, flags: &str| {
+        let directory = parent.path().join(name);
+        let line =
+            format!("undelete secrets --at latest --as-manifests {}{flags}", directory.display());
+        (on_fixture("1.34-encrypted", &line), fs::read_dir(directory).unwrap().count())
+    };
+    let (without_keys, few) = write("without", "");
+    without_keys.code_is(1).stderr_has(&["--encryption-config"]);
+    let (with_keys, all) = write("with", " --encryption-config 1.34-encrypted/encryption.yaml");
+    with_keys.ok().stderr_has(&["unencrypted values"]);
+    assert!(few < all);
+}
+
+#[test]
+fn mistakes_are_explained_before_any_cluster_is_contacted() {
+    on_fixture("1.37", "undelete --yes").code_is(2).stderr_has(&["nothing is selected"]);
+    let run =
+        on_fixture("1.37", "undelete --prefix /registry/ranges/ --kubeconfig /dev/null --yes");
+    run.code_is(2).stderr_has(&["--raw"]);
+    let run = on_fixture("1.37", "undelete namespace/absent --kubeconfig /dev/null --at latest");
+    run.code_is(1).stderr_has(&["nothing matches"]);
+}

@@ -1,0 +1,257 @@
+//! Plans and manifests for constructed backups and cluster states.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use kube_objects::Catalog;
+use serde_json::{Value, json};
+use undelete::{
+    Action, Backup, Live, Object, ObjectId, Plan, Role, SkipReason, SourcePoint, Target,
+    UndeleteError, Warning,
+};
+
+const CLAIMS: &str = "persistentvolumeclaims";
+const VOLUMES: &str = "persistentvolumes";
+
+fn id(resource: &str, name: &str) -> ObjectId {
+    let is_namespaced = !["namespaces", VOLUMES].contains(&resource);
+    ObjectId::new(resource, is_namespaced.then_some("shop"), name)
+}
+
+/// An object whose uid is its name.
+fn object(resource: &str, name: &str, mut value: Value) -> Object {
+    (value["metadata"]["name"], value["metadata"]["uid"]) = (name.into(), name.into());
+    value["apiVersion"] = "v1".into();
+    Object {
+        key: format!("/registry/{resource}/{name}").into(),
+        id: id(resource, name),
+        role: Role::Belongs,
+        is_custom: resource.ends_with("example.com"),
+        value,
+        unconverted: None,
+        unreadable: None,
+    }
+}
+
+fn owned_by(kind: &str, name: &str) -> Value {
+    let owner =
+        json!({"apiVersion": "v1", "kind": kind, "name": name, "uid": name, "controller": true});
+    json!({"metadata": {"ownerReferences": [owner]}})
+}
+
+fn volume(claim: &str, policy: &str) -> Object {
+    let claim = json!({"namespace": "shop", "name": claim, "uid": claim});
+    object(
+        VOLUMES,
+        "disk",
+        json!({"spec": {"claimRef": claim, "persistentVolumeReclaimPolicy": policy}}),
+    )
+}
+
+fn claim() -> Object {
+    object(CLAIMS, "data", json!({"spec": {"volumeName": "disk"}}))
+}
+
+fn backup(objects: &[Object]) -> Backup {
+    let mut backup = Backup::new(objects.to_vec(), &Catalog::new(b"/registry"));
+    backup.cluster_uid = Some("cluster".into());
+    backup
+}
+
+fn live(objects: &[Object]) -> Live {
+    let objects = objects.iter().map(|it| (it.id.clone(), it.value.clone())).collect();
+    Live { objects, cluster_uid: Some("cluster".into()), ..Live::default() }
+}
+
+fn plan(backup: &Backup, live: &Live, replace: bool) -> Plan {
+    let target = Target::ApiServer { server: String::new(), context: None };
+    undelete::plan(backup, live, replace, SourcePoint::default(), target)
+}
+
+/// `NAME ACTION` or `NAME REASON` for each entry, as in the JSON output.
+fn summary(plan: &Plan) -> String {
+    let entries = plan.entries.iter().map(|entry| json!(entry)).map(|entry| {
+        let action = entry.get("reason").unwrap_or(&entry["action"]);
+        format!("{} {}", entry["name"].as_str().unwrap(), action.as_str().unwrap())
+    });
+    entries.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn owned_objects_precede_their_owners_but_not_their_namespace() {
+    let objects = [
+        object("resourcequotas", "quota", json!({})),
+        object("configmaps", "parent", json!({})),
+        object("widgets.example.com", "widget", owned_by("ConfigMap", "parent")),
+        object("deployments.apps", "web", owned_by("Widget", "widget")),
+        object("replicasets.apps", "web-1", owned_by("Deployment", "web")),
+        object("secrets", "secret", owned_by("Namespace", "shop")),
+        object("namespaces", "shop", owned_by("Widget", "widget")),
+    ];
+    let order = ["shop", "secret", "web-1", "web", "widget", "parent", "quota"];
+    assert!(backup(&objects).objects().iter().map(|it| &it.id.name).eq(order));
+
+    let cycle = [
+        object("secrets", "a", owned_by("Secret", "b")),
+        object("secrets", "b", owned_by("Secret", "a")),
+    ];
+    assert_eq!(plan(&backup(&cycle), &live(&[]), false).changes(), 2);
+}
+
+#[test]
+fn what_controllers_recreate_or_would_run_again_is_skipped() {
+    let mut ephemeral = claim();
+    ephemeral.value["metadata"]["ownerReferences"] =
+        owned_by("Pod", "web-1")["metadata"]["ownerReferences"].take();
+    let objects = [
+        volume("data", "Delete"),
+        ephemeral,
+        object("endpoints", "manual", json!({})),
+        object("endpoints", "web", json!({})),
+        object("services", "web", json!({"spec": {"selector": {"app": "web"}}})),
+        object("jobs.batch", "nightly-1", owned_by("CronJob", "nightly")),
+        object("pods", "bare", json!({})),
+        object("pods", "done", json!({"status": {"phase": "Succeeded"}})),
+        object("pods", "web-1", owned_by("ReplicaSet", "set")),
+    ];
+    let plan = plan(&backup(&objects), &live(&[]), false);
+    assert_eq!(
+        summary(&plan),
+        "disk managed, data managed, manual create, web managed, web create, \
+         nightly-1 would_run_again, bare create, done would_run_again, web-1 managed"
+    );
+    assert_eq!((plan.problems().count(), plan.warnings), (0, vec![]));
+}
+
+#[test]
+fn a_volume_is_rebound_only_to_its_own_claim() {
+    let backup = backup(&[claim(), volume("data", "Delete")]);
+    let gone = Warning::DataProbablyGone { volume: "disk".into() };
+    let mut terminating = volume("data", "Delete");
+    terminating.value["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    for (existing, expected, warnings) in [
+        (vec![], "disk create, data create", vec![gone.clone()]),
+        (vec![volume("data", "Delete")], "disk rebind, data create", vec![gone]),
+        (vec![volume("data", "Retain")], "disk rebind, data create", vec![]),
+        (vec![volume("other", "Retain")], "disk exists, data volume_taken", vec![]),
+        (vec![terminating], "disk terminating, data blocked", vec![]),
+        (vec![claim()], "disk create, data exists", vec![]),
+    ] {
+        let plan = plan(&backup, &live(&existing), true);
+        assert_eq!(summary(&plan), expected);
+        let is_relevant = |warning: &Warning| !matches!(warning, Warning::NotReplaced { .. });
+        assert_eq!(plan.warnings.into_iter().filter(is_relevant).collect::<Vec<_>>(), warnings);
+    }
+
+    let new_claim = object(CLAIMS, "data", json!({"spec": {"volumeName": "empty"}}));
+    let plan = plan(&backup, &live(&[new_claim, volume("data", "Retain")]), true);
+    assert_eq!(summary(&plan), "disk exists, data exists");
+    assert!(matches!(plan.warnings[0], Warning::ClaimUsesOtherVolume { .. }));
+}
+
+#[test]
+fn another_cluster_gets_a_warning_and_only_retained_volumes() {
+    let elsewhere = Live { cluster_uid: Some("other".into()), ..Live::default() };
+    let plan = plan(&backup(&[claim(), volume("data", "Delete")]), &elsewhere, false);
+    assert!(matches!(
+        plan.warnings[..],
+        [Warning::OtherCluster { .. }, Warning::VolumeRetained { .. }]
+    ));
+}
+
+#[test]
+fn a_terminating_namespace_blocks_its_contents_and_their_volumes() {
+    let namespace = |metadata| object("namespaces", "shop", json!({"metadata": metadata}));
+    let secret = object("secrets", "secret", json!({}));
+    let backup = backup(&[namespace(json!({})), claim(), volume("data", "Retain"), secret.clone()]);
+    let live =
+        live(&[namespace(json!({"deletionTimestamp": "now"})), volume("data", "Retain"), secret]);
+    let expected = "shop terminating, disk exists, secret blocked, data blocked";
+    assert_eq!(summary(&plan(&backup, &live, false)), expected);
+}
+
+#[test]
+fn replace_changes_only_selected_objects_that_differ() {
+    let version = |value: &str| {
+        let mut namespace =
+            object("namespaces", "shop", json!({"metadata": {"labels": {"v": value}}}));
+        namespace.role = Role::Needed;
+        let changed = object("secrets", "changed", json!({"data": {"password": value}}));
+        let job = object("jobs.batch", "job", json!({"spec": {"v": value}}));
+        [namespace, changed, object("secrets", "same", json!({})), job]
+    };
+    let (backup, live) = (backup(&version("old-value")), live(&version("new-value")));
+    assert_eq!(plan(&backup, &live, false).changes(), 0);
+    let plan = plan(&backup, &live, true);
+    assert_eq!(summary(&plan), "shop exists, changed replace, same exists, job exists");
+    assert_eq!(plan.warnings, [Warning::NotReplaced { object: id("jobs.batch", "job") }]);
+    assert!(!format!("{} {backup:?} {live:?}", json!(plan)).contains("-value"));
+}
+
+#[test]
+fn an_unreadable_object_is_a_problem_only_if_it_would_be_written() {
+    let secret =
+        Object { unreadable: Some("no key".into()), ..object("secrets", "secret", json!({})) };
+    let (backup, existing) = (backup(std::slice::from_ref(&secret)), live(&[secret]));
+    let skipped = Action::Skip(SkipReason::Unreadable { cause: "no key".into() });
+    assert_eq!(plan(&backup, &live(&[]), false).entries[0].action, skipped);
+    assert_eq!(plan(&backup, &existing, true).entries[0].action, skipped);
+    assert_eq!(plan(&backup, &existing, false).entries[0].action, Action::Exists);
+}
+
+#[test]
+fn gitops_tools_that_would_prune_are_named() {
+    let marked = [
+        ("labels", json!({"kustomize.toolkit.fluxcd.io/name": "apps"})),
+        (
+            "labels",
+            json!({"kustomize.toolkit.fluxcd.io/name": "apps", "kustomize.toolkit.fluxcd.io/prune": "disabled"}),
+        ),
+        ("annotations", json!({"argocd.argoproj.io/tracking-id": "shop:/ConfigMap:shop/2"})),
+        ("labels", json!({"app.kubernetes.io/instance": "shop"})),
+        ("labels", json!({"app.kubernetes.io/instance": "only-helm"})),
+    ];
+    let objects = marked.iter().enumerate().map(|(number, (field, marks))| {
+        object("configmaps", &number.to_string(), json!({"metadata": {*field: marks}}))
+    });
+    let mut backup = backup(&objects.collect::<Vec<_>>());
+    backup.argo_applications.insert("shop".into());
+    let warning = |tool, application: &str, count| Warning::GitOps {
+        tool,
+        application: application.into(),
+        count,
+    };
+    let expected =
+        [warning("Argo CD", "Application shop", 2), warning("Flux", "Kustomization apps", 1)];
+    assert_eq!(plan(&backup, &live(&[]), false).warnings, expected);
+}
+
+#[test]
+fn manifests_are_private_have_safe_names_and_overwrite_nothing() {
+    let long = "é".repeat(300);
+    let names = ["../../escape", "a b", "a:b", "\u{1b}[2J\n", &long];
+    let mut objects =
+        names.map(|name| object("roles.rbac.authorization.k8s.io", name, json!({}))).to_vec();
+    let finished = json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}});
+    objects.extend([volume("data", "Delete"), object("jobs.batch", "done", finished)]);
+    let backup = backup(&objects);
+    let target = Target::Manifests { directory: String::new() };
+    let plan = undelete::plan(&backup, &Live::default(), false, SourcePoint::default(), target);
+
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("out");
+    assert_eq!(undelete::write_manifests(&backup, &plan, &directory).unwrap(), 6);
+    assert_eq!(fs::metadata(&directory).unwrap().permissions().mode() & 0o777, 0o700);
+    for file in fs::read_dir(&directory).unwrap().map(Result::unwrap) {
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let name = file.file_name().into_string().unwrap();
+        assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)), "{name}");
+    }
+    let volume = fs::read_to_string(directory.join("001-persistentvolumes-disk.yaml")).unwrap();
+    assert!(volume.contains("Retain") && !volume.contains("uid"), "{volume}");
+
+    let again = undelete::write_manifests(&backup, &plan, &directory);
+    assert!(matches!(again, Err(UndeleteError::DirectoryExists(_))));
+    assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1);
+}
