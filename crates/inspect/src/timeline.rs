@@ -127,7 +127,7 @@ pub struct Coverage {
     pub stop: Option<Stop>,
     /// The number of routine deletions that were omitted.
     pub routine: usize,
-    /// The number of deleted objects whose labels or deletion mark could not be read.
+    /// The number of versions whose labels or deletion mark could not be read.
     pub unreadable: usize,
 }
 

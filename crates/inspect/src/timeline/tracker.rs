@@ -124,6 +124,7 @@ impl Tracker {
             if !is_selected {
                 return;
             }
+            self.unreadable += usize::from(new.is_some_and(|new| new.is_unreadable));
         } else {
             let is_cancelled = was_terminating && new.is_some_and(|new| !new.is_terminating);
             if old.is_none()

@@ -173,7 +173,14 @@ fn print_text(
     output::print_columns(&["  NAME", "STATE", "REVISION", "TIME"], group.0.iter().map(to_row))?;
     let commands = list_commands(group, flags).into_values();
     let commands: String = commands.map(|it| format!("  {}\n", escape_to_one_line(&it))).collect();
-    output::print_result(&format!("  To undelete:\n{commands}\n"))
+    output::print_result(&format!("  To undelete:\n{commands}"))?;
+    // Undelete leaves an object alone as long as it exists.
+    if let Some(stuck) = group.0.iter().find(|deletion| deletion.end.is_none()) {
+        let command = format!("lifeboat undelete {} --stuck", describe_target(&[stuck], flags));
+        let command = escape_to_one_line(&command);
+        output::print_result(&format!("  If it is still terminating, first run:\n  {command}\n"))?;
+    }
+    output::print_result("\n")
 }
 
 fn resource_of(deletion: &Deletion) -> &str {

@@ -36,3 +36,18 @@ fn every_deleted_object_of_a_snapshot_exists_at_its_point() {
         }
     }
 }
+
+#[test]
+fn a_chain_has_the_revisions_that_its_first_snapshot_has_not_compacted() {
+    lifeboat("inspect get /1/a --at revision:4 --from ../etcdbr").ok();
+    lifeboat("inspect get /1/a --at revision:5 --from ../etcdbr").code_is(1);
+}
+
+#[test]
+fn a_terminating_object_is_listed_with_the_command_that_cancels_its_deletion() {
+    let text = on_fixture("1.34", "inspect deleted cm/held -n dikibo").ok().stdout;
+    let command = "lifeboat undelete configmaps/held --namespace dikibo";
+    for flags in ["--at revision:455 --from 1.34/snapshot.db.zst", "--stuck"] {
+        assert!(text.contains(&format!("{command} {flags}\n")), "{text}");
+    }
+}

@@ -110,6 +110,9 @@ fn a_backup_from_the_middle_of_a_deletion_is_passed_over() {
     delete_config(&cluster, "a");
     compact(&cluster);
     back_up(&cluster);
+    for name in ["old", "b", "c"] {
+        delete_config(&cluster, name);
+    }
     for key in [WIDGET, CRD, NAMESPACE] {
         delete(&cluster, key);
     }
