@@ -6,4 +6,5 @@
 mod interrupted;
 mod namespace;
 mod obstacles;
+mod point;
 mod shop;

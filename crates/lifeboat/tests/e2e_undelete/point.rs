@@ -1,0 +1,76 @@
+//! What real deletions look like to `inspect deleted`, and to the choice of the point.
+
+use serde_json::Value;
+use testbed::{ControlPlane, Run, Tool};
+
+const SHOP: &str = "
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: held, namespace: shop, finalizers: [example.com/hold]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: shop}
+spec: {selector: {app: web}, ports: [{port: 80}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: web}]}
+";
+
+#[test]
+fn the_state_before_the_latest_deletion_is_chosen_with_encryption_at_rest() {
+    let (plane, directory) = (ControlPlane::start_encrypted(), tempfile::tempdir().unwrap());
+    let lifeboat = |line: &str| {
+        let mut command =
+            Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
+        command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
+        if !line.starts_with("backup") {
+            command.arg("--encryption-config").arg(plane.encryption_config().unwrap());
+        }
+        Run::of(command.args(["--repo", "repo", "--cluster", "test"])).ok()
+    };
+    // Backs up, and returns the objects of the latest deletion, which `undelete` must choose.
+    let check_latest = || {
+        lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
+        let listed = lifeboat("inspect deleted -n shop -w json").stdout;
+        let rows: Vec<Value> = listed.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
+        let point = rows[0]["point"].as_str().unwrap();
+        lifeboat("undelete namespace/shop --dry-run").stderr_has(&[&format!("--at {point}:")]);
+        let latest = rows.iter().filter(|row| row["point"] == point);
+        let names = latest.map(|row| row["key"].as_str().unwrap().replace("/registry/", ""));
+        let mut names: Vec<_> = names.collect();
+        names.sort();
+        names
+    };
+    plane.apply(SHOP);
+    plane.wait_for(&["pods", "-nshop"], |pods| pods["items"][0].is_object());
+
+    plane.kubectl(&["delete", "all", "--all", "-nshop"]).ok();
+    assert_eq!(check_latest(), ["deployments/shop/web", "services/specs/shop/web"]);
+
+    lifeboat("undelete namespace/shop --yes");
+    assert_eq!(check_latest(), ["deployments/shop/web", "services/specs/shop/web"]);
+
+    plane.kubectl(&["delete", "namespace/shop", "--wait=false"]).ok();
+    plane.wait_for(&["configmap/held", "-nshop"], |it| {
+        it["metadata"]["deletionTimestamp"].is_string()
+    });
+    plane.wait_for(&["deploy,service", "-nshop"], |all| all["items"][0].is_null());
+    let expected = [
+        "configmaps/shop/held",
+        "deployments/shop/web",
+        "namespaces/shop",
+        "services/specs/shop/web",
+    ];
+    assert_eq!(check_latest(), expected);
+}
