@@ -63,7 +63,7 @@ impl KubeApi {
 
     /// Starts the programs in `assets`, with additional flags for the API server.
     #[track_caller]
-    pub(crate) fn start_from(assets: PathBuf, flags: Vec<String>) -> Self {
+    pub fn start_from(assets: PathBuf, flags: Vec<String>) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let ports = [Port::take(), Port::take(), Port::take()];
         let etcd = start_etcd(&assets, folder.path(), &ports[0], &ports[1]);
