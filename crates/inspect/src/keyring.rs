@@ -1,9 +1,9 @@
 //! Chooses the encryption-at-rest keys for a point.
 
-use crate::Inspector;
+use crate::{Inspector, View};
 use backup::include::find_included_keys;
-use kube_encryption::Keyring;
-use source::{KeyView, Notice, RepositoryPoint};
+use kube_encryption::{KeySamples, Keyring};
+use source::{KeyView, Notice, Notices, RepositoryPoint};
 use std::sync::Arc;
 
 /// Returns the keys that the user has specified, or else those that the backups include. Included
@@ -17,10 +17,40 @@ pub(crate) async fn choose_keyring(
     let Some(point) = point.filter(|_| options.keyring.is_none()) else {
         return Arc::new(options.keyring.clone().unwrap_or_default());
     };
-    // Earlier versions count too, because a view can move to an earlier revision.
-    let samples = keys.changes().map(|change| (change.kv.key, change.kv.value)).collect();
+    Arc::new(find_keys(point, &sample(keys), &options.notices).await)
+}
+
+/// Adds to a view's keyring as older snapshots are read: a rotation may have removed their keys.
+#[derive(Debug)]
+pub(crate) struct OlderKeys {
+    /// False if the user has specified the keys, and after a search that did not find all.
+    should_search: bool,
+}
+
+impl OlderKeys {
+    pub(crate) fn new(inspector: &Inspector) -> Self {
+        Self { should_search: inspector.options.keyring.is_none() }
+    }
+
+    pub(crate) async fn add_to(&mut self, view: &mut View, older: &KeyView, notices: &Notices) {
+        let Some(point) = view.point().filter(|_| self.should_search) else { return };
+        let samples = sample(older);
+        if samples.need_more_than(view.keyring()) {
+            let found = find_keys(point, &samples, notices).await;
+            view.add_keys(&found);
+            self.should_search = !samples.need_more_than(view.keyring());
+        }
+    }
+}
+
+/// Includes earlier versions, because a view can move to an earlier revision.
+fn sample(keys: &KeyView) -> KeySamples {
+    keys.changes().map(|change| (change.kv.key, change.kv.value)).collect()
+}
+
+async fn find_keys(point: &RepositoryPoint, samples: &KeySamples, notices: &Notices) -> Keyring {
     let (access, base) = (&point.access, Some(&point.chosen.backup.manifest));
-    let warn = |warning| options.notices.emit(Notice::Doubt(warning));
+    let warn = |warning| notices.emit(Notice::Doubt(warning));
     let place = (&access.repository, &access.cluster);
-    Arc::new(find_included_keys(place, base, &access.identities, &samples, &warn).await)
+    find_included_keys(place, base, &access.identities, samples, &warn).await
 }

@@ -11,7 +11,7 @@ mod tracker;
 pub use deletions::{Deletion, DeletionGroup, group_deletions};
 pub use scope::ObjectName;
 
-use crate::{InspectError, Inspector, Selection, View};
+use crate::{InspectError, Inspector, Selection, View, keyring::OlderKeys};
 use data_dir::TimeBounds;
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
@@ -146,6 +146,7 @@ pub struct Timeline {
     past: Past,
     options: TimelineOptions,
     scope: Scope,
+    older_keys: OlderKeys,
     notices: Notices,
     /// The oldest period that was read.
     oldest: Option<Period>,
@@ -171,6 +172,7 @@ impl Inspector {
             options,
             doomed_parents: scope.find_doomed_parents(),
             scope,
+            older_keys: OlderKeys::new(self),
             notices: self.options.notices.clone(),
             oldest: None,
             steps: 0,
@@ -244,6 +246,8 @@ impl Timeline {
             return Ok(false);
         };
         self.steps += 2;
+        let stored = period.snapshot().unwrap_or(&period.start);
+        self.older_keys.add_to(&mut self.scope.view, stored, &self.notices).await;
         self.scope.learn_keys(&period.start);
         let track = |period: &Period| Tracker::new(self.scope.clone(), period.clone(), self.steps);
         let mut tracker = match period.read(track(&period)).await {

@@ -106,6 +106,10 @@ impl View {
         &self.keyring
     }
 
+    pub(crate) fn add_keys(&mut self, keyring: &Keyring) {
+        Arc::make_mut(&mut self.keyring).add_keys(keyring);
+    }
+
     /// The resources of the Kubernetes cluster, if the data has exactly one.
     pub fn catalog(&self) -> Result<&Arc<Catalog>, InspectError> {
         match &self.catalogs[..] {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use testbed::{Cluster, Etcd, Security, Workload};
 
 const NAMESPACE: &str = "/registry/namespaces/shop";
+const INCLUDE: &str = " --include enc.json --include-unencrypted";
 const SECRET: &str = "/registry/secrets/shop/db";
 
 fn start() -> (Cluster, Workload) {
@@ -37,7 +38,6 @@ fn back_up(cluster: &Cluster, flags: &str) {
 
 #[test]
 fn before_delete_reads_the_mark_with_a_key_from_a_later_backup() {
-    const INCLUDE: &str = " --include enc.json --include-unencrypted";
     let (mut cluster, mut etcd) = start();
     let old = rotate(&cluster, "A");
     etcd.put(NAMESPACE, &seal(&old, NAMESPACE, json!({})));
@@ -79,6 +79,23 @@ fn before_delete_reads_the_mark_with_a_key_from_a_later_backup() {
     let save = "snapshot save s.db --force --data-dir data/m1";
     finds_the_mark(&cluster, save);
     finds_the_mark(&cluster, &format!("{save} --repo absent --encryption-config enc.json"));
+}
+
+#[test]
+fn a_deleted_object_is_read_with_a_key_that_only_an_earlier_backup_includes() {
+    let (cluster, mut etcd) = start();
+    let old = rotate(&cluster, "A");
+    etcd.put(NAMESPACE, &seal(&old, NAMESPACE, json!({})));
+    etcd.put(SECRET, &seal(&old, SECRET, json!({"labels": {"app": "db"}})));
+    back_up(&cluster, INCLUDE);
+    etcd.delete(SECRET, "");
+    etcd.put(NAMESPACE, &seal(&rotate(&cluster, "B"), NAMESPACE, json!({})));
+    etcd.compact(etcd.revision);
+    back_up(&cluster, INCLUDE);
+
+    let deleted = run(&cluster, "inspect deleted secrets -l app=db -w json").ok();
+    assert!(deleted.stdout.contains(SECRET), "{}", deleted.stderr);
+    assert!(!deleted.stderr.contains("cannot read"), "{}", deleted.stderr);
 }
 
 #[test]
