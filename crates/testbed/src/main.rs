@@ -1,5 +1,7 @@
 //! The testbed as a program, for the bench and for playing.
 
+mod pods;
+
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use testbed::load::{self, Load};
@@ -28,6 +30,8 @@ enum Command {
         #[arg(long, value_parser = bytes)]
         bytes: u64,
     },
+    /// Write a Kubernetes database with many Pods
+    Pods(pods::Pods),
     /// Start a server or a cluster, and stop it when stdin ends
     Cluster(ClusterArguments),
     /// Start an API server of Kubernetes for many tests, and stop it when stdin ends
@@ -81,6 +85,7 @@ fn main() -> Result<()> {
             println!("revision {}", testbed::write_long_log(&data_dir, &name, &peer_url, bytes)?);
             Ok(())
         }
+        Command::Pods(pods) => pods.write(),
         Command::KubeApi => kube_api(),
     }
 }
