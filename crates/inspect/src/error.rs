@@ -1,4 +1,5 @@
 use advice::{Advice, Explain, FailureKind, advise};
+use etcd_live::LiveError;
 use kube_encryption::DecryptError;
 use kube_objects::{DecodeError, LookupError};
 use source::SourceError;
@@ -21,6 +22,12 @@ pub enum InspectError {
     /// A kind is unknown or ambiguous.
     #[error(transparent)]
     Kind(#[from] LookupError),
+    /// The live cluster cannot be read.
+    #[error(transparent)]
+    Live(Box<LiveError>),
+    /// The operating system refused the resources for network I/O.
+    #[error("cannot start the I/O runtime")]
+    Runtime(#[source] std::io::Error),
     /// An object is needed, but cannot be read.
     #[error("cannot read {key}")]
     Object {
@@ -55,10 +62,18 @@ impl From<SourceError> for InspectError {
     }
 }
 
+impl From<LiveError> for InspectError {
+    fn from(error: LiveError) -> Self {
+        Self::Live(Box::new(error))
+    }
+}
+
 impl Explain for InspectError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Source(error) => error.kind(),
+            Self::Live(error) => error.kind(),
+            Self::Runtime(_) => FailureKind::Failed,
             Self::NotKubernetes
             | Self::SeveralPrefixes(_)
             | Self::EmptyPrefix(_)
@@ -70,6 +85,8 @@ impl Explain for InspectError {
     fn advice(&self) -> Advice {
         match self {
             Self::Source(error) => error.advice(),
+            Self::Live(error) => error.advice(),
+            Self::Runtime(_) => advise!("check the limit on open files (`ulimit -n`)"),
             Self::NotKubernetes => advise!("list its keys with `lifeboat inspect ls`"),
             Self::SeveralPrefixes(_) => advise!("choose one with `--etcd-prefix PREFIX`"),
             Self::EmptyPrefix(_) => advise!("use the API server's etcd prefix, such as /registry"),

@@ -7,6 +7,7 @@
 //! **Invariant:** keys and object names are available without an encryption key.
 //! **Invariant:** nothing is printed or written here, except temporary files.
 
+mod diff;
 mod error;
 mod inspector;
 mod keyring;
@@ -14,8 +15,13 @@ mod selection;
 mod size;
 mod timeline;
 mod uncompacted;
+mod undone;
 mod view;
 
+pub use diff::{
+    Against, Change, Comparison, Detail, DiffOptions, DiffSummary, Difference, Differences,
+    FieldChange, LiveCluster,
+};
 pub use error::{InspectError, ObjectError};
 pub use inspector::Inspector;
 pub use selection::{Filter, Selection};
@@ -23,5 +29,8 @@ pub use size::{KeySize, SizeGroup, SizeReport};
 pub use timeline::{
     ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, ObjectName, Occurrence, Stop,
     Timeline, TimelineOptions, Version, group_deletions,
+};
+pub use undone::{
+    LaterSource, LaterState, ObjectNames, Undone, UndoneChanges, UndoneReport, UndoneSearch,
 };
 pub use view::View;

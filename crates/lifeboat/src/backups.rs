@@ -18,9 +18,10 @@ mod verify;
 
 pub(crate) use args::{
     ChosenRepository, IdentityArgs, RepositoryArgs, find_settings_file, join_names, load_settings,
-    one_cluster, place, read_cluster_setting, report_waiting, setting, spool_dir,
+    one_cluster, place, read_cluster_setting, report_waiting, require_cluster_name, setting,
+    spool_dir,
 };
-pub(crate) use backup::BackupArgs;
+pub(crate) use backup::{BackupArgs, connect_as_configured, find_configured_cluster};
 pub(crate) use copy::CopyArgs;
 pub(crate) use events::Show;
 pub(crate) use export::ExportArgs;

@@ -97,6 +97,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Inspect(crate::inspect::InspectCommand),
     Kubectl(crate::inspect::KubectlArgs),
+    Diff(crate::inspect::DiffArgs),
     Export(backups::ExportArgs),
     Prune(backups::PruneArgs),
     Keep(backups::KeepArgs),
@@ -120,7 +121,8 @@ pub(crate) enum Command {
 /// What `lifeboat version` prints, and `--version` too.
 const VERSION_LINE: &str = concat!("lifeboat ", env!("CARGO_PKG_VERSION"), "\n");
 
-/// The commands that never connect to an etcd; where one has subcommands, none of these does.
+/// The commands, with their subcommands, that need no connection to an etcd. `restore` and
+/// `recover run` use one only to summarise what they undo.
 const OFFLINE_COMMANDS: &[&str] = &[
     "snapshot status",
     "snapshot verify",
@@ -301,6 +303,7 @@ impl Cli {
             Command::Log(args) => args.run(&context),
             Command::Inspect(command) => command.run(&context),
             Command::Kubectl(args) => args.run(&context),
+            Command::Diff(args) => args.run(&context),
             Command::Export(args) => args.run(&context),
             Command::Prune(args) => args.run(&context),
             Command::Keep(args) => args.run(&context),
@@ -407,6 +410,7 @@ mod tests {
             "backup",
             "undelete",
             "history capture",
+            "diff",
             "recover plan",
             "recover replace",
         ];

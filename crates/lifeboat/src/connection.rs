@@ -175,6 +175,20 @@ impl ConnectionArgs {
         ConnectionSettings::of_process(self).endpoints()
     }
 
+    /// The cluster that `--endpoints` or its variables list, if they are set. This neither prompts
+    /// nor queries DNS, and never falls back to the default endpoint.
+    pub(crate) fn listed_cluster(
+        &self,
+    ) -> Result<Option<(ConnectOptions, Vec<Endpoint>)>, Failure> {
+        let settings = ConnectionSettings::of_process(self);
+        let is_listed = !self.endpoints.is_empty() || settings.find("endpoints", None).is_some();
+        if !is_listed || settings.srv_discovery()?.is_some() {
+            return Ok(None);
+        }
+        let options = settings.connect_options(&|_| Err(io::Error::other("it is not set")))?;
+        Ok(Some((options, settings.endpoints()?)))
+    }
+
     /// The longest time for a request, if one was set.
     pub(crate) fn given_command_timeout(&self) -> Result<Option<Duration>, Failure> {
         let settings = ConnectionSettings::of_process(self);

@@ -2,6 +2,7 @@
 
 pub(crate) mod args;
 mod deleted;
+mod diff;
 mod kubeconfig;
 mod kubectl;
 mod list;
@@ -12,6 +13,7 @@ mod serve;
 mod size;
 mod versions;
 
+pub(crate) use diff::DiffArgs;
 pub(crate) use kubectl::KubectlArgs;
 
 use crate::{context::CommandContext, report::Failure};

@@ -60,6 +60,7 @@ mod source_args;
 mod status;
 mod stderr;
 mod undelete;
+mod undone;
 #[cfg(feature = "operator")]
 mod volume;
 

@@ -11,8 +11,10 @@ use crate::{
     output::{self, Format},
     progress::ByteProgress,
     report::{Exit, Failure},
+    undone::{UndoneLookup, UndoneSummary},
 };
 use history::ChosenPoint;
+use inspect::UndoneSearch;
 use members::DEFAULT_NAME;
 use notes::{print_notes, print_owner_note};
 use restore::{
@@ -136,6 +138,8 @@ struct RestoreSummary {
     token: String,
     #[serde(skip_serializing_if = "output::is_default")]
     dry_run: bool,
+    #[serde(flatten)]
+    undone: UndoneSummary,
     #[serde(skip)]
     member_ids: BTreeMap<String, String>,
 }
@@ -174,6 +178,8 @@ pub(crate) struct PlannedCluster {
     /// The request to use instead if the members are restored one by one. It is checked when the
     /// snapshot has been read, because a file's members are not known earlier.
     pub(crate) pinned: Option<PinnedPoint>,
+    /// Set if what the restore undoes is still to be reported, once the snapshot has been read.
+    pub(crate) undone_lookup: Option<UndoneLookup>,
 }
 
 impl PlannedCluster {
@@ -310,7 +316,7 @@ impl NewClusterArgs {
                 target
             }
         };
-        let pinned = planned.pinned.take();
+        let (pinned, undone_lookup) = (planned.pinned.take(), planned.undone_lookup.take());
         if planned.revision.is_none() {
             // For a file, only now is it known who the members were.
             planned = self.plan_cluster_after(&snapshot.survey().members)?;
@@ -330,7 +336,16 @@ impl NewClusterArgs {
         }
         let PlannedCluster { cluster, token, .. } = planned;
         let plan = RestorePlan::new(&snapshot, cluster, destination.clone(), target, bump)?;
-        let restored = RestoreSummary::from_plan(&plan, token, self.dry_run);
+        let mut restored = RestoreSummary::from_plan(&plan, token, self.dry_run);
+        if let Some(lookup) = undone_lookup {
+            let survey = snapshot.survey();
+            let members = survey.members.iter().map(|member| member.id).collect();
+            let search = UndoneSearch::new(survey.revision(), members);
+            restored.undone = lookup.run(search, Some(interrupt))?;
+            if !self.dry_run {
+                stderr_text!("{}", restored.undone.to_text());
+            }
+        }
         if self.dry_run {
             let data_dirs = destination.data_dirs(plan.cluster());
             snapshot.prove(rule, &mut |finding| findings::print_finding(&finding))?;
@@ -412,6 +427,7 @@ impl RestoreSummary {
             cluster_id: plan.cluster().id().to_string(),
             token,
             dry_run,
+            undone: UndoneSummary::default(),
             member_ids: plan
                 .cluster()
                 .members()
@@ -456,6 +472,9 @@ impl RestoreSummary {
         );
         for member in members {
             text += &format!("{}, {}, {}\n", member.name, member.id, member.data_dir);
+        }
+        if self.dry_run {
+            text += &self.undone.to_text();
         }
         text
     }

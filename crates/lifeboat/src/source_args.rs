@@ -11,13 +11,15 @@ use crate::{
     member_data::{BaseArgs, RepositoryBackups},
     report::{Exit, Failure},
 };
-use backup::fetch::From as FetchFrom;
+use backup::{Watcher, fetch::From as FetchFrom};
 use data_dir::{StoppedMember, UseLog};
 use history::RestorePoint;
+use inspect::Inspector;
 use kube_encryption::Keyring;
 use repository::ClusterName;
 use snapshot::DigestRule;
-use std::{path::PathBuf, str::FromStr};
+use source::Source;
+use std::{path::PathBuf, str::FromStr, sync::Arc};
 
 const HEADING: &str = "Data directory";
 
@@ -106,6 +108,27 @@ impl SourceArgs {
         self.data_dir.is_some()
     }
 
+    fn digest_rule(&self) -> DigestRule {
+        if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required }
+    }
+
+    /// Returns an inspector for a second snapshot. It shares the keys of the first, which may have
+    /// come from a pipe or needed a passphrase.
+    pub(crate) fn inspect_external(
+        &self,
+        first: &Inspector,
+        external: &str,
+    ) -> Result<Inspector, Failure> {
+        let (location, rule) = (locate_external(external)?, self.digest_rule());
+        let source = Source::External { location, rule, watcher: Watcher::none() };
+        let mut second = Inspector { source, ..first.clone() };
+        if self.names_data_dir() {
+            let identities = self.identities.read()?;
+            second.identities = Arc::new(move || identities.clone());
+        }
+        Ok(second)
+    }
+
     /// Selects the source: `external` if it is given, else the data directory, else the repository.
     pub(crate) fn open(
         &self,
@@ -116,8 +139,7 @@ impl SourceArgs {
         let keyring = self.encryption_config.as_deref().map(Keyring::load).transpose()?;
         let source = match (external, &self.data_dir) {
             (Some(external), _) => {
-                let rule =
-                    if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+                let rule = self.digest_rule();
                 OpenedSource::external(
                     locate_external(external)?,
                     rule,

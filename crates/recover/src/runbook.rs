@@ -129,6 +129,9 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         line("keys", keys.clone());
     }
     line("lost", describe_loss(plan, now));
+    for (label, text) in &backup.undone {
+        line(label, text.clone());
+    }
     if plan.hosts().iter().any(|host| plan.has_old_data(host)) {
         line("kept", "the old data, next to the new data on each host".to_owned());
     }

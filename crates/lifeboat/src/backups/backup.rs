@@ -353,7 +353,7 @@ fn policies(
         .collect()
 }
 
-pub(super) fn find_configured_cluster<'c>(
+pub(crate) fn find_configured_cluster<'c>(
     config: &'c Settings,
     name: &ClusterName,
 ) -> Result<&'c ClusterSettings, Failure> {
@@ -401,7 +401,7 @@ fn check_endpoint_variables(cluster: &ClusterSettings) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn connect_as_configured(
+pub(crate) fn connect_as_configured(
     cluster: &ClusterSettings,
 ) -> Result<(Connector, Vec<Endpoint>), Failure> {
     check_endpoint_variables(cluster)?;

@@ -6,9 +6,11 @@ use super::{args::setting, events::Show, show::plural};
 use crate::{
     context::CommandContext,
     interrupt::Interrupt,
+    quiet::is_quiet,
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
     source_args::SourceArgs,
+    undone::{UndoneLookup, UndoneSummary},
 };
 use backup::{
     fetch::{FetchError, fetch_include},
@@ -16,10 +18,11 @@ use backup::{
 };
 use codec::Identities;
 use history::{ChosenPoint, HistoryError};
+use inspect::UndoneSearch;
 use jiff::Timestamp;
 use plan::Plan;
 use repository::{
-    BackupId, Manifest, Repository,
+    BackupId, ClusterName, Manifest, Repository,
     listing::{ListedBackup, State},
 };
 use restore::{BUMP_AUTO, Room};
@@ -112,6 +115,16 @@ impl RestoreArgs {
         given.map_or_else(|| self.new_cluster.parent_folder(), Ok)
     }
 
+    /// Returns `None` if no plan is printed.
+    fn undone_lookup(
+        &self,
+        context: &CommandContext,
+        cluster: Option<&ClusterName>,
+    ) -> Option<UndoneLookup> {
+        let (repository, dry_run) = (&self.source_args.repository, self.new_cluster.dry_run);
+        (dry_run || !is_quiet()).then(|| UndoneLookup::new(context, repository, cluster, dry_run))
+    }
+
     fn restore_loaded(
         &self,
         context: &CommandContext,
@@ -121,6 +134,7 @@ impl RestoreArgs {
     ) -> Result<(), Failure> {
         let (at, given_bump) = (&self.source_args.at(), self.new_cluster.given_bump());
         planned.pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
+        planned.undone_lookup = self.undone_lookup(context, None);
         let bump = point.bump(given_bump);
         self.new_cluster.restore(context, planned, point.snapshot, point.rule, bump, interrupt)
     }
@@ -150,6 +164,10 @@ impl RestoreArgs {
         let is_relative = is_relative_time(&self.source_args.at().text);
         let pinned = point.pin(given_bump, is_relative, Timestamp::now());
         problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned).err());
+        let undone = match self.undone_lookup(context, Some(&access.cluster)) {
+            Some(lookup) => lookup.run(UndoneSearch::of_point(point), Some(interrupt))?,
+            None => UndoneSummary::default(),
+        };
         let plan = Plan {
             args: self,
             url: access.repository.store().url(),
@@ -158,6 +176,7 @@ impl RestoreArgs {
             chosen,
             planned: &planned,
             rooms,
+            undone,
         };
         plan.tell(context, &problems)?;
         if files.id != manifest.id {

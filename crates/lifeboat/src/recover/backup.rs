@@ -14,6 +14,7 @@ use crate::{
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
     source_args::{OpenedSource, PointArg},
+    undone::UndoneLookup,
 };
 use ::backup::{
     fetch::{FetchError, From as FetchFrom, fetch},
@@ -22,6 +23,7 @@ use ::backup::{
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
 use history::RestorePoint;
+use inspect::UndoneSearch;
 use jiff::Timestamp;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
@@ -217,6 +219,31 @@ impl BackupArgs {
             }
             (Err(failure), false) => Err(offer_member_data(failure)),
         }
+    }
+
+    /// Adds what the recovery undoes to a plan that restores the backup.
+    pub(super) fn add_undone(
+        &self,
+        context: &CommandContext,
+        plan: &mut RecoveryPlan,
+        source: Option<&BackupSource>,
+        is_reviewed: bool,
+        interrupt: Option<&Interrupt>,
+    ) -> Result<(), Failure> {
+        let Some(source) = source.filter(|_| plan.rescue.is_none()) else { return Ok(()) };
+        let (search, cluster) = match (&source.data, source.chosen.revision) {
+            (SourceData::Point(point), _) => {
+                (UndoneSearch::of_point(point), Some(&point.access.cluster))
+            }
+            (_, Some(revision)) => {
+                (UndoneSearch::new(revision, source.chosen.members.clone()), None)
+            }
+            (_, None) => return Ok(()),
+        };
+        let lookup = UndoneLookup::new(context, &self.repository, cluster, is_reviewed);
+        let lines = lookup.run(search, interrupt)?.to_lines().into_iter();
+        plan.backup.undone = lines.map(|(label, text)| (label.to_owned(), text)).collect();
+        Ok(())
     }
 
     /// The snapshot that was fetched from a member.

@@ -85,7 +85,8 @@ impl PlanArgs {
             ));
         }
         let healthy = healthy_members(&survey.answers).join(", ");
-        let plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        self.backup.add_undone(context, &mut plan, source.as_ref(), true, None)?;
         let render = if self.as_shell { render_shell_script } else { render_runbook };
         output::print_result(&render(&plan, Timestamp::now()))?;
         if !healthy.is_empty() {

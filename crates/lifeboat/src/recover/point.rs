@@ -71,6 +71,7 @@ pub(super) fn to_planned(point: &RepositoryPoint) -> ChosenBackup {
         replay: chosen.replay.as_ref().map(|replay| replay.describe_way(manifest)),
         recorded: Some(chosen.recorded).filter(|recorded| *recorded > Revision::UNSET),
         keys: describe_keys(point),
+        undone: Vec::new(),
         is_before_point: !chosen.is_exact,
     }
 }

@@ -153,6 +153,7 @@ impl RunArgs {
         self.refuse_cluster_in_use(&survey.answers, &chosen.backup)?;
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         plan.by = Some(runs.current_holder()?);
+        self.backup.add_undone(context, &mut plan, source.as_ref(), !self.yes, Some(interrupt))?;
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         check_plan(&plan, &self.cluster)?;
         let surveyed_in = begun.elapsed();

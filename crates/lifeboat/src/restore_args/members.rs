@@ -128,6 +128,7 @@ impl NewClusterArgs {
             hash: None,
             notes,
             pinned: None,
+            undone_lookup: None,
         })
     }
 }

@@ -48,6 +48,8 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     let script = Run::of(&mut recover("plan", "--as-shell")).ok();
     let raised = format!("{good}, bumped by 1000000001 to {}", recorded + 1_000_000_000);
     assert!(script.stdout.contains(&raised), "{script}");
+    let undone = format!("according to the history, up to revision {recorded} at ");
+    assert!(script.stdout.contains(&undone), "{script}");
     let export = script.stdout.lines().find(|line| line.contains("lifeboat export"));
     assert!(export.is_some_and(|line| line.ends_with(&format!("@{good}"))), "{script}");
 

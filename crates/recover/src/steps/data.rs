@@ -184,6 +184,8 @@ impl StepBuilder<'_> {
         let bump =
             plan.backup.revision.map(|revision| plan.bump.amount_above(revision).to_string());
         option("bump-revision", bump);
+        // Without a plan to print, the host does not read later changes to summarise them.
+        words.push("--quiet".to_owned());
         let mut run = format!("{}\n{}\n", self.remove_partial_data(), self.make_parent_dirs());
         for name in &pull.variables {
             // `lifeboat` exports these variables at the top of the script that it sends.

@@ -8,6 +8,7 @@ use crate::{
     report::Failure,
     restore_args::PlannedCluster,
     source_args::describe_keys,
+    undone::UndoneSummary,
 };
 use history::{ChosenPoint, KeyLoss, ReplayPlan};
 use jiff::Timestamp;
@@ -27,6 +28,7 @@ pub(super) struct Plan<'a> {
     pub(super) chosen: &'a ChosenPoint,
     pub(super) planned: &'a PlannedCluster,
     pub(super) rooms: Vec<Room>,
+    pub(super) undone: UndoneSummary,
 }
 
 /// What would be restored.
@@ -44,6 +46,8 @@ struct PlanJson<'a> {
     keys: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_loss: Option<&'a KeyLoss>,
+    #[serde(flatten)]
+    undone: &'a UndoneSummary,
     /// The history that is replayed on the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<&'a ReplayPlan>,
@@ -134,6 +138,7 @@ impl Plan<'_> {
             restored_revision: self.restored_revision(),
             keys: self.point.keys,
             key_loss: self.point.key_loss.as_ref(),
+            undone: &self.undone,
             history: self.chosen.replay.as_ref(),
             exact: self.chosen.is_exact,
             skipped: self
@@ -201,6 +206,9 @@ impl Plan<'_> {
             line("keys", &keys);
         }
         line("lost", &format!("all writes{lost}, and every revision above {revision}"));
+        for (label, text) in self.undone.to_lines() {
+            line(label, &text);
+        }
         let version = args.new_cluster.target_version(planned);
         let version = version.map(|version| format!(", for etcd {version}")).unwrap_or_default();
         line("cluster", &format!("{}{version}", planned.initial_cluster()));

@@ -1,0 +1,279 @@
+//! Compares a point with another one, or with a live cluster.
+//!
+//! Both sides are read in key order and merged, so memory does not grow with their size. Only
+//! values whose bytes differ are decrypted and decoded.
+
+mod fields;
+mod live;
+mod routine;
+mod values;
+
+pub use fields::FieldChange;
+pub use live::LiveCluster;
+pub use values::Detail;
+
+use crate::{Filter, InspectError, Selection, View};
+use etcd_live::LiveKey;
+use etcd_schema::KeyValue;
+use serde::Serialize;
+use std::{cmp::Ordering, iter::Peekable};
+use units::Revision;
+use values::{Outcome, ValueReader};
+
+/// The side that a point is compared with.
+#[derive(Debug)]
+pub enum Against {
+    /// Another point, of any source.
+    Point(View),
+    /// A running cluster.
+    Live(Box<LiveCluster>),
+}
+
+/// What a comparison reports.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiffOptions {
+    /// Also report routine churn, such as Leases, Events and `managedFields`.
+    pub show_routine: bool,
+    /// Report Secret values unmasked. They are always compared unmasked.
+    pub show_secrets: bool,
+}
+
+/// How a key changed from the point to the other side.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Only the other side has it.
+    Added,
+    /// Only the point has it.
+    Removed,
+    /// Its values differ.
+    Modified,
+}
+
+/// A key that differs.
+#[derive(Debug)]
+pub struct Difference<'a> {
+    /// The etcd key.
+    pub key: Vec<u8>,
+    /// How it changed.
+    pub change: Change,
+    /// The side whose CRDs name the object.
+    pub named_by: &'a View,
+    /// What was modified. `None` for added and removed keys.
+    pub detail: Option<Detail>,
+}
+
+/// The totals of a comparison.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiffSummary {
+    /// Added keys.
+    pub added: u64,
+    /// Removed keys.
+    pub removed: u64,
+    /// Modified keys, without those in `not_compared`.
+    pub modified: u64,
+    /// Keys whose encrypted values differ and cannot be decrypted.
+    pub not_compared: u64,
+    /// Keys with only routine changes, which were not reported.
+    pub hidden: u64,
+    /// Keys that were only re-encrypted or re-encoded.
+    pub rewritten: u64,
+    /// Keys that differ, but were skipped because the selector needs their unreadable labels.
+    pub labels_unreadable: u64,
+}
+
+/// Two sides, and the keys to compare.
+#[derive(Debug)]
+pub struct Comparison {
+    old: Side,
+    /// For a live cluster, the view supplies only names and encryption keys.
+    new: Side,
+    live: Option<Box<LiveCluster>>,
+    options: DiffOptions,
+    hides_routine_keys: bool,
+}
+
+#[derive(Debug)]
+struct Side {
+    view: View,
+    filter: Filter,
+}
+
+impl Comparison {
+    /// Resolves the selection on both sides. A kind needs to be known to only one of them.
+    /// Comparing with a live cluster blocks, so it must not happen inside a tokio runtime.
+    pub fn new(
+        old: View,
+        against: Against,
+        selection: &Selection,
+        options: DiffOptions,
+    ) -> Result<Self, InspectError> {
+        let (new, live) = match against {
+            Against::Point(view) => (view, None),
+            Against::Live(live) => (live.extend_catalogs(&old)?, Some(live)),
+        };
+        // A side without Kubernetes objects would take a kind for a key.
+        let is_plain = matches!(old.catalog(), Err(InspectError::NotKubernetes));
+        let (first, second) = if is_plain { (&new, &old) } else { (&old, &new) };
+        let filter = selection.resolve(first).or_else(|error| {
+            let resolved = selection.resolve(second).ok();
+            let is_mistaken = |filter: &Filter| {
+                filter.key.as_ref().is_some_and(|key| second.keys().get(key).is_none())
+            };
+            resolved.filter(|filter| !is_mistaken(filter)).ok_or(error)
+        })?;
+        let make_side = |view: View| {
+            let own = view.catalog().ok().filter(|_| filter.catalog.is_some()).cloned();
+            let catalog = own.or_else(|| filter.catalog.clone());
+            Side { view, filter: Filter { catalog, ..filter.clone() } }
+        };
+        let (old, new) = (make_side(old), make_side(new));
+        let is_requested = filter.key.is_some()
+            || filter.resource.is_some()
+            || [&old, &new].iter().any(|side| routine::is_routine_key(&side.view, &filter.prefix));
+        let hides_routine_keys = !options.show_routine && !is_requested;
+        Ok(Self { old, new, live, options, hides_routine_keys })
+    }
+
+    /// The revisions of the point and of the other side.
+    pub fn revisions(&self) -> (Revision, Revision) {
+        let live = self.live.as_ref().map(|live| live.revision());
+        (self.old.view.revision(), live.unwrap_or_else(|| self.new.view.revision()))
+    }
+
+    /// Iterates over the differences in key order.
+    pub fn differences(&self) -> Differences<'_> {
+        let new = match &self.live {
+            Some(live) => {
+                let keys = live.read(&self.new.filter.common_prefix());
+                Box::new(keys.map(|key| key.map(Stored::Live)))
+            }
+            None => self.new.read(),
+        };
+        Differences {
+            comparison: self,
+            old: self.old.read().peekable(),
+            new: new.peekable(),
+            summary: DiffSummary::default(),
+        }
+    }
+
+    fn compare(
+        &self,
+        old: Option<KeyValue<'_>>,
+        new: Option<KeyValue<'_>>,
+        summary: &mut DiffSummary,
+    ) -> Option<Difference<'_>> {
+        let key = old.or(new)?.key;
+        let sides = [&self.old, &self.new];
+        if old.map(|kv| kv.value) == new.map(|kv| kv.value)
+            || !sides.iter().any(|side| side.filter.matches_key(key))
+        {
+            return None;
+        }
+        let reader = ValueReader { views: sides.map(|side| &side.view), options: self.options };
+        if let Some(selector) = &self.old.filter.labels {
+            let matches = [old, new].map(|kv| kv.map(|kv| reader.has_labels(kv, selector)));
+            if !matches.contains(&Some(Some(true))) {
+                summary.labels_unreadable += u64::from(matches.contains(&Some(None)));
+                return None;
+            }
+        }
+        if self.hides_routine_keys
+            && sides.iter().any(|side| routine::is_routine_key(&side.view, key))
+        {
+            summary.hidden += 1;
+            return None;
+        }
+        let (count, change, detail) = match old.zip(new).map(|(old, new)| reader.compare(old, new))
+        {
+            None if old.is_none() => (&mut summary.added, Change::Added, None),
+            None => (&mut summary.removed, Change::Removed, None),
+            Some(Outcome::Rewritten) => {
+                summary.rewritten += 1;
+                return None;
+            }
+            Some(Outcome::Routine) => {
+                summary.hidden += 1;
+                return None;
+            }
+            Some(Outcome::Modified(detail @ Detail::NotCompared(_))) => {
+                (&mut summary.not_compared, Change::Modified, Some(detail))
+            }
+            Some(Outcome::Modified(detail)) => {
+                (&mut summary.modified, Change::Modified, Some(detail))
+            }
+        };
+        *count += 1;
+        let is_named_by_new = new.is_some() && self.new.view.locate(key).is_some();
+        let named_by = if is_named_by_new { &self.new.view } else { &self.old.view };
+        Some(Difference { key: key.to_vec(), change, named_by, detail })
+    }
+}
+
+type Keys<'a> = Box<dyn Iterator<Item = Result<Stored<'a>, InspectError>> + 'a>;
+
+impl Side {
+    fn read(&self) -> Keys<'_> {
+        let keys = self.view.keys().range(&self.filter.common_prefix());
+        Box::new(keys.map(|kv| Ok(Stored::Snapshot(kv))))
+    }
+}
+
+enum Stored<'a> {
+    Snapshot(KeyValue<'a>),
+    Live(LiveKey),
+}
+
+impl Stored<'_> {
+    fn kv(&self) -> KeyValue<'_> {
+        match self {
+            Self::Snapshot(kv) => *kv,
+            Self::Live(key) => key.as_key_value(),
+        }
+    }
+}
+
+/// The differences of a [`Comparison`]. It ends after an error.
+pub struct Differences<'a> {
+    comparison: &'a Comparison,
+    old: Peekable<Keys<'a>>,
+    new: Peekable<Keys<'a>>,
+    summary: DiffSummary,
+}
+
+impl Differences<'_> {
+    /// The totals, once all differences have been read.
+    pub fn summary(&mut self) -> Option<DiffSummary> {
+        (self.old.peek().is_none() && self.new.peek().is_none()).then_some(self.summary)
+    }
+}
+
+impl<'a> Iterator for Differences<'a> {
+    type Item = Result<Difference<'a>, InspectError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let order = match (self.old.peek(), self.new.peek()) {
+                (None, None) => return None,
+                (Some(Ok(old)), Some(Ok(new))) => old.kv().key.cmp(new.kv().key),
+                (None, _) | (_, Some(Err(_))) => Ordering::Greater,
+                (Some(_), _) => Ordering::Less,
+            };
+            let old = self.old.next_if(|_| order.is_le()).transpose();
+            let new = self.new.next_if(|_| order.is_ge()).transpose();
+            let (old, new) = match (old, new) {
+                (Ok(old), Ok(new)) => (old, new),
+                (Err(error), _) | (_, Err(error)) => {
+                    // The remaining keys would look removed.
+                    self.old.by_ref().for_each(drop);
+                    return Some(Err(error));
+                }
+            };
+            let (old, new) = (old.as_ref().map(Stored::kv), new.as_ref().map(Stored::kv));
+            if let Some(difference) = self.comparison.compare(old, new, &mut self.summary) {
+                return Some(Ok(difference));
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads a live cluster in pages, at one revision.
+
+use crate::{InspectError, View};
+use etcd_live::{Connection, Connector, Endpoint, KeyRange, LiveKey, choose};
+use kube_objects::Catalog;
+use tokio::runtime::{Builder, Runtime};
+use units::Revision;
+
+const DEFAULT_PREFIX: &[u8] = b"/registry";
+
+/// A cluster at the revision that it had when it was opened. Its methods block.
+#[derive(Debug)]
+pub struct LiveCluster {
+    connection: Connection,
+    revision: Revision,
+    has_default_prefix: bool,
+    runtime: Runtime,
+}
+
+impl LiveCluster {
+    /// Connects to the best member, and fixes the revision with a linearizable read.
+    pub fn open(connector: &Connector, endpoints: &[Endpoint]) -> Result<Self, InspectError> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(InspectError::Runtime)?;
+        let opened = runtime.block_on(async {
+            let connection = choose(connector, endpoints).await?.candidates.remove(0).connection;
+            let namespaces = KeyRange::prefix(&[DEFAULT_PREFIX, b"/namespaces/"].concat());
+            let mut pages = connection.read_range(namespaces).keys_only();
+            let has_default_prefix = pages.next().await?.is_some();
+            let revision = pages.revision().expect("a page was read");
+            Ok::<_, InspectError>((connection, revision, has_default_prefix))
+        });
+        match opened {
+            Ok((connection, revision, has_default_prefix)) => {
+                Ok(Self { connection, revision, has_default_prefix, runtime })
+            }
+            Err(error) => {
+                // A name lookup may still be blocked.
+                runtime.shutdown_background();
+                Err(error)
+            }
+        }
+    }
+
+    /// The member that is read.
+    pub fn endpoint(&self) -> &Endpoint {
+        self.connection.endpoint()
+    }
+
+    /// The revision that is read.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Iterates over the keys with a prefix. It ends after an error.
+    pub(super) fn read(
+        &self,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = Result<LiveKey, InspectError>> + use<'_> {
+        let mut pages =
+            Some(self.connection.read_range(KeyRange::prefix(prefix)).at(self.revision));
+        let mut page = Vec::new().into_iter();
+        std::iter::from_fn(move || {
+            if page.len() == 0 {
+                match self.runtime.block_on(pages.as_mut()?.next()) {
+                    Ok(keys) => page = keys?.into_iter(),
+                    Err(error) => {
+                        pages = None;
+                        return Some(Err(error.into()));
+                    }
+                }
+            }
+            page.next().map(Ok)
+        })
+    }
+
+    /// Returns a copy of the view that also knows this cluster's CRDs.
+    pub(super) fn extend_catalogs(&self, view: &View) -> Result<View, InspectError> {
+        let mut catalogs: Vec<_> = view.catalogs().iter().map(|own| Catalog::clone(own)).collect();
+        if catalogs.is_empty() && self.has_default_prefix {
+            catalogs.push(Catalog::new(DEFAULT_PREFIX));
+        }
+        for catalog in &mut catalogs {
+            let crds = [catalog.prefix(), b"/apiextensions.k8s.io/customresourcedefinitions/"];
+            for crd in self.read(&crds.concat()) {
+                let crd = crd?;
+                let is_known = view.keys().get(&crd.key).is_some_and(|kv| kv.value == crd.value);
+                if !is_known && let Ok(Some(crd)) = view.object(&crd.as_key_value()) {
+                    catalog.add_crd(&crd);
+                }
+            }
+        }
+        Ok(view.with_resources(catalogs))
+    }
+}

@@ -1,0 +1,286 @@
+//! `lifeboat diff`.
+
+use super::{
+    args::{SelectionArgs, ViewArgs, report_view},
+    render::{KeyJson, name_cells},
+};
+use crate::{
+    backups::{
+        connect_as_configured, find_configured_cluster, load_settings, require_cluster_name,
+    },
+    context::CommandContext,
+    control_characters::escape_bytes,
+    output::{self, Format},
+    report::Failure,
+};
+use backup::Watcher;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use etcd_live::{Connector, one_line};
+use history::RestorePoint;
+use inspect::{
+    Against, Change, Comparison, Detail, DiffOptions, DiffSummary, Difference, FieldChange,
+    InspectError, Inspector, LiveCluster, View,
+};
+use kube_objects::MASK;
+use serde::Serialize;
+use serde_json::Value;
+use std::{path::Path, str::FromStr, sync::Arc};
+use tokio::{runtime::Handle, task::JoinHandle};
+
+/// Compare a backup with another point, a snapshot or the live cluster
+///
+/// Lists the objects and keys that were added, removed or modified from --at to
+/// --against. The exit code is 0 whether or not there are differences.
+///
+/// Example:
+///   lifeboat diff --at time:1h --against live --namespace shop --fields
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct DiffArgs {
+    /// The other side: a point of the same source, a snapshot (file or URL), or `live`
+    #[arg(long, value_name = "POINT|FILE|live")]
+    against: AgainstArg,
+
+    /// Show the fields and values that differ
+    #[arg(long)]
+    fields: bool,
+
+    /// Include routine churn: Leases, Events, managedFields and node heartbeats
+    #[arg(long)]
+    all: bool,
+
+    /// Print Secret values instead of masking them
+    #[arg(long)]
+    show_secrets: bool,
+
+    #[command(flatten)]
+    selection: SelectionArgs,
+
+    #[command(flatten)]
+    view: ViewArgs,
+}
+
+#[derive(Clone, Debug)]
+enum AgainstArg {
+    Live,
+    Point(RestorePoint),
+    Snapshot(String),
+}
+
+impl FromStr for AgainstArg {
+    type Err = units::InvalidPoint;
+
+    /// Any word is a valid backup name, but only a word that starts with a revision can match one.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_path = Path::new(text).exists();
+        let is_name = !is_path
+            && text.starts_with(|c: char| c.is_ascii_digit())
+            && !text.contains(['/', '.']);
+        match text.parse() {
+            _ if text == "live" => Ok(Self::Live),
+            Ok(RestorePoint::Backup(_)) if !is_name => Ok(Self::Snapshot(text.to_owned())),
+            Err(_) if is_path || text.contains("://") => Ok(Self::Snapshot(text.to_owned())),
+            point => point.map(Self::Point),
+        }
+    }
+}
+
+impl DiffArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let (view, against) = self.open_sides(context)?;
+        let place = match &against {
+            Against::Live(live) => format!(" of {}", live.endpoint()),
+            Against::Point(_) => String::new(),
+        };
+        let selection = self.selection.to_selection();
+        let options = DiffOptions { show_routine: self.all, show_secrets: self.show_secrets };
+        let comparison = Comparison::new(view, against, &selection, options)?;
+        let (old, new) = comparison.revisions();
+        info_line!("changes from revision {old} to revision {new}{place}");
+
+        let mut differences = comparison.differences();
+        let mut first_error = None;
+        output::print_lines(differences.by_ref().map(|difference| {
+            let difference = difference?;
+            let text = match context.format {
+                Format::Json => {
+                    output::to_json_line(&DifferenceJson::new(&difference, self.fields))
+                }
+                _ => to_text(&difference, selection.prefix.is_none(), self.fields),
+            };
+            if let Some(Detail::NotCompared(error)) = difference.detail {
+                first_error.get_or_insert_with(|| error.for_key(&difference.key));
+            }
+            Ok(text)
+        }))?;
+        if let Some(summary) = differences.summary() {
+            report_summary(summary, first_error);
+        }
+        Ok(())
+    }
+
+    fn open_sides(&self, context: &CommandContext) -> Result<(View, Against), Failure> {
+        let at = self.view.at().cloned().unwrap_or(RestorePoint::Latest);
+        let (view, other) = context.block_on(async {
+            let inspector = self.view.inspector().await?;
+            let other = match &self.against {
+                AgainstArg::Live => None,
+                AgainstArg::Point(point) => Some((inspector.clone(), point.clone())),
+                AgainstArg::Snapshot(location) => {
+                    let other = self.view.source_args.inspect_external(&inspector, location)?;
+                    Some((other, RestorePoint::Latest))
+                }
+            };
+            // Two progress bars would overwrite each other.
+            let other = other.map(|(other, at)| {
+                spawn_view(Inspector { watch: Arc::new(|_| Watcher::none()), ..other }, at)
+            });
+            // Both are awaited before a failure is returned, because they use this runtime.
+            let view = spawn_view(inspector, at).await;
+            let other = match other {
+                Some(other) => Some(other.await.expect("opening a view does not panic")),
+                None => None,
+            };
+            Ok((view.expect("opening a view does not panic")?, other.transpose()?))
+        })?;
+        [&view].into_iter().chain(&other).for_each(report_view);
+        let against = match other {
+            Some(other) => Against::Point(other),
+            None => Against::Live(Box::new(self.open_live(context, &view)?)),
+        };
+        Ok((view, against))
+    }
+
+    /// Uses the connection flags, or without endpoint flags the cluster in the config file.
+    fn open_live(&self, context: &CommandContext, view: &View) -> Result<LiveCluster, Failure> {
+        let connection = &context.connection;
+        let config = match connection.names_endpoints() {
+            true => None,
+            false => load_settings(self.view.source_args.repository.config.as_deref())?,
+        };
+        let (connector, endpoints) = match config {
+            Some(config) => {
+                let name = view.point().map(|point| &point.access.cluster);
+                let name = require_cluster_name(name, Some(&config))?;
+                connect_as_configured(find_configured_cluster(&config, &name)?)?
+            }
+            None => (Connector::new(connection.connect_options()?)?, connection.endpoints()?),
+        };
+        Ok(LiveCluster::open(&connector, &endpoints)?)
+    }
+}
+
+/// Verifying and indexing a snapshot blocks, so each side gets its own thread.
+fn spawn_view(inspector: Inspector, at: RestorePoint) -> JoinHandle<Result<View, InspectError>> {
+    let runtime = Handle::current();
+    tokio::task::spawn_blocking(move || runtime.block_on(inspector.view(&at)))
+}
+
+#[derive(Serialize)]
+struct DifferenceJson<'a> {
+    #[serde(flatten)]
+    key: KeyJson<'a>,
+    change: Change,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_compared: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<&'a [FieldChange]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    new_value_base64: Option<String>,
+    #[serde(skip_serializing_if = "output::is_default")]
+    masked: bool,
+}
+
+impl<'a> DifferenceJson<'a> {
+    fn new(difference: &'a Difference<'_>, with_fields: bool) -> Self {
+        let mut json = Self {
+            key: KeyJson::new(difference.named_by, &difference.key),
+            change: difference.change,
+            not_compared: None,
+            fields: None,
+            old_value_base64: None,
+            new_value_base64: None,
+            masked: false,
+        };
+        match &difference.detail {
+            Some(Detail::NotCompared(error)) => json.not_compared = Some(one_line(error)),
+            Some(Detail::Fields(fields)) if with_fields => json.fields = Some(fields),
+            Some(Detail::Values(values)) if with_fields => {
+                [json.old_value_base64, json.new_value_base64] =
+                    values.each_ref().map(|value| Some(BASE64_STANDARD.encode(value)));
+            }
+            Some(Detail::MaskedValues) => json.masked = with_fields,
+            _ => {}
+        }
+        json
+    }
+}
+
+fn to_text(difference: &Difference<'_>, by_name: bool, with_fields: bool) -> String {
+    let Difference { key, change, named_by, detail } = difference;
+    // Names are ambiguous if there are several clusters.
+    let name = match name_cells(named_by, key) {
+        _ if !by_name || named_by.catalog().is_err() => escape_bytes(key),
+        [namespace, name] if namespace == "-" => name,
+        [namespace, name] => format!("{name} -n {namespace}"),
+    };
+    let change = match change {
+        Change::Added => "added",
+        Change::Removed => "removed",
+        Change::Modified => "modified",
+    };
+    let details = match detail {
+        Some(Detail::NotCompared(_)) => "  (encrypted, and could not be compared)\n".to_owned(),
+        Some(Detail::Fields(fields)) if with_fields => {
+            let show =
+                |value: &Option<Value>| value.as_ref().map_or("(absent)".into(), Value::to_string);
+            let lines = fields.iter().map(|FieldChange { path, old, new }| {
+                format!("    {path}: {} -> {}\n", show(old), show(new))
+            });
+            std::iter::once("\n".to_owned()).chain(lines).collect()
+        }
+        Some(Detail::Values([old, new])) if with_fields => {
+            format!("\n    old: {}\n    new: {}\n", escape_bytes(old), escape_bytes(new))
+        }
+        Some(Detail::MaskedValues) if with_fields => {
+            format!("\n    old: {MASK}\n    new: {MASK}\n")
+        }
+        _ => "\n".to_owned(),
+    };
+    format!("{change:<8}  {name}{details}")
+}
+
+fn report_summary(summary: DiffSummary, first_error: Option<InspectError>) {
+    let DiffSummary {
+        added,
+        removed,
+        modified,
+        not_compared,
+        hidden,
+        rewritten,
+        labels_unreadable,
+    } = summary;
+    let others = [
+        (not_compared, "not compared"),
+        (rewritten, "only re-encrypted or re-encoded"),
+        (hidden, "hidden as routine churn (--all shows them)"),
+    ];
+    let others = others.iter().filter(|(count, _)| *count > 0);
+    let others: String = others.map(|(count, what)| format!("; {count} {what}")).collect();
+    info_line!("{added} added, {removed} removed, {modified} modified{others}");
+    if labels_unreadable > 0 {
+        stderr_line!(
+            "warning: changed objects that --selector skipped because their labels cannot be \
+             decrypted or decoded: {labels_unreadable}"
+        );
+    }
+    if let Some(error) = first_error {
+        stderr_line!(
+            "warning: encrypted values that could not be compared, and may be unchanged: \
+             {not_compared}; the first:"
+        );
+        Failure::from(error).warn();
+    }
+}

@@ -1,0 +1,153 @@
+//! The lines of a restore plan that summarise what the restore undoes.
+
+use crate::{
+    backups::{RepositoryArgs, load_settings, require_cluster_name},
+    context::{CommandContext, block_on},
+    control_characters::escape_bytes,
+    interrupt::Interrupt,
+    output::escape_to_one_line,
+    report::Failure,
+};
+use etcd_live::{Connector, Endpoint, one_line};
+use inspect::{LaterSource, LaterState, ObjectNames, Undone, UndoneSearch};
+use repository::ClusterName;
+use serde::Serialize;
+use std::time::Duration;
+
+/// The time limit if the plan is reviewed before anything happens.
+const REVIEW_LIMIT: Duration = Duration::from_secs(5);
+
+/// The time limit if the restore follows immediately.
+const UNATTENDED_LIMIT: Duration = Duration::from_secs(1);
+
+const NAMES_SHOWN: usize = 8;
+
+/// How a command looks for the changes that it undoes.
+pub(crate) struct UndoneLookup {
+    live: Result<Option<(Connector, Vec<Endpoint>)>, String>,
+    limit: Duration,
+}
+
+/// What a restore undoes, as far as it is known. Embed it with `#[serde(flatten)]`.
+#[derive(Default, Serialize)]
+pub(crate) struct UndoneSummary {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undone: Option<Undone>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    undone_unread: Vec<UnreadSource>,
+}
+
+#[derive(Serialize)]
+struct UnreadSource {
+    source: LaterSource,
+    reason: String,
+}
+
+impl UndoneLookup {
+    pub(crate) fn new(
+        context: &CommandContext,
+        repository: &RepositoryArgs,
+        cluster: Option<&ClusterName>,
+        is_reviewed: bool,
+    ) -> Self {
+        let limit = if is_reviewed { REVIEW_LIMIT } else { UNATTENDED_LIMIT };
+        Self { live: find_live_cluster(context, repository, cluster), limit }
+    }
+
+    /// Fails only if it is interrupted.
+    pub(crate) fn run(
+        self,
+        mut search: UndoneSearch<'_>,
+        interrupt: Option<&Interrupt>,
+    ) -> Result<UndoneSummary, Failure> {
+        let unusable = self.live.as_ref().err().map(|reason| (LaterSource::Live, reason.clone()));
+        search.live = self.live.ok().flatten();
+        let searching = async { Ok(search.run(self.limit).await) };
+        let report = match interrupt {
+            Some(interrupt) => block_on(interrupt.cut_short(searching)),
+            None => block_on(searching),
+        }?;
+        let unread = report.unread.into_iter().chain(unusable);
+        let undone_unread =
+            unread.map(|(source, reason)| UnreadSource { source, reason }).collect();
+        Ok(UndoneSummary { undone: report.undone, undone_unread })
+    }
+}
+
+/// Uses `--endpoints`, else the cluster in the config file, else the endpoint variables.
+fn find_live_cluster(
+    context: &CommandContext,
+    repository: &RepositoryArgs,
+    cluster: Option<&ClusterName>,
+) -> Result<Option<(Connector, Vec<Endpoint>)>, String> {
+    let config = load_settings(repository.config.as_deref()).ok().flatten();
+    let config = config.filter(|_| !context.connection.names_endpoints());
+    let name = require_cluster_name(cluster, config.as_ref()).ok();
+    let options = match config.as_ref().zip(name).and_then(|(config, name)| config.cluster(&name)) {
+        Some(cluster) => {
+            Some(settings::connect_options(cluster).map_err(|error| one_line(&error))?)
+        }
+        None => context.connection.listed_cluster().map_err(|failure| failure.error.to_string())?,
+    };
+    let Some((options, endpoints)) = options else { return Ok(None) };
+    Ok(Some((Connector::new(options).map_err(|error| one_line(&error))?, endpoints)))
+}
+
+impl UndoneSummary {
+    /// Returns each line's label and text.
+    pub(crate) fn to_lines(&self) -> Vec<(&'static str, String)> {
+        let mut lines = self.undone.as_ref().map(describe).unwrap_or_default();
+        lines.extend(self.undone_unread.iter().map(|UnreadSource { source, reason }| {
+            format!("cannot check {}: {}", name_source(*source), escape_to_one_line(reason))
+        }));
+        std::iter::once("undoes").chain(std::iter::repeat("")).zip(lines).collect()
+    }
+
+    /// Returns the lines in the layout of a plan.
+    pub(crate) fn to_text(&self) -> String {
+        self.to_lines().iter().map(|(label, text)| format!("  {label:<9} {text}\n")).collect()
+    }
+}
+
+fn describe(Undone { up_to, changes }: &Undone) -> Vec<String> {
+    let LaterState { source, revision, time } = up_to;
+    let deleted = changes.deleted_keys.map(|keys| format!(", {keys} deleted")).unwrap_or_default();
+    let time = time.map(|time| format!(" at {time:.0}")).unwrap_or_default();
+    let later = if *source == LaterSource::Live { "" } else { "; later changes are not known" };
+    let mut lines = vec![
+        format!(
+            "changes to keys: {} created, {} modified{deleted}",
+            changes.created_keys, changes.modified_keys
+        ),
+        format!("according to {}, up to revision {revision}{time}{later}", name_source(*source)),
+    ];
+    lines.extend(list_objects(&changes.created, "created since, to be removed"));
+    lines.extend(
+        changes
+            .deleted
+            .iter()
+            .flat_map(|names| list_objects(names, "deleted since, to be restored")),
+    );
+    lines
+}
+
+fn list_objects(names: &ObjectNames, fate: &str) -> impl Iterator<Item = String> {
+    let kinds =
+        [("nodes", &names.nodes), ("volumes", &names.volumes), ("namespaces", &names.namespaces)];
+    kinds.into_iter().filter(|(_, names)| !names.is_empty()).map(move |(kind, names)| {
+        let shown: Vec<_> =
+            names.iter().take(NAMES_SHOWN).map(|name| escape_bytes(name.as_bytes())).collect();
+        match names.len() - shown.len() {
+            0 => format!("{kind} {fate}: {}", shown.join(", ")),
+            more => format!("{kind} {fate}: {} and {more} more", shown.join(", ")),
+        }
+    })
+}
+
+fn name_source(source: LaterSource) -> &'static str {
+    match source {
+        LaterSource::History => "the history",
+        LaterSource::Backup => "a later backup",
+        LaterSource::Live => "the live cluster",
+    }
+}

@@ -1,0 +1,430 @@
+//! `lifeboat diff` and the summary in restore plans, with a real etcd.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use kube_encryption::Keyring;
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::TcpListener,
+    process::{Child, Command, Stdio},
+};
+use testbed::{Cluster, Etcd, Run, Security, Tool, protobuf::nest, until};
+
+const CRDS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions";
+
+struct Scene(Cluster);
+
+impl Scene {
+    fn new() -> Self {
+        Self(Cluster::builder(Etcd::V3_7).members(1).security(Security::Plain).start())
+    }
+
+    /// Starts with enough for the data to be recognised as a Kubernetes cluster.
+    fn kubernetes() -> Self {
+        let scene = Self::new();
+        scene.put_object("/registry/namespaces/shop", "Namespace", json!({}));
+        scene
+    }
+
+    /// `LIVE` in the line stands for the connection flags.
+    fn command(&self, line: &str) -> Command {
+        let line = line.replace("LIVE", &self.0.connection_flags().join(" "));
+        let mut command = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(line.split(' '));
+        command.current_dir(self.0.folder());
+        command
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> Run {
+        Run::of(&mut self.command(line)).ok()
+    }
+
+    fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        let quote = |bytes: &[u8]| bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect();
+        let [key, value]: [String; 2] = [key.as_ref(), value.as_ref()].map(quote);
+        self.0.transact(&[format!("put \"{key}\" \"{value}\"")]);
+    }
+
+    fn put_object(&self, key: &str, kind: &str, fields: Value) {
+        self.put(key, make_object(key, kind, fields));
+    }
+
+    fn delete(&self, key: &str) {
+        self.0.etcdctl(["del", key]);
+    }
+
+    fn save(&self, file: &str) {
+        self.run(&format!("snapshot save {file} LIVE"));
+    }
+
+    /// Compares `old.db` with the cluster, and checks that a snapshot of it gives the same result.
+    #[track_caller]
+    fn diff(&self, flags: &str) -> Run {
+        if !self.0.folder().join("new.db").exists() {
+            self.save("new.db");
+        }
+        let live = self.run(format!("diff --from old.db --against live LIVE {flags}").trim_end());
+        let file = self.run(format!("diff --from old.db --against new.db {flags}").trim_end());
+        assert_eq!(live.stdout, file.stdout);
+        live
+    }
+
+    #[track_caller]
+    fn diff_json(&self, flags: &str) -> BTreeMap<String, Value> {
+        let run = self.diff(&format!("-w json {flags}"));
+        let lines = run.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        lines.map(|line| (line["key"].as_str().unwrap().to_owned(), line)).collect()
+    }
+
+    fn plan(&self, flags: &str) -> Value {
+        self.run(&format!("restore --dry-run -w json {flags}")).json()
+    }
+}
+
+fn make_object(key: &str, kind: &str, fields: Value) -> String {
+    let mut object = fields;
+    object["kind"] = kind.into();
+    object["metadata"]["name"] = key.rsplit('/').next().into();
+    if object["apiVersion"].is_null() {
+        object["apiVersion"] = "v1".into();
+    }
+    object.to_string()
+}
+
+fn make_crd(plural: &str, kind: &str) -> Value {
+    json!({"apiVersion": "apiextensions.k8s.io/v1", "spec": {
+        "group": "example.com", "scope": "Namespaced", "names": {"plural": plural, "kind": kind},
+        "versions": [{"name": "v1", "served": true, "storage": true}],
+    }})
+}
+
+#[test]
+fn plain_keys_are_compared_byte_for_byte_across_pages() {
+    let scene = Scene::new();
+    scene.0.transact(&Vec::from_iter((0..300).map(|number| format!("put many/{number:03} 1"))));
+    scene.put(b"bin\xff\x1b[2J", b"\x00old");
+    scene.put("same", "value");
+    scene.save("old.db");
+    scene.put(b"bin\xff\x1b[2J", b"\x1b[2Jnew\n");
+    scene.put("same", "value");
+    scene.put("many/150", "2");
+    scene.put("z-last", "");
+    scene.delete("many/299");
+
+    let run = scene.diff("").stderr_has(&["1 added, 1 removed, 2 modified\n"]);
+    let binary = "modified  bin\\xff\\u{1b}[2J\n";
+    assert_eq!(
+        run.stdout,
+        format!("{binary}modified  many/150\nremoved   many/299\nadded     z-last\n")
+    );
+    let values = "    old: \\0old\n    new: \\u{1b}[2Jnew\\n\n";
+    assert_eq!(scene.diff("--prefix bin --fields").stdout, format!("{binary}{values}"));
+    let line = scene.diff_json("--prefix bin --fields").pop_first().unwrap().1;
+    assert_eq!([&line["key_base64"], &line["old_value_base64"]], ["Ymlu/xtbMko=", "AG9sZA=="]);
+    assert_eq!(scene.diff("z-last -w json").stdout, "{\"key\":\"z-last\",\"change\":\"added\"}\n");
+    assert_eq!(scene.diff("same").stdout, "");
+    let reversed = scene.run("diff --from new.db --against old.db z-last");
+    assert_eq!(reversed.stdout, "removed   z-last\n");
+}
+
+#[test]
+fn fields_are_listed_with_list_items_matched_by_name() {
+    let (scene, key) = (Scene::kubernetes(), "/registry/pods/shop/web");
+    let container = |name: &str, image: &str| json!({"name": name, "image": image});
+    scene.put_object(
+        key,
+        "Pod",
+        json!({
+            "metadata": {"labels": {"example.com/tier": "a"}, "creationTimestamp": null},
+            "spec": {
+                "containers": [container("web", "v1"), container("proxy", "v1")],
+                "initContainers": [container("a", "v1"), container("b", "v1")],
+                "args": ["x", "z"], "priority": 1.0,
+            },
+        }),
+    );
+    scene.save("old.db");
+    scene.put_object(key, "Pod", json!({
+        "metadata": {"labels": {"app": "web"}},
+        "spec": {
+            "containers": [container("new", "v1"), container("web", "v2"), container("proxy", "v1")],
+            "initContainers": [container("b", "v1"), container("a", "v1")],
+            "args": ["x", "y", "z"], "priority": 1,
+        },
+    }));
+    let expected = r#"modified  pods/web -n shop
+    metadata.labels.app: (absent) -> "web"
+    metadata.labels["example.com/tier"]: "a" -> (absent)
+    spec.args[1]: (absent) -> "y"
+    spec.containers[name=web].image: "v1" -> "v2"
+    spec.containers[name=new]: (absent) -> {"image":"v1","name":"new"}
+    spec.initContainers[*].name: ["a","b"] -> ["b","a"]
+"#;
+    assert_eq!(scene.diff("--fields").stdout, expected);
+    for (flags, count) in
+        [("-l app=web", 1), ("-l example.com/tier", 1), ("-l other", 0), ("-n x", 0)]
+    {
+        assert_eq!(scene.diff(flags).stdout.lines().count(), count, "{flags}");
+    }
+}
+
+#[test]
+fn routine_churn_is_hidden_and_counted() {
+    let scene = Scene::kubernetes();
+    let write = |time: &str| {
+        let lease = json!({"spec": {"renewTime": time}});
+        scene.put_object("/registry/leases/shop/lock", "Lease", lease);
+        scene.put_object(&format!("/registry/events/shop/{time}"), "Event", json!({}));
+        scene.put("/registry/masterleases/10.0.0.1", time);
+        scene.put("compact_rev_key", time);
+        let status = json!({"conditions": [{"type": "Ready", "lastHeartbeatTime": time}]});
+        scene.put_object("/registry/minions/n1", "Node", json!({"status": status}));
+        let metadata = json!({"managedFields": [{"time": time}]});
+        scene.put_object("/registry/configmaps/shop/c", "ConfigMap", json!({"metadata": metadata}));
+        // Only the directory of a resource is routine, not a namespace with its name.
+        scene.put_object("/registry/pods/events/p", "Pod", json!({"spec": {"nodeName": time}}));
+    };
+    write("t1");
+    scene.save("old.db");
+    write("t2");
+    let run = scene.diff("").stderr_has(&["1 modified; 6 hidden as routine churn (--all"]);
+    assert_eq!(run.stdout, "modified  pods/p -n events\n");
+    assert_eq!(scene.diff_json("--all").len(), 7);
+    assert_eq!(scene.diff("leases").stdout, "modified  leases.coordination.k8s.io/lock -n shop\n");
+    assert_eq!(scene.diff_json("--prefix /registry/events/").len(), 1);
+    let node = scene.diff("node/n1 --all --fields").stdout;
+    assert!(
+        node.contains("status.conditions[type=Ready].lastHeartbeatTime: \"t1\" -> \"t2\""),
+        "{node}"
+    );
+    assert!(node.contains("metadata.resourceVersion"), "{node}");
+}
+
+#[test]
+fn secrets_are_compared_unmasked_and_printed_masked() {
+    let scene = Scene::kubernetes();
+    let write = |value: &str, more: Value| {
+        let applied = json!({"data": {"password": value}}).to_string();
+        let annotations = json!({"kubectl.kubernetes.io/last-applied-configuration": applied});
+        let secret = json!({"metadata": {"annotations": annotations}, "data": {"password": value}});
+        scene.put_object("/registry/secrets/shop/db", "Secret", secret);
+        scene.put_object("/registry/secrets/shop/filled", "Secret", more);
+        scene.put_object(
+            "/registry/secrets/shop/mistyped",
+            "Secrex",
+            json!({"data": {"a": value}}),
+        );
+        scene.put("/registry/secrets/shop/damaged", format!("k8s\0\x12\x7f{value}"));
+        scene.put("/registry/secrets/shop/text", value);
+    };
+    write("hunter1", json!({}));
+    scene.save("old.db");
+    write("hunter2", json!({"data": {"token": "hunter3"}}));
+
+    let run = scene.diff("--fields").stderr_has(&["5 modified"]);
+    assert!(!run.to_string().contains("hunter"), "{run}");
+    assert!(run.stdout.contains("data.password: \"<masked>\" -> \"<masked>\""), "{run}");
+    for line in scene.diff_json("--fields").values() {
+        assert!(
+            !line.to_string().contains("hunter") && line["new_value_base64"].is_null(),
+            "{line}"
+        );
+    }
+    let shown = scene.diff("--fields --show-secrets").stdout;
+    assert_eq!((shown.matches("hunter2").count(), shown.matches("hunter3").count()), (5, 1));
+}
+
+#[test]
+fn a_value_that_was_only_re_encrypted_or_re_encoded_is_not_modified() {
+    let scene = Scene::kubernetes();
+    let config = scene.0.folder().join("keys.yaml");
+    let text = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n\
+        - {resources: [secrets], providers: [{aesgcm: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]}\n";
+    fs::write(&config, text).unwrap();
+    let keyring = Keyring::load(&config).unwrap();
+    let put_encrypted = |name: &str, value: &str| {
+        let key = format!("/registry/secrets/shop/{name}");
+        let plain = make_object(&key, "Secret", json!({"data": {"a": value}}));
+        scene.put(&key, keyring.encrypt("", "secrets", key.as_bytes(), plain.as_bytes()).unwrap());
+    };
+    let types = nest(1, &[nest(1, b"v1"), nest(2, b"ConfigMap")].concat());
+    let object = [nest(1, &nest(1, b"c")), nest(2, &[nest(1, b"a"), nest(2, b"b")].concat())];
+    scene.put(
+        "/registry/configmaps/shop/c",
+        [&b"k8s\0"[..], &types, &nest(2, &object.concat())].concat(),
+    );
+    put_encrypted("same", "MQ==");
+    put_encrypted("changed", "MQ==");
+    scene.save("old.db");
+    scene.put_object("/registry/configmaps/shop/c", "ConfigMap", json!({"data": {"a": "b"}}));
+    put_encrypted("same", "MQ==");
+    put_encrypted("changed", "Mg==");
+
+    for flags in ["", "--all"] {
+        let run = scene.diff(&format!("--encryption-config keys.yaml {flags}"));
+        let run = run.stderr_has(&["1 modified; 2 only re-encrypted or re-encoded"]);
+        assert_eq!(run.stdout, "modified  secrets/changed -n shop\n");
+    }
+    let run = scene.diff("").stderr_has(&["0 modified; 2 not compared", "--encryption-config"]);
+    assert_eq!(run.stdout.matches("could not be compared").count(), 2, "{run}");
+    let line = &scene.diff_json("")["/registry/secrets/shop/same"];
+    assert!(line["change"] == "modified" && line["not_compared"].is_string(), "{line}");
+    scene.diff("-l app").stderr_has(&["labels cannot be decrypted or decoded: 2"]);
+}
+
+#[test]
+fn a_kind_needs_its_crd_on_only_one_side() {
+    let scene = Scene::kubernetes();
+    let define = |plural: &str, kind: &str| {
+        let crd = format!("{CRDS}/{plural}.example.com");
+        scene.put_object(&crd, "CustomResourceDefinition", make_crd(plural, kind));
+        let key = format!("/registry/example.com/{plural}/shop/one");
+        scene.put_object(&key, kind, json!({"apiVersion": "example.com/v1"}));
+        [crd, key]
+    };
+    let widgets = define("widgets", "Widget");
+    scene.save("old.db");
+    widgets.iter().for_each(|key| scene.delete(key));
+    define("gadgets", "Gadget");
+    let added = "added     gadgets.example.com/one -n shop\n";
+    let removed = "removed   widgets.example.com/one -n shop\n";
+    assert_eq!(scene.diff("-n shop").stdout, format!("{added}{removed}"));
+    assert_eq!(scene.diff("Gadget").stdout, added);
+    assert_eq!(scene.diff("Widget/one").stdout, removed);
+    Run::of(&mut scene.command("diff --from old.db --against new.db gizmos")).code_is(2);
+}
+
+/// Takes a backup, then changes nodes, volumes and keys that only look like them.
+fn change_after_backup(scene: &Scene, take_backup: impl FnOnce()) {
+    let put =
+        |key: &str, kind: &str| scene.put_object(&format!("/registry/{key}"), kind, json!({}));
+    put("minions/kept", "Node");
+    put("persistentvolumes/old", "PersistentVolume");
+    take_backup();
+    put("minions/kept", "Node");
+    put("minions/joined", "Node");
+    put("minions/brief", "Node");
+    scene.delete("/registry/minions/brief");
+    put("persistentvolumes/new", "PersistentVolume");
+    scene.delete("/registry/persistentvolumes/old");
+    put("pods/minions/not-a-node", "Pod");
+}
+
+#[track_caller]
+fn assert_undone(scene: &Scene, plan: &Value, source: &str) {
+    let undone = &plan["undone"];
+    assert!(undone["source"] == source && undone["revision"] == scene.0.revision(), "{plan}");
+    assert_eq!([&undone["created_keys"], &undone["modified_keys"]], [3, 1]);
+    assert_eq!(
+        undone["created"],
+        json!({"nodes": ["joined"], "volumes": ["new"], "namespaces": []})
+    );
+}
+
+#[test]
+fn a_restore_plan_lists_what_the_live_cluster_or_a_later_backup_has() {
+    let scene = Scene::kubernetes();
+    let backup = || drop(scene.run("backup --repo repo --cluster prod LIVE"));
+    change_after_backup(&scene, || {
+        backup();
+        scene.save("old.db");
+    });
+    assert!(scene.plan("--repo repo")["undone"].is_null());
+    assert_undone(&scene, &scene.plan("old.db LIVE"), "live");
+    let plan = scene.plan("--repo repo LIVE");
+    assert_undone(&scene, &plan, "live");
+    assert_eq!(plan["undone"]["deleted_keys"], 1);
+
+    let config = format!(
+        "repositories: [{{name: local, url: {}/repo}}]\n\
+         clusters: [{{name: prod, endpoints: ['{}'], repositories: [local], schedule: '0 2 * * *'}}]\n",
+        scene.0.folder().display(),
+        scene.0.client_url(0)
+    );
+    fs::write(scene.0.folder().join("config.yaml"), config).unwrap();
+    assert_undone(&scene, &scene.plan("--config config.yaml"), "live");
+    let live = scene.run("diff --config config.yaml --against live nodes");
+    assert_eq!(live.stdout, "added     nodes/joined\n");
+
+    backup();
+    let first = format!("--repo repo --at {}", plan["name"].as_str().unwrap());
+    assert_undone(&scene, &scene.plan(&first), "backup");
+    let text = scene.run(&format!("restore --dry-run {first}")).stdout;
+    for part in ["nodes created since, to be removed: joined\n", "later changes are not known"] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert_eq!(scene.run(&format!("diff {first} --against latest nodes")).stdout, live.stdout);
+
+    // Damage in the later backup does not affect the restore.
+    let later = scene.plan("--repo repo");
+    let object = later["object"].as_str().unwrap().trim_start_matches("file://");
+    let damaged = vec![0; fs::read(object).unwrap().len()];
+    fs::remove_file(object).and_then(|()| fs::write(object, damaged)).unwrap();
+    let restore = scene.run(&format!("restore {first} --data-dir new"));
+    restore.stderr_has(&["cannot check a later backup"]);
+}
+
+#[test]
+fn a_restore_continues_if_the_cluster_is_silent_or_another_one() {
+    let (scene, other) = (Scene::kubernetes(), Scene::kubernetes());
+    scene.run("backup --repo repo --cluster prod LIVE");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = silent.local_addr().unwrap();
+    let restore = scene.run(&format!("restore --repo repo --data-dir new --endpoints {silent}"));
+    restore.stderr_has(&["cannot check the live cluster"]);
+    let plan = scene.plan(&format!("--repo repo --endpoints {}", other.0.client_url(0)));
+    assert!(plan["undone"].is_null(), "{plan}");
+    assert!(
+        plan["undone_unread"][0]["reason"].as_str().unwrap().contains("not a member"),
+        "{plan}"
+    );
+    let refused = scene.plan("--repo repo --user root LIVE");
+    assert!(refused["undone_unread"][0]["reason"].as_str().unwrap().contains("no password"));
+    Run::of(&mut scene.command(&format!("diff --repo repo --against live --endpoints {silent}")))
+        .code_is(4);
+}
+
+/// Kills the capture when the test fails, too.
+struct Capture(Child);
+
+impl Drop for Capture {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_restore_plan_lists_the_net_changes_in_history() {
+    let scene = Scene::kubernetes();
+    let history = "history --repo repo --cluster prod";
+    let wait_for_capture = || {
+        let ask = || Run::of(&mut scene.command(&format!("{history} status -w json")));
+        let status = || serde_json::from_str::<Value>(&ask().stdout).ok();
+        let revision = scene.0.revision();
+        let is_stored = |status: &Value| status["latest"]["revision"] == revision;
+        until("the capture", || status().filter(is_stored), || ask().to_string());
+        revision
+    };
+    let (mut capture, mut point) = (None, 0);
+    change_after_backup(&scene, || {
+        let mut command =
+            scene.command(&format!("{history} capture --segment-age=1s --spool-dir . LIVE"));
+        capture = Some(Capture(command.stdout(Stdio::null()).spawn().unwrap()));
+        point = wait_for_capture();
+    });
+    // A node that existed then and exists now is not new.
+    scene.delete("/registry/minions/kept");
+    scene.put_object("/registry/minions/kept", "Node", json!({}));
+    wait_for_capture();
+    drop(capture);
+
+    let at = format!("--repo repo --at revision:{point}");
+    let plan = scene.plan(&at);
+    assert_undone(&scene, &plan, "history");
+    assert_eq!(plan["undone"]["deleted"]["volumes"], json!(["old"]));
+    assert_undone(&scene, &scene.plan(&format!("{at} LIVE")), "live");
+    let volumes = scene.run(&format!("diff {at} --against latest pv")).stdout;
+    assert_eq!(volumes, "added     persistentvolumes/new\nremoved   persistentvolumes/old\n");
+}
