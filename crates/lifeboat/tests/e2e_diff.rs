@@ -10,7 +10,7 @@ use std::{
     net::TcpListener,
     process::{Child, Command, Stdio},
 };
-use testbed::{Cluster, Etcd, Run, Security, Tool, protobuf::nest, until};
+use testbed::{Cluster, Etcd, Identity, Rclone, Run, Security, Tool, protobuf::nest, until};
 
 const CRDS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions";
 
@@ -294,6 +294,22 @@ fn a_kind_needs_its_crd_on_only_one_side() {
     assert_eq!(scene.diff("Gadget").stdout, added);
     assert_eq!(scene.diff("Widget/one").stdout, removed);
     Run::of(&mut scene.command("diff --from old.db --against new.db gizmos")).code_is(2);
+}
+
+#[test]
+fn two_backups_are_fetched_from_object_storage_concurrently() {
+    let (scene, store) = (Scene::new(), Rclone::start());
+    let run = |line: &str| {
+        let mut command = scene.command(&format!("{line} --repo {}", store.url("etcd")));
+        Run::of(command.envs(Identity::Admin.env()))
+    };
+    for key in ["first", "second"] {
+        scene.put(key, "1");
+        run("backup --cluster prod LIVE").ok();
+    }
+    assert_eq!(run("diff --at revision:2 --against latest").ok().stdout, "added     second\n");
+    assert_eq!(run("diff --against revision:2").ok().stdout, "removed   second\n");
+    run("diff --against 99").code_is(1).stderr_has(&["99"]);
 }
 
 /// Takes a backup, then changes nodes, volumes and keys that only look like them.
