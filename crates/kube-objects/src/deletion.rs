@@ -13,6 +13,13 @@ const MARK_NAMES: [&str; 2] = ["deletionTimestamp", "deletionGracePeriodSeconds"
 const MARK_NUMBERS: [u64; 2] = [9, 10];
 const NAMESPACE_STATUS: u8 = 3;
 const NAMESPACE_PHASE: u8 = 1;
+const NAMESPACE_CONDITIONS: u64 = 2;
+const NAMESPACE_SPEC: u8 = 2;
+const NAMESPACE_FINALIZERS: u8 = 1;
+const FINALIZERS: u64 = 14;
+/// The finalizers that the API server adds when it deletes an object.
+const DELETION_FINALIZERS: [&[u8]; 3] =
+    [b"foregroundDeletion", b"orphan", b"customresourcecleanup.apiextensions.k8s.io"];
 
 /// Whether the object has been deleted and is waiting for its finalizers or its grace period.
 ///
@@ -58,9 +65,17 @@ fn cancel_in_protobuf(value: &[u8]) -> Result<Vec<u8>, DecodeError> {
             Ok(edited)
         })?;
     }
+    replace_object(value, &envelope, &object)
+}
+
+fn replace_object(
+    value: &[u8],
+    envelope: &Envelope<'_>,
+    object: &[u8],
+) -> Result<Vec<u8>, DecodeError> {
     // An earlier duplicate of the field, which readers ignore, is left empty.
     let envelope = edit_field(&value[MAGIC.len()..], OBJECT, |old| {
-        Ok(if std::ptr::eq(old, envelope.object) { object.clone() } else { Vec::new() })
+        Ok(if std::ptr::eq(old, envelope.object) { object.to_vec() } else { Vec::new() })
     })?;
     Ok([MAGIC, &envelope].concat())
 }
@@ -144,4 +159,77 @@ fn cancel_in_cbor(value: &[u8]) -> Result<Vec<u8>, DecodeError> {
         }
     }
     cbor::write(&object)
+}
+
+/// Returns the value with the finalizers that it had before its deletion, as far as Kubernetes
+/// itself changed them. Otherwise the next deletion would inherit this one's propagation policy.
+///
+/// A Namespace also loses its conditions, which all describe the deletion, and regains the
+/// finalizer `kubernetes`, without which its next deletion would leave its contents behind.
+pub fn reset_finalizers(value: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    decode(value)?.ok_or(DecodeError::NotAnObject)?;
+    let is_kept =
+        |name: Option<&[u8]>| name.is_none_or(|name| !DELETION_FINALIZERS.contains(&name));
+    match Encoding::of(value) {
+        Encoding::Protobuf => reset_in_protobuf(value),
+        Encoding::Cbor => {
+            let mut object = cbor::read(value)?;
+            let finalizers =
+                ["metadata", "finalizers"].iter().try_fold(&mut object, |parent, name| {
+                    let mut fields = parent.as_map_mut()?.iter_mut();
+                    let found =
+                        fields.find(|(key, _)| cbor::as_string(key) == Some(name.as_bytes()));
+                    found.map(|(_, field)| field)
+                });
+            if let Some(Cbor::Array(names)) = finalizers {
+                names.retain(|name| is_kept(cbor::as_string(name)));
+            }
+            cbor::write(&object)
+        }
+        _ => {
+            let mut object = json::parse(value)?;
+            if let Some(Value::Array(names)) = object.pointer_mut("/metadata/finalizers") {
+                names.retain(|name| is_kept(name.as_str().map(str::as_bytes)));
+            }
+            if type_of(&object) == Some(("v1", "Namespace")) {
+                object_mut(&mut object, "/status").map(|status| status.remove("conditions"));
+                if let Some(spec) = object_mut(&mut object, "/spec")
+                    && let Value::Array(names) =
+                        spec.entry("finalizers").or_insert(Value::Array(Vec::new()))
+                    && !names.contains(&"kubernetes".into())
+                {
+                    names.push("kubernetes".into());
+                }
+            }
+            Ok(format!("{object}\n").into_bytes())
+        }
+    }
+}
+
+fn reset_in_protobuf(value: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let without = |message: &[u8], field: u64, names: &[&[u8]]| {
+        let mut edited = Vec::with_capacity(message.len());
+        for_each_field(message, |number, content, encoded| {
+            if !matches!(content, Wire::Bytes(name) if number == field && names.contains(&name)) {
+                edited.extend_from_slice(encoded);
+            }
+            Ok(())
+        })
+        .map(|()| edited)
+    };
+    let envelope = Envelope::open(value)?;
+    let mut object = edit_field(envelope.object, METADATA, |metadata| {
+        without(metadata, FINALIZERS, &DELETION_FINALIZERS)
+    })?;
+    if (envelope.api_version, envelope.kind) == ("v1", "Namespace") {
+        object = edit_field(&object, NAMESPACE_STATUS, |status| {
+            remove_fields(status, &[NAMESPACE_CONDITIONS])
+        })?;
+        object = edit_field(&object, NAMESPACE_SPEC, |spec| {
+            let mut edited = without(spec, NAMESPACE_FINALIZERS.into(), &[b"kubernetes"])?;
+            put_bytes(&mut edited, NAMESPACE_FINALIZERS, b"kubernetes");
+            Ok(edited)
+        })?;
+    }
+    replace_object(value, &envelope, &object)
 }

@@ -25,7 +25,7 @@ mod validate;
 pub use catalog::{Catalog, LookupError, ObjectRef, find_prefixes};
 pub use convert::convert_to_stable;
 pub use decode::{Encoding, decode, decode_metadata};
-pub use deletion::{cancel_deletion, is_being_deleted};
+pub use deletion::{cancel_deletion, is_being_deleted, reset_finalizers};
 pub use error::DecodeError;
 pub use lease::read_renewal_time;
 pub use mask::{MASK, mask_secrets};

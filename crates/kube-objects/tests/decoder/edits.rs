@@ -2,7 +2,7 @@
 
 use kube_objects::{
     DecodeError, MASK, UNKNOWN_FIELDS, cancel_deletion, convert_to_stable, is_being_deleted,
-    mask_secrets,
+    mask_secrets, reset_finalizers,
 };
 use serde_json::json;
 
@@ -102,6 +102,24 @@ fn cancelling_works_in_json_and_cbor() {
     }
     assert_eq!(cancel_deletion(b"{}"), Err(DecodeError::NotAnObject));
     assert_eq!(cancel_deletion(b"k8s:enc:aescbc:v1:key1:"), Err(DecodeError::Encrypted));
+}
+
+#[test]
+fn resetting_undoes_only_the_finalizer_changes_of_the_deletion() {
+    let namespace = |added: &[u8], spec: &[u8], conditions: &[u8]| {
+        let metadata = [&field(1, "shop"), added, &field(14, "example.com/keep")].concat();
+        let status = [&field(1, "Active"), conditions].concat();
+        protobuf("v1", "Namespace", &[field(1, metadata), field(2, spec), field(3, status)])
+    };
+    let emptied = namespace(&field(14, "orphan"), &[], &field(2, field(1, "ContentRemaining")));
+    let live = namespace(&[], &field(1, "kubernetes"), &[]);
+    assert_eq!(reset_finalizers(&emptied), Ok(live.clone()));
+    assert_eq!(reset_finalizers(&live), Ok(live));
+
+    let widget = |finalizers: &[&str]| json!({"apiVersion": "example.com/v1", "kind": "W", "metadata": {"finalizers": finalizers}});
+    let (marked, live) = (widget(&["foregroundDeletion", "a/b"]), widget(&["a/b"]));
+    assert_eq!(reset_finalizers(&cbor(&marked)), Ok(cbor(&live)));
+    assert_eq!(decoded(&reset_finalizers(marked.to_string().as_bytes()).unwrap()), live);
 }
 
 #[test]
