@@ -1,6 +1,6 @@
 //! Chooses the encryption-at-rest keys for a point.
 
-use crate::{Inspector, View};
+use crate::{InspectError, Inspector, View};
 use backup::include::find_included_keys;
 use kube_encryption::{KeySamples, Keyring};
 use source::{KeyView, Notice, Notices, RepositoryPoint};
@@ -40,6 +40,17 @@ impl OlderKeys {
             view.add_keys(&found);
             self.should_search = !samples.need_more_than(view.keyring());
         }
+    }
+}
+
+impl View {
+    /// Adds the keys that the backups include, if the view's keys do not decrypt all values. This is
+    /// for a view that was opened with a live cluster's configuration, which lacks retired keys.
+    pub async fn with_included_keys(mut self, notices: &Notices) -> Result<Self, InspectError> {
+        let keys = self.keys().clone();
+        OlderKeys { should_search: true }.add_to(&mut self, &keys, notices).await;
+        // The added keys may decrypt CRDs.
+        self.with_catalogs()
     }
 }
 

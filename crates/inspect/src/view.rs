@@ -38,7 +38,7 @@ impl View {
         Self { keys: self.keys.at_revision(revision)?, ..self.clone() }.with_catalogs()
     }
 
-    fn with_catalogs(mut self) -> Result<Self, InspectError> {
+    pub(crate) fn with_catalogs(mut self) -> Result<Self, InspectError> {
         let keys_under = |prefix: &[u8]| self.keys.range(&[prefix, b"/"].concat());
         let prefixes = match &self.etcd_prefix {
             Some(given) => {

@@ -1,10 +1,11 @@
 //! The flags that name a source and a point in it, shared by all commands that read one.
 
+mod live;
 mod opened;
 mod report;
 
 pub(crate) use opened::OpenedSource;
-pub(crate) use report::{describe_keys, report_choice};
+pub(crate) use report::{describe_keys, print_notices, report_choice};
 
 use crate::{
     backups::{IdentityArgs, RepositoryArgs, place},

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "operator")]
 mod api;
+mod etcd;
 mod render;
 
 use crate::{
@@ -46,12 +47,12 @@ pub(crate) struct UndeleteArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["replace", "raw", "stuck", "kubeconfig", "context"])]
     as_manifests: Option<PathBuf>,
 
-    /// Write the stored values directly to etcd
-    #[arg(long)]
+    /// Create the missing keys directly in etcd: for plain keys, or without an API server
+    #[arg(long, conflicts_with_all = ["replace", "stuck", "kubeconfig", "context"])]
     raw: bool,
 
-    /// Cancel a deletion that hangs in Terminating, directly in etcd
-    #[arg(long)]
+    /// Cancel a deletion that hangs in Terminating, directly in etcd; needs no backup
+    #[arg(long, conflicts_with_all = ["replace", "at", "kubeconfig", "context"])]
     stuck: bool,
 
     /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
@@ -79,11 +80,10 @@ impl UndeleteArgs {
                 "pass a target such as namespace/shop, or --namespace, --selector or --prefix",
             ));
         }
-        if self.raw || self.stuck {
-            return Err(Failure::new(Exit::Usage, "not supported yet", "omit --raw and --stuck"));
-        }
         match &self.as_manifests {
             Some(directory) => self.write_manifests(context, &selection, directory),
+            None if self.raw => self.write_to_etcd(context, &selection),
+            None if self.stuck => self.cancel_in_etcd(context, &selection),
             None => self.write_through_api(context, &selection),
         }
     }
@@ -167,7 +167,6 @@ impl UndeleteArgs {
     }
 
     /// Prints the plan, and prompts if it changes anything. Returns false for a dry run.
-    #[cfg_attr(not(feature = "operator"), expect(dead_code))]
     fn approve(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
         render::print_plan(context, plan, self.dry_run)?;
         if !self.dry_run && !self.yes && plan.changes() > 0 {

@@ -141,7 +141,7 @@ impl<'v> Collector<'v> {
 }
 
 /// The etcd key of an object, if the catalog knows its resource.
-fn key_of(catalog: &Catalog, id: &ObjectId) -> Option<Vec<u8>> {
+pub(crate) fn key_of(catalog: &Catalog, id: &ObjectId) -> Option<Vec<u8>> {
     Some(catalog.key(resource_of(catalog, id)?, id.namespace.as_deref(), &id.name))
 }
 

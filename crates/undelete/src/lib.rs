@@ -22,6 +22,8 @@ mod plan;
 mod planner;
 mod point;
 mod prepare;
+mod raw;
+mod stuck;
 mod warnings;
 mod yaml;
 
@@ -32,3 +34,6 @@ pub use manifests::{check_directory, write_manifests};
 pub use plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning};
 pub use planner::{Live, plan};
 pub use point::{ChosenView, Reason, choose_view};
+pub use raw::report::{EtcdError, EtcdSkip, EtcdWarning, Unusable};
+pub use raw::{RawUndelete, count_lost_keys};
+pub use stuck::StuckUndelete;

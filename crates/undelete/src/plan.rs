@@ -7,6 +7,8 @@ use kube_objects::ObjectRef;
 use serde::{Serialize, Serializer};
 use units::Revision;
 
+use crate::raw::report::{EtcdSkip, EtcdWarning};
+
 /// What an undelete would do.
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
@@ -143,6 +145,8 @@ pub enum Action {
     Rebind,
     /// It exists, and is overwritten.
     Replace,
+    /// It is Terminating, and its deletion mark is removed.
+    CancelDeletion,
     /// It exists, and is left alone.
     Exists,
     /// It is not written.
@@ -206,12 +210,19 @@ pub enum SkipReason {
         /// The other claim.
         claim: ObjectId,
     },
+    /// It cannot be written directly to etcd.
+    #[error(transparent)]
+    #[serde(untagged)]
+    Etcd(EtcdSkip),
 }
 
 impl SkipReason {
     /// Whether the result is incomplete without the object.
     pub fn is_problem(&self) -> bool {
-        !matches!(self, Self::Managed | Self::Transient | Self::WouldRunAgain)
+        match self {
+            Self::Etcd(reason) => reason.is_problem(),
+            _ => !matches!(self, Self::Managed | Self::Transient | Self::WouldRunAgain),
+        }
     }
 }
 
@@ -294,4 +305,7 @@ pub enum Warning {
          adopt their objects again, but operators may not"
     )]
     LinksOmitted { count: usize },
+    #[error(transparent)]
+    #[serde(untagged)]
+    Etcd(EtcdWarning),
 }

@@ -5,9 +5,6 @@ use super::{
     render::{KeyJson, name_cells},
 };
 use crate::{
-    backups::{
-        connect_as_configured, find_configured_cluster, load_settings, require_cluster_name,
-    },
     context::CommandContext,
     control_characters::escape_bytes,
     output::{self, Format},
@@ -15,7 +12,7 @@ use crate::{
 };
 use backup::Watcher;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use etcd_live::{Connector, one_line};
+use etcd_live::one_line;
 use history::RestorePoint;
 use inspect::{
     Against, Change, Comparison, Detail, DiffOptions, DiffSummary, Difference, FieldChange,
@@ -151,21 +148,8 @@ impl DiffArgs {
         Ok((view, against))
     }
 
-    /// Uses the connection flags, or without endpoint flags the cluster in the config file.
     fn open_live(&self, context: &CommandContext, view: &View) -> Result<LiveCluster, Failure> {
-        let connection = &context.connection;
-        let config = match connection.names_endpoints() {
-            true => None,
-            false => load_settings(self.view.source_args.repository.config.as_deref())?,
-        };
-        let (connector, endpoints) = match config {
-            Some(config) => {
-                let name = view.point().map(|point| &point.access.cluster);
-                let name = require_cluster_name(name, Some(&config))?;
-                connect_as_configured(find_configured_cluster(&config, &name)?)?
-            }
-            None => (Connector::new(connection.connect_options()?)?, connection.endpoints()?),
-        };
+        let (connector, endpoints) = self.view.source_args.live_cluster(context, Some(view))?;
         Ok(LiveCluster::open(&connector, &endpoints)?)
     }
 }

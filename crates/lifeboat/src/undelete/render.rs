@@ -37,6 +37,16 @@ pub(super) fn print_warnings(warnings: &[Warning]) {
     }
 }
 
+/// Reports the entries that were not carried out as planned, because the cluster has changed.
+pub(super) fn print_deviations(planned: &Plan, done: &Plan) {
+    for (number, entry) in done.entries.iter().enumerate() {
+        if planned.entries.get(number) != Some(entry) {
+            let [verb, name, note] = describe(entry);
+            stderr_line!("{}", format!("changed since the plan: {verb} {name}  {note}").trim_end());
+        }
+    }
+}
+
 /// Prints the result of a plan that was carried out: `result` as JSON, or else `text`.
 pub(super) fn print_outcome(
     context: &CommandContext,
@@ -54,8 +64,11 @@ pub(super) fn print_outcome(
 pub(super) fn check_problems(plan: &Plan) -> Result<(), Failure> {
     let Some(first) = plan.problems().next() else { return Ok(()) };
     let is_for_safety = |entry: &Entry| {
-        use SkipReason::{Blocked, Terminating, VolumeTaken};
-        matches!(entry.action, Action::Skip(Terminating | Blocked { .. } | VolumeTaken { .. }))
+        use SkipReason::{Blocked, Etcd, Terminating, VolumeTaken};
+        matches!(
+            entry.action,
+            Action::Skip(Terminating | Etcd(_) | Blocked { .. } | VolumeTaken { .. })
+        )
     };
     let exit = if plan.problems().all(is_for_safety) { Exit::Refused } else { Exit::Failed };
     let [_, name, reason] = describe(first);
@@ -86,6 +99,10 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
             SkipReason::VolumeTaken { .. } => {
                 "check whose data the volume holds; to reuse it, release it and remove its claimRef"
             }
+            SkipReason::Etcd(reason) => match super::etcd::hint(reason) {
+                Some(hint) => hint,
+                None => continue,
+            },
             _ => continue,
         };
         if !hints.contains(&hint) {
@@ -137,6 +154,7 @@ fn render_text(plan: &Plan) -> String {
         ("finish", "to finish"),
         ("rebind", "to rebind"),
         ("replace", "to replace"),
+        ("cancel", "to cancel"),
         ("exists", "left alone"),
         ("skip", "skipped"),
     ];
@@ -157,6 +175,7 @@ fn verb(action: &Action) -> &'static str {
         Action::Create => "create",
         Action::Finish => "finish",
         Action::Rebind => "rebind",
+        Action::CancelDeletion => "cancel",
         Action::Replace => "replace",
         Action::Exists => "exists",
         Action::Skip(_) => "skip",
@@ -171,6 +190,7 @@ fn describe(entry: &Entry) -> [String; 3] {
     };
     let note = match &entry.action {
         Action::Skip(reason) => escape_to_one_line(&reason.to_string()).into_owned(),
+        Action::CancelDeletion => "is Terminating, and will be kept".to_owned(),
         Action::Finish => "left unfinished by an earlier run".to_owned(),
         _ => String::new(),
     };

@@ -1,0 +1,140 @@
+//! `--raw` and `--stuck`: directly in etcd.
+
+use super::{UndeleteArgs, render};
+use crate::{
+    context::CommandContext,
+    report::{Exit, Failure},
+    source_args::print_notices,
+};
+use etcd_live::Connection;
+use etcd_schema::KeyValue;
+use inspect::{Selection, View};
+use kube_encryption::Keyring;
+use serde_json::json;
+use tokio::sync::OnceCell;
+use undelete::{Action, EtcdSkip, Plan, RawUndelete, StuckUndelete};
+
+impl UndeleteArgs {
+    pub(super) fn write_to_etcd(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(), Failure> {
+        let keyring = self.load_live_keyring()?;
+        context.block_on(async {
+            // The source names the cluster, so the connection is made when a view is open.
+            let etcd = OnceCell::new();
+            let connect = async |view: &View| {
+                etcd.get_or_try_init(|| self.connect(context, Some(view))).await.cloned()
+            };
+            let count_lost = async |view: &View, keys: &[KeyValue<'_>]| {
+                Ok(Some(undelete::count_lost_keys(&connect(view).await?, view, keys).await?))
+            };
+            let mut view = self.choose_view(selection, count_lost).await?;
+            if keyring.is_some() {
+                view = view.with_included_keys(&print_notices()).await?;
+            }
+            let collected = undelete::collect(&view, selection)?;
+            let (source, etcd) = (self.describe_source(&view), connect(&view).await?);
+            let raw =
+                RawUndelete::prepare(&view, source, collected, etcd, keyring.as_ref()).await?;
+            if !self.approve(context, raw.plan())? {
+                return Ok(());
+            }
+            let planned = raw.plan().clone();
+            let done = raw.execute().await?;
+            let text = match planned.changes() {
+                0 => "Nothing to restore.\n".to_owned(),
+                total => format!("Restored {} of {total} keys.\n", done.changes()),
+            };
+            render::print_deviations(&planned, &done);
+            render::print_outcome(context, &done, &json!({"restored": done.changes()}), &text)?;
+            render::check_problems(&done)
+        })
+    }
+
+    pub(super) fn cancel_in_etcd(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(), Failure> {
+        let keyring = self.load_live_keyring()?;
+        context.block_on(async {
+            let etcd = self.connect(context, None).await?;
+            let prefix = self.view.etcd_prefix.as_deref();
+            let stuck = StuckUndelete::prepare(etcd, selection, prefix, keyring.as_ref()).await?;
+            if !self.approve(context, stuck.plan())? {
+                return Ok(());
+            }
+            let planned = stuck.plan().clone();
+            let done = stuck.execute().await?;
+            let text = match done.changes() {
+                0 => "No deletion was cancelled.\n".to_owned(),
+                1 => "Cancelled the deletion of 1 object.\n".to_owned(),
+                count => format!("Cancelled the deletion of {count} objects.\n"),
+            };
+            render::print_deviations(&planned, &done);
+            render::print_outcome(context, &done, &json!({"cancelled": done.changes()}), &text)?;
+            if done.changes() > 0 {
+                info_line!(
+                    "note: cleanup that finalizers have already done is not undone; restore objects \
+                     that are already gone with `lifeboat undelete`, without --stuck"
+                );
+            }
+            render::check_problems(&done)?;
+            check_pods(&done)
+        })
+    }
+
+    async fn connect(
+        &self,
+        context: &CommandContext,
+        view: Option<&View>,
+    ) -> Result<Connection, Failure> {
+        let (connector, endpoints) = self.view.source_args.live_cluster(context, view)?;
+        let mut choice = etcd_live::choose(&connector, &endpoints).await?;
+        Ok(choice.candidates.swap_remove(0).connection)
+    }
+
+    fn load_live_keyring(&self) -> Result<Option<Keyring>, Failure> {
+        Ok(self.view.source_args.encryption_config.as_deref().map(Keyring::load).transpose()?)
+    }
+}
+
+/// Stopping Pods are expected next to other objects, but fail a command that selects nothing else.
+fn check_pods(plan: &Plan) -> Result<(), Failure> {
+    let stopping = Action::from(EtcdSkip::PodStopping);
+    if plan.entries.is_empty() || plan.entries.iter().any(|entry| entry.action != stopping) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Exit::Refused,
+        "cannot cancel the deletion of a Pod that has a node: its kubelet never resumes it",
+        "let the Pod's controller replace it, or run `lifeboat undelete` when it is gone",
+    ))
+}
+
+/// What to do about a key that was skipped.
+pub(super) fn hint(reason: &EtcdSkip) -> Option<&'static str> {
+    Some(match reason {
+        EtcdSkip::MarkedInSource => "choose a point before the deletion with --at",
+        EtcdSkip::Requires { state: undelete::Unusable::Terminating, .. } => {
+            "cancel a deletion that hangs with --stuck, or repeat the command when it has ended"
+        }
+        EtcdSkip::Requires { .. }
+        | EtcdSkip::OwnerUnusable { .. }
+        | EtcdSkip::WouldBeWiped { .. } => {
+            "select the missing objects too, or omit --raw: through the API server, owner \
+             references and claims are adjusted"
+        }
+        EtcdSkip::AddressTaken { .. } => {
+            "free the address, or write the Service to a file with --as-manifests DIR and edit it"
+        }
+        EtcdSkip::TooLarge => "increase etcd's --max-request-bytes",
+        EtcdSkip::ContainerTerminating { .. } => {
+            "select the namespace or CRD instead, as in `lifeboat undelete --stuck namespace/NAME`"
+        }
+        EtcdSkip::AlreadyGone => "restore it with `lifeboat undelete`, without --stuck",
+        EtcdSkip::UnknownObject | EtcdSkip::LeaseGone | EtcdSkip::PodStopping => return None,
+    })
+}

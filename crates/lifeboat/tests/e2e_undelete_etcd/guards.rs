@@ -1,0 +1,300 @@
+//! The safety checks, on minimal Kubernetes objects in an etcd without an API server.
+
+use inspect::{Selection, View};
+use kube_encryption::{KeyName, Keyring};
+use serde_json::{Value, json};
+use snapshot::{DigestRule, Snapshot};
+use source::KeyView;
+use testbed::Cluster;
+use undelete::{Action, Plan, RawUndelete, SourcePoint};
+
+use crate::{Target, skipped};
+
+const MARK: &str = "2026-11-22T10:00:00Z";
+
+/// An object as JSON, which the API server can store too. Its uid is its name.
+fn object(path: &str, kind: &str, mut fields: Value) -> (String, Vec<u8>) {
+    let name = path.rsplit('/').next().unwrap();
+    let is_app = ["Deployment", "ReplicaSet"].contains(&kind);
+    fields["apiVersion"] = json!(if is_app { "apps/v1" } else { "v1" });
+    fields["kind"] = json!(kind);
+    fields["metadata"]["name"] = json!(name);
+    if fields["metadata"]["uid"].is_null() {
+        fields["metadata"]["uid"] = json!(name);
+    }
+    (format!("/registry/{path}"), fields.to_string().into_bytes())
+}
+
+fn owned_by(kind: &str, name: &str) -> Value {
+    let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": name});
+    json!({"metadata": {"ownerReferences": [owner]}})
+}
+
+fn marked(mut fields: Value, finalizers: &[&str]) -> Value {
+    fields["metadata"]["deletionTimestamp"] = json!(MARK);
+    fields["metadata"]["finalizers"] = json!(finalizers);
+    fields
+}
+
+fn claim_and_volume(name: &str) -> [(String, Vec<u8>); 2] {
+    let claim = json!({"namespace": "shop", "name": name, "uid": name});
+    let volume = json!({"spec": {"persistentVolumeReclaimPolicy": "Delete", "claimRef": claim}});
+    let claim = json!({"spec": {"volumeName": format!("pv-{name}")}});
+    [
+        object(&format!("persistentvolumeclaims/shop/{name}"), "PersistentVolumeClaim", claim),
+        object(&format!("persistentvolumes/pv-{name}"), "PersistentVolume", volume),
+    ]
+}
+
+fn start(etcd_flags: &[&str]) -> (Cluster, Target) {
+    let (cluster, target) = Target::start(etcd_flags);
+    target.put(
+        ["kube-system", "shop"]
+            .map(|name| object(&format!("namespaces/{name}"), "Namespace", json!({}))),
+    );
+    (cluster, target)
+}
+
+fn delete(cluster: &Cluster, paths: &[&str]) {
+    for path in paths {
+        cluster.etcdctl(["del", "--prefix", &format!("/registry/{path}")]);
+    }
+}
+
+#[test]
+fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
+    let (cluster, target) = start(&["--max-txn-ops=6"]);
+    let service = |path, port: u16, ip: &str| {
+        object(path, "Service", json!({"spec": {"clusterIP": ip, "ports": [{"nodePort": port}]}}))
+    };
+    target.put(claim_and_volume("kept").into_iter().chain(claim_and_volume("recreated")));
+    target.put([
+        object("deployments/shop/web", "Deployment", json!({})),
+        object("replicasets/shop/web-1", "ReplicaSet", owned_by("Deployment", "web")),
+        object("pods/shop/web-1-a", "Pod", owned_by("ReplicaSet", "web-1")),
+        object("deployments/shop/api", "Deployment", json!({})),
+        object("replicasets/shop/api-1", "ReplicaSet", owned_by("Deployment", "api")),
+        object("pods/shop/api-1-a", "Pod", owned_by("ReplicaSet", "api-1")),
+        object("configmaps/shop/marked", "ConfigMap", marked(json!({}), &["example.com/x"])),
+        object("cronjobs/shop/nightly", "CronJob", json!({})),
+        service("services/specs/shop/free", 30001, "10.0.0.1"),
+        service("services/specs/shop/ip", 30002, "10.0.0.2"),
+        service("services/specs/shop/port", 30003, "10.0.0.3"),
+    ]);
+    target.save();
+    delete(&cluster, &["namespaces/shop", "p", "deployments", "replicasets", "c", "services"]);
+
+    // Selected alone, a volume has no claim to protect it.
+    let run = target.raw("pv/pv-kept -w json").code_is(5);
+    assert_eq!(skipped(&run)["/registry/persistentvolumes/pv-kept"], "would_be_wiped");
+
+    let other_uid = json!({"metadata": {"uid": "other"}});
+    target.put([
+        object("persistentvolumeclaims/shop/recreated", "PersistentVolumeClaim", other_uid.clone()),
+        object("deployments/shop/api", "Deployment", other_uid),
+        service("services/specs/kube-system/thief", 30003, "10.0.0.2"),
+    ]);
+    let run = target.raw("namespace/shop -w json").code_is(5);
+    let run = run.stderr_has(&["shop/nightly will repeat", "restart kube-controller-manager"]);
+    let expected = [
+        ("configmaps/shop/marked", "marked_in_source"),
+        ("persistentvolumes/pv-recreated", "would_be_wiped"),
+        ("pods/shop/api-1-a", "owner_unusable"),
+        ("replicasets/shop/api-1", "owner_unusable"),
+        ("services/specs/shop/ip", "address_taken"),
+        ("services/specs/shop/port", "address_taken"),
+    ];
+    assert_eq!(
+        skipped(&run),
+        expected.map(|(path, why)| (format!("/registry/{path}"), why.into())).into()
+    );
+    let created =
+        |path: &str| target.get(&format!("/registry/{path}")).map(|key| key.create_revision);
+    assert!(expected.iter().all(|(path, _)| created(path).is_none()));
+    let created = |path| created(path).unwrap();
+    assert!(created("namespaces/shop") <= created("persistentvolumeclaims/shop/kept"));
+    assert_eq!(created("persistentvolumeclaims/shop/kept"), created("persistentvolumes/pv-kept"));
+    assert!(created("services/specs/shop/free") < created("pods/shop/web-1-a"));
+    assert_eq!(created("deployments/shop/web"), created("pods/shop/web-1-a"));
+}
+
+#[test]
+fn a_terminating_namespace_another_cluster_and_another_prefix_are_refused() {
+    let (cluster, target) = start(&[]);
+    target.put([object("configmaps/shop/a", "ConfigMap", json!({}))]);
+    target.save();
+    let original = target.values("");
+    delete(&cluster, &["configmaps"]);
+
+    target.put([object("namespaces/shop", "Namespace", marked(json!({}), &[]))]);
+    target.raw("cm/a").code_is(5).stderr_has(&["namespaces shop is Terminating", "--stuck"]);
+    let (_, other) =
+        object("namespaces/kube-system", "Namespace", json!({"metadata": {"uid": "x"}}));
+    target.put([("/registry/namespaces/kube-system", other.clone())]);
+    target.raw("cm/a").code_is(5).stderr_has(&["another Kubernetes cluster"]);
+    delete(&cluster, &[""]);
+    target.put([("/k8s/namespaces/kube-system", other)]);
+    target.raw("cm/a").code_is(5).stderr_has(&["under /k8s, but the source under /registry"]);
+    assert!(target.values("/registry").is_empty());
+
+    // An etcd that was emptied can be filled again.
+    cluster.etcdctl(["del", "--prefix", "/k8s"]);
+    target.raw("--prefix /registry/").ok();
+    assert!(target.values("") == original);
+}
+
+#[test]
+fn changes_between_the_plan_and_the_write_are_respected() {
+    let (cluster, target) = start(&[]);
+    target.put(claim_and_volume("data"));
+    target.put([object("configmaps/shop/a", "ConfigMap", json!({}))]);
+    target.save();
+    let snapshot = Snapshot::open(&target.directory.path().join("s.db")).unwrap();
+    let keys = KeyView::open(snapshot, DigestRule::Required, &mut |_| {}).unwrap();
+    let view = View::new(keys, None, Default::default(), None).unwrap();
+    let selection = Selection { target: Some("namespace/shop".into()), ..Selection::default() };
+    let run_despite = |(key, value): (String, Vec<u8>)| -> Plan {
+        delete(&cluster, &["p", "configmaps"]);
+        target.with_etcd(async |etcd| {
+            let collected = undelete::collect(&view, &selection).unwrap();
+            let raw = RawUndelete::prepare(&view, SourcePoint::default(), collected, etcd, None);
+            let raw = raw.await.unwrap();
+            assert_eq!(raw.plan().changes(), 3);
+            cluster.put(&key, str::from_utf8(&value).unwrap());
+            raw.execute().await.unwrap()
+        })
+    };
+
+    // A StatefulSet has created the claim again, so the old volume would be released and wiped.
+    let claim = json!({"metadata": {"uid": "other"}});
+    let done =
+        run_despite(object("persistentvolumeclaims/shop/data", "PersistentVolumeClaim", claim));
+    let actions = done.entries.iter().map(|entry| &entry.action);
+    assert!(matches!(
+        Vec::from_iter(actions)[..3],
+        [Action::Create, Action::Exists, Action::Skip(_)]
+    ));
+    assert!(target.values("/registry/persistentvolumes/").is_empty());
+
+    let done = run_despite(object("namespaces/shop", "Namespace", marked(json!({}), &[])));
+    assert_eq!((done.changes(), done.problems().count()), (0, 3));
+    assert_eq!(target.values("").len(), 2);
+}
+
+/// Writes `NAMES.yaml`, whose keys are named by letters. The first one encrypts; `0` is identity.
+fn configure(target: &Target, names: &str) -> Keyring {
+    let provider = |name: char| match name {
+        '0' => json!({"identity": {}}),
+        _ => json!({"aesgcm": {"keys": [{"name": name, "secret": name.to_string().repeat(32)}]}}),
+    };
+    let rule =
+        json!({"resources": ["secrets"], "providers": Vec::from_iter(names.chars().map(provider))});
+    let config = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": [rule],
+    });
+    target.write_file(&format!("{names}.yaml"), &config.to_string());
+    Keyring::parse(names, config.to_string().as_bytes()).unwrap()
+}
+
+fn put_secret(target: &Target, keyring: &Keyring, path: &str, fields: Value) {
+    let (key, plain) = object(&format!("secrets/{path}"), "Secret", fields);
+    let sealed = keyring.encrypt("", "secrets", key.as_bytes(), &plain).unwrap();
+    target.put([(key, sealed)]);
+}
+
+fn key_name(target: &Target, path: &str) -> String {
+    KeyName::of(&target.get(&format!("/registry/secrets/{path}")).unwrap().value).unwrap().name
+}
+
+#[test]
+fn values_are_written_only_under_the_live_key() {
+    let (cluster, target) = start(&[]);
+    let [a, b, ..] = ["a", "b", "ab", "ba", "0ab"].map(|names| configure(&target, names));
+    put_secret(&target, &Keyring::default(), "shop/plain", json!({}));
+    put_secret(&target, &a, "shop/old", json!({}));
+    target.save();
+    delete(&cluster, &["secrets"]);
+    put_secret(&target, &b, "kube-system/new", json!({}));
+
+    let revision = cluster.revision();
+    for (line, problem) in [
+        ("secret/old", "cannot decrypt secrets shop/old"),
+        ("secret/plain", "cannot verify how the cluster encrypts secrets"),
+        ("secret/old --encryption-config b.yaml", "cannot decrypt secrets shop/old"),
+        ("secret/old --encryption-config a.yaml", "do not decrypt"),
+        ("secret/old --encryption-config ab.yaml", "would be encrypted with aesgcm:a"),
+        ("secret/old --encryption-config 0ab.yaml", "would be unencrypted"),
+    ] {
+        target.raw(line).code_is(5).stderr_has(&[problem, "--encryption-config"]);
+    }
+    assert_eq!(cluster.revision(), revision);
+    target.raw("secrets --encryption-config ba.yaml").ok();
+    assert_eq!(["shop/old", "shop/plain"].map(|path| key_name(&target, path)), ["b", "b"]);
+}
+
+#[test]
+fn the_configuration_in_a_backup_is_used_only_while_the_cluster_confirms_it() {
+    let (cluster, target) = start(&[]);
+    let [a, b] = ["a", "b"].map(|names| configure(&target, names));
+    put_secret(&target, &a, "shop/old", json!({}));
+    put_secret(&target, &a, "kube-system/other", json!({}));
+    target.run("backup --repo ./repo --cluster c --include a.yaml --include-unencrypted").ok();
+    let undelete =
+        |more| target.run(&format!("undelete --raw --yes --repo ./repo secret/old{more}"));
+
+    delete(&cluster, &["secrets/shop"]);
+    undelete("").ok();
+    assert_eq!(key_name(&target, "shop/old"), "a");
+
+    delete(&cluster, &["secrets/shop"]);
+    put_secret(&target, &b, "kube-system/other", json!({}));
+    undelete("").code_is(5).stderr_has(&["encrypted with aesgcm:b"]);
+    undelete(" --encryption-config b.yaml").ok();
+    assert_eq!(key_name(&target, "shop/old"), "b");
+}
+
+#[test]
+fn stuck_follows_a_foreground_deletion_and_leaves_running_pods_alone() {
+    let (_cluster, target) = start(&[]);
+    let mut pod = marked(owned_by("ReplicaSet", "web-1"), &[]);
+    pod["spec"] = json!({"nodeName": "node-1"});
+    target.put([
+        object(
+            "deployments/shop/web",
+            "Deployment",
+            marked(json!({}), &["foregroundDeletion", "a/b"]),
+        ),
+        object(
+            "replicasets/shop/web-1",
+            "ReplicaSet",
+            marked(owned_by("Deployment", "web"), &["foregroundDeletion"]),
+        ),
+        object("pods/shop/web-1-a", "Pod", pod),
+        object(
+            "configmaps/shop/orphan",
+            "ConfigMap",
+            marked(owned_by("Deployment", "gone"), &["a/b"]),
+        ),
+    ]);
+    let metadata = |path: &str| {
+        let live = target.get(&format!("/registry/{path}")).unwrap();
+        serde_json::from_slice::<Value>(&live.value).unwrap()["metadata"].take()
+    };
+    target.stuck("deploy/web --dry-run").ok();
+    assert_eq!(metadata("deployments/shop/web")["deletionTimestamp"], MARK);
+
+    let run = target.stuck("deploy/web -n shop -w json").ok().stderr_has(&["`lifeboat undelete`"]);
+    assert_eq!(run.json()["result"]["cancelled"], 2);
+    assert_eq!(
+        metadata("deployments/shop/web"),
+        json!({"name": "web", "uid": "web", "finalizers": ["a/b"]})
+    );
+    assert!(metadata("replicasets/shop/web-1")["deletionTimestamp"].is_null());
+    for untouched in ["pods/shop/web-1-a", "configmaps/shop/orphan"] {
+        assert_eq!(metadata(untouched)["deletionTimestamp"], MARK);
+    }
+    target.stuck("pod/web-1-a").code_is(5).stderr_has(&["kubelet"]);
+    target.stuck("cm/orphan").ok().stderr_has(&["will be deleted again"]);
+    target.stuck("cm/absent").code_is(1).stderr_has(&["no live object"]);
+    assert!(target.stuck("deploy/web").ok().stdout.contains("No deletion was cancelled"));
+}

@@ -1,0 +1,114 @@
+//! Plain etcd keys.
+
+use testbed::{Cluster, Etcd, Security};
+
+use crate::{Target, skipped};
+
+#[test]
+fn missing_keys_are_created_and_existing_ones_are_kept() {
+    let (cluster, target) = Target::start(&[]);
+    cluster.transact(&(0..300).map(|n| format!("put app/{n:03} v{n}")).collect::<Vec<_>>());
+    target.put((0..3_u8).map(|n| (format!("app/large/{n}"), vec![n; 1_400_000])));
+    target.put([(&b"app/\xff\x00\x1b[2J"[..], vec![0, 255]), (b"app/empty", Vec::new())]);
+    cluster.put("other", "old");
+    target.save();
+    let mut expected = target.values("app/");
+    cluster.etcdctl(["del", "", "--prefix"]);
+    cluster.put("app/007", "newer");
+    expected.insert(b"app/007".to_vec(), b"newer".to_vec());
+
+    let revision = cluster.revision();
+    let plan = target.raw("--prefix app/ --dry-run").ok();
+    assert!(plan.stdout.contains("304 to create, 1 left alone"), "{}", plan.stdout);
+    assert!(!plan.stdout.contains('\x1b'));
+    assert_ne!(target.run("undelete --raw --from s.db --prefix app/").code, Some(0));
+    target.raw("--prefix app/ --replace").code_is(2);
+    assert_eq!(cluster.revision(), revision);
+
+    // The first run stands for one that was interrupted.
+    target.raw("--prefix app/1").ok();
+    assert_eq!(target.raw("--prefix app/ -w json").ok().json()["result"]["restored"], 204);
+    assert!(target.values("") == expected);
+    assert!(target.raw("--prefix app/").ok().stdout.contains("Nothing to restore"));
+}
+
+#[test]
+fn lower_server_limits_are_respected_and_another_etcd_is_reported() {
+    let (_source, mut target) = Target::start(&[]);
+    target.put((0..40_u8).map(|n| (format!("k/{n:02}"), vec![n; 3000])));
+    target.put([("k/20-huge", vec![0; 50_000])]);
+    target.save();
+    let mut expected = target.values("");
+    expected.remove(&b"k/20-huge"[..]);
+
+    let (_small, small) = Target::start(&["--max-txn-ops=5", "--max-request-bytes=10000"]);
+    target.flags.clone_from(&small.flags);
+    target.raw("--prefix k/").code_is(5).stderr_has(&[
+        "no member in common",
+        "k/20-huge",
+        "request size",
+    ]);
+    assert!(small.values("") == expected);
+}
+
+#[test]
+fn a_key_returns_only_with_its_lease() {
+    let (cluster, target) = Target::start(&[]);
+    let [alive, revoked] = [cluster.grant_lease(3600), cluster.grant_lease(3600)];
+    cluster.etcdctl(["put", "lock/alive", "a", "--lease", &alive]);
+    cluster.etcdctl(["put", "lock/revoked", "b", "--lease", &revoked]);
+    target.save();
+    cluster.etcdctl(["del", "lock/alive"]);
+    cluster.etcdctl(["lease", "revoke", &revoked]);
+
+    let run = target
+        .raw("--prefix lock/ -w json")
+        .ok()
+        .stderr_has(&["attached to it again", "has ended"]);
+    assert_eq!(Vec::from_iter(skipped(&run)), [("lock/revoked".into(), "lease_gone".into())]);
+    assert_eq!(format!("{:016x}", target.get("lock/alive").unwrap().lease), alive);
+    assert_eq!(target.get("lock/revoked"), None);
+}
+
+#[test]
+fn tls_and_a_user_with_access_to_one_prefix_work() {
+    let cluster = Cluster::builder(Etcd::V3_4).security(Security::Tls).members(1).start();
+    let mut target = Target { flags: cluster.connection_flags(), ..Target::at(String::new()) };
+    cluster.transact(&["put app/a 1".into(), "put app/b 2".into(), "put other 3".into()]);
+    target.save();
+    for command in [
+        "del app/ --prefix",
+        "user add root:pass",
+        "user grant-role root root",
+        "role add app",
+        "role grant-permission app --prefix readwrite app/",
+        "user add app:secret",
+        "user grant-role app app",
+        "auth enable",
+    ] {
+        cluster.etcdctl(command.split(' '));
+    }
+    target.flags.push("--user=app:secret".into());
+    assert!(target.raw("--prefix app/").ok().stdout.contains("Restored 2 of 2"));
+    target.raw("other").code_is(1).stderr_has(&["permission denied"]);
+}
+
+#[test]
+fn the_config_file_supplies_the_connection_and_the_repository() {
+    let (cluster, mut target) = Target::start(&[]);
+    let repository = target.directory.path().join("repo");
+    let config = format!(
+        "repositories:\n  - {{name: local, url: '{}', unencrypted: true}}\n\
+         clusters:\n  - {{name: prod, endpoints: ['{}'], repositories: [local], schedule: '@daily'}}\n",
+        repository.display(),
+        target.endpoint
+    );
+    target.write_file("lifeboat.yaml", &config);
+    target.flags = vec!["--config=lifeboat.yaml".into()];
+    cluster.put("a", "1");
+    target.run("backup").ok();
+    cluster.etcdctl(["del", "a"]);
+    target.run("undelete --raw --yes a").ok();
+    assert_eq!(target.get("a").unwrap().value, b"1");
+    target.stuck("pvc/data").code_is(2).stderr_has(&["stores no Kubernetes cluster"]);
+}

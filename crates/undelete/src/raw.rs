@@ -1,0 +1,400 @@
+//! Undeletes by creating the stored keys in etcd, without an API server.
+//!
+//! **Invariant:** an existing key is never modified, so an interrupted run can be repeated.
+//! **Invariant:** the checks that an API server or a controller would make come before each write.
+
+mod check;
+pub(crate) mod encryption;
+pub(crate) mod live;
+mod order;
+pub(crate) mod report;
+pub(crate) mod write;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+
+use etcd_live::{Connection, KeyRange, LiveError, Refusal};
+use etcd_schema::KeyValue;
+use inspect::{InspectError, ObjectError, View};
+use kube_encryption::{Keyring, is_encrypted};
+use kube_objects::{Catalog, is_being_deleted};
+use serde_json::Value;
+
+use self::{
+    check::{Checker, Creation, Links, is_wiped_on_release},
+    encryption::Sealer,
+    live::{LatestKeys, LiveObjects, Reference, SYSTEM_NAMESPACE, prefix_name},
+    report::{EtcdError, EtcdSkip, EtcdWarning},
+    write::Writer,
+};
+use crate::{
+    collect::{Collected, Item, key_of},
+    object,
+    plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
+};
+
+/// An undelete into etcd that is planned, but not yet executed.
+pub struct RawUndelete<'v> {
+    plan: Plan,
+    /// The entries to create, in the order of writing.
+    creations: Vec<Creation<'v>>,
+    live: LiveObjects,
+    catalog: Option<&'v Catalog>,
+}
+
+/// Omits the values, which may be secrets.
+impl std::fmt::Debug for RawUndelete<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RawUndelete").field("plan", &self.plan).finish_non_exhaustive()
+    }
+}
+
+impl<'v> RawUndelete<'v> {
+    /// Compares the collected keys with etcd. Nothing is written.
+    ///
+    /// `live_keyring` is the API server's current configuration, if the user has specified it.
+    pub async fn prepare(
+        view: &'v View,
+        source: SourcePoint,
+        collected: Collected<'v>,
+        etcd: Connection,
+        live_keyring: Option<&Keyring>,
+    ) -> Result<Self, EtcdError> {
+        let Collected { items, warnings } = collected;
+        let catalog = match view.catalog() {
+            Ok(catalog) => Some(&**catalog),
+            Err(InspectError::NotKubernetes) => None,
+            Err(_) if items.iter().all(|item| item.id.is_none()) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let target = Target::Etcd { endpoints: vec![etcd.endpoint().to_string()] };
+        let mut undelete = Self {
+            plan: Plan { source, target, entries: Vec::new(), warnings },
+            creations: Vec::new(),
+            live: LiveObjects { etcd, keyring: view.keyring().clone() },
+            catalog,
+        };
+        let (existing, sealer) = undelete.survey(view, &items, live_keyring).await?;
+
+        let (mut missing, mut others) = (Vec::new(), Vec::new());
+        for item in items {
+            let action = match existing.get(item.kv.key) {
+                Some(&mod_revision) => undelete.judge_existing(&item, mod_revision).await?,
+                None => match undelete.read_missing(view, &item)? {
+                    Ok(creation) => {
+                        missing.push(creation);
+                        continue;
+                    }
+                    Err(action) => action,
+                },
+            };
+            others.push(Entry { key: item.kv.key.to_vec(), object: item.id, action });
+        }
+        undelete.admit(order::sort(missing), sealer.as_ref()).await?;
+        undelete.plan.entries.extend(others);
+        undelete.check_cluster_effects(view).await?;
+        Ok(undelete)
+    }
+
+    /// What would be done.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Writes the keys, and returns the plan with what happened to each. It differs if a key
+    /// appeared, or something that it depends on changed, after the plan was made.
+    pub async fn execute(mut self) -> Result<Plan, EtcdError> {
+        let mut writer = Writer::new(&self.live, self.catalog);
+        if let Err(error) = writer.write_all(&self.creations).await {
+            let (written, total) = (writer.written, self.creations.len());
+            return Err(EtcdError::Incomplete { written, total, source: error.into() });
+        }
+        for entry in &mut self.plan.entries {
+            if let Some(action) = writer.deviations.get(&entry.key[..]) {
+                entry.action = action.clone();
+            }
+        }
+        Ok(self.plan)
+    }
+
+    /// Verifies the cluster's identity. Returns the mod revisions of the items that exist, and a
+    /// sealer if any item is a Kubernetes object.
+    async fn survey(
+        &mut self,
+        view: &View,
+        items: &[Item<'v>],
+        live_keyring: Option<&Keyring>,
+    ) -> Result<(HashMap<&'v [u8], i64>, Option<Sealer>), EtcdError> {
+        let (Some(first), Some(last)) = (items.first(), items.last()) else {
+            return Ok((HashMap::new(), None));
+        };
+        let catalog = self.catalog.filter(|_| items.iter().any(|item| item.id.is_some()));
+        let is_verified = match catalog {
+            Some(catalog) => self.verify_cluster(view, catalog).await?,
+            None => false,
+        };
+        if !is_verified {
+            let live = self.live.etcd.members().await?.members;
+            let stored = &view.keys().snapshot().survey().members;
+            if !stored.is_empty() && !stored.iter().any(|old| live.iter().any(|it| it.id == old.id))
+            {
+                self.warn(EtcdWarning::OtherMembers);
+            }
+        }
+
+        // For Kubernetes, the same pass finds the latest write of every resource.
+        let range = match catalog {
+            Some(catalog) => {
+                let (start, end) =
+                    ([catalog.prefix(), b"/"].concat(), [catalog.prefix(), b"/\xff"].concat());
+                KeyRange::between(first.kv.key.min(&start[..]), last.kv.key.max(&end[..]))
+            }
+            None => KeyRange::between(first.kv.key, last.kv.key),
+        };
+        let (mut existing, mut latest) = (HashMap::new(), LatestKeys::default());
+        let mut pages = self.live.etcd.read_range(range).keys_only();
+        while let Some(page) = pages.next().await? {
+            for live in &page {
+                if let Ok(at) = items.binary_search_by_key(&&live.key[..], |item| item.kv.key) {
+                    existing.insert(items[at].kv.key, live.mod_revision);
+                }
+                catalog.inspect(|catalog| latest.observe(catalog, live));
+            }
+        }
+        let Some(revision) = pages.revision().filter(|_| catalog.is_some()) else {
+            return Ok((existing, None));
+        };
+        let keyring = live_keyring.unwrap_or(view.keyring()).clone();
+        let sealer =
+            Sealer::read(&self.live.etcd, (&latest, revision), keyring, live_keyring.is_some());
+        Ok((existing, Some(sealer.await?)))
+    }
+
+    /// Returns whether etcd is known to hold the source's cluster, and fails if it holds another.
+    async fn verify_cluster(&self, view: &View, catalog: &Catalog) -> Result<bool, EtcdError> {
+        let key = [catalog.prefix(), SYSTEM_NAMESPACE].concat();
+        let Some(stored) = view.keys().get(&key) else { return Ok(false) };
+        let Some(live) = self.live.etcd.read_key(&key).await? else {
+            let others = match live::find_live_prefixes(&self.live.etcd).await {
+                Err(error) if error.refusal() == Some(&Refusal::PermissionDenied) => Vec::new(),
+                others => others?,
+            };
+            // A cluster that shared the source's etcd is no sign of a wrong target.
+            let is_new =
+                |prefix: &Vec<u8>| view.keys().get(&[prefix, SYSTEM_NAMESPACE].concat()).is_none();
+            if !others.iter().any(is_new) {
+                return Ok(false);
+            }
+            let live = others.iter().map(|prefix| prefix_name(prefix)).collect();
+            return Err(EtcdError::OtherPrefix { prefix: prefix_name(catalog.prefix()), live });
+        };
+        let undecryptable = |source| EtcdError::Undecryptable {
+            object: "namespace kube-system".to_owned(),
+            source,
+        };
+        let stored = view.metadata(&stored).map_err(undecryptable)?.unwrap_or_default();
+        let live = self.live.decode(&live).map_err(undecryptable)?;
+        let (source_uid, live_uid) =
+            (object::uid(&stored).to_owned(), object::uid(&live).to_owned());
+        if source_uid != live_uid {
+            return Err(EtcdError::OtherCluster { source_uid, live_uid });
+        }
+        Ok(true)
+    }
+
+    async fn judge_existing(
+        &self,
+        item: &Item<'_>,
+        mod_revision: i64,
+    ) -> Result<Action, LiveError> {
+        let is_marked = if item.id.is_none() {
+            false
+        } else if mod_revision == item.kv.mod_revision && !is_encrypted(item.kv.value) {
+            is_being_deleted(item.kv.value)
+        } else {
+            self.live.read_presence(item.kv.key).await?.is_some_and(|live| live.is_marked)
+        };
+        Ok(if is_marked { Action::Skip(SkipReason::Terminating) } else { Action::Exists })
+    }
+
+    /// Reads a key that etcd lacks. The inner error is why it is skipped.
+    fn read_missing(
+        &self,
+        view: &View,
+        item: &Item<'v>,
+    ) -> Result<Result<Creation<'v>, Action>, EtcdError> {
+        let Item { kv, id, .. } = item;
+        let creation = |value, links| {
+            Ok(Ok(Creation { stored: *kv, id: id.clone(), value, links, starts_group: true }))
+        };
+        let (Some(id), Some(catalog)) = (id, self.catalog) else {
+            let is_unchecked = self.catalog.is_some_and(|catalog| {
+                let is_outside = !kv.key.starts_with(&[catalog.prefix(), b"/"].concat());
+                let is_object = || matches!(kube_objects::decode_metadata(kv.value), Ok(Some(_)));
+                is_encrypted(kv.value) || is_being_deleted(kv.value) || is_outside && is_object()
+            });
+            if is_unchecked {
+                return Ok(Err(EtcdSkip::UnknownObject.into()));
+            }
+            return creation(Cow::Borrowed(kv.value), Links::default());
+        };
+        let unreadable = |cause: String| Ok(Err(Action::Skip(SkipReason::Unreadable { cause })));
+        let plain = match view.keyring().decrypt(kv.key, kv.value) {
+            Ok(plain) => plain,
+            Err(error) if error.key().is_none() => return unreadable(error.to_string()),
+            Err(error) => {
+                let source = ObjectError::Decrypt(error);
+                return Err(EtcdError::Undecryptable { object: id.to_string(), source });
+            }
+        };
+        let object = match kube_objects::decode(&plain) {
+            Ok(Some(object)) => object,
+            Ok(None) => return unreadable(kube_objects::DecodeError::NotAnObject.to_string()),
+            Err(error) => return unreadable(error.to_string()),
+        };
+        if !object::is_terminating(&object) {
+            creation(plain, Links::of(catalog, kv.key, id, &object))
+        } else if id.resource == "pods" && !object::owners(&object).is_empty() {
+            Ok(Err(Action::Skip(SkipReason::Managed)))
+        } else {
+            Ok(Err(EtcdSkip::MarkedInSource.into()))
+        }
+    }
+
+    /// Adds the entries of the missing keys, and keeps those that are safe to create.
+    async fn admit(
+        &mut self,
+        missing: Vec<Creation<'v>>,
+        sealer: Option<&Sealer>,
+    ) -> Result<(), EtcdError> {
+        let live = self.live.clone();
+        let mut checker = Checker::new(&live, self.catalog);
+        let (mut attached, mut expired) = (0, 0);
+        for mut creation in missing {
+            let (key, object) = (creation.stored.key.to_vec(), creation.id.clone());
+            let action = match checker.admit(&creation).await? {
+                // Events are the only objects with leases.
+                Some(EtcdSkip::LeaseGone) if object.is_some() => {
+                    Action::Skip(SkipReason::Transient)
+                }
+                Some(reason) => {
+                    expired += usize::from(reason == EtcdSkip::LeaseGone);
+                    reason.into()
+                }
+                None => {
+                    if let Some((id, sealer)) = object.as_ref().zip(sealer) {
+                        let (sealed, warning) =
+                            sealer.seal(id, &creation.stored, creation.value)?;
+                        creation.value = sealed;
+                        warning.into_iter().for_each(|warning| self.warn(warning));
+                    }
+                    attached += usize::from(object.is_none() && creation.stored.lease != 0);
+                    self.creations.push(creation);
+                    Action::Create
+                }
+            };
+            self.plan.entries.push(Entry { key, object, action });
+        }
+        if attached > 0 {
+            self.warn(EtcdWarning::LeasesAttached { count: attached });
+        }
+        if expired > 0 {
+            self.warn(EtcdWarning::LeasesGone { count: expired });
+        }
+        Ok(())
+    }
+
+    /// Warns about what controllers will do with the created objects.
+    async fn check_cluster_effects(&mut self, view: &View) -> Result<(), LiveError> {
+        let Some(catalog) = self.catalog else { return Ok(()) };
+        let mut warnings: Vec<Warning> = Vec::new();
+        for creation in &self.creations {
+            let Some(id) = creation.id.clone() else { continue };
+            let read = || view.object(&creation.stored).ok().flatten().unwrap_or_default();
+            warnings.extend(match id.resource.as_str() {
+                "cronjobs.batch" if read()["spec"]["suspend"] != true => {
+                    Some(EtcdWarning::RepeatsRun { object: id }.into())
+                }
+                "jobs.batch" if !object::is_finished_job(&read()) => {
+                    Some(Warning::RunsAgain { object: id })
+                }
+                object::CLAIMS => self.check_volume(catalog, id, &read()).await?,
+                _ if creation.links.is_wiped_on_release && creation.links.claim.is_some() => {
+                    Some(Warning::DataProbablyGone { volume: id.name })
+                }
+                _ => None,
+            });
+        }
+        let any = |has: fn(&Links) -> bool| self.creations.iter().any(|it| has(&it.links));
+        if any(|links| !links.addresses.is_empty()) {
+            warnings.push(EtcdWarning::AddressesUnreserved.into());
+        }
+        if any(|links| !links.owners.is_empty()) {
+            warnings.push(EtcdWarning::CollectorRemembers.into());
+        }
+        self.plan.warnings.extend(warnings);
+        Ok(())
+    }
+
+    /// Checks that a created claim can bind to its volume again.
+    async fn check_volume(
+        &self,
+        catalog: &Catalog,
+        claim: ObjectId,
+        object: &Value,
+    ) -> Result<Option<Warning>, LiveError> {
+        let Some(volume) = object::volume_of(&claim, object) else { return Ok(None) };
+        let Some(key) = key_of(catalog, &volume) else { return Ok(None) };
+        let lost = Some(EtcdWarning::ClaimLost { claim, volume: volume.name.clone() }.into());
+        let Some(live) = self.live.etcd.read_key(&key).await? else {
+            return Ok(lost.filter(|_| self.creations.iter().all(|it| it.stored.key != key)));
+        };
+        let live = self.live.decode(&live).unwrap_or_default();
+        let bound = Reference::claim(catalog, &volume, &live).and_then(|claim| claim.uid);
+        Ok(match bound {
+            Some(uid) if uid != object::uid(object) => lost,
+            Some(_) if is_wiped_on_release(&volume, &live) => {
+                Some(Warning::DataProbablyGone { volume: volume.name })
+            }
+            _ => None,
+        })
+    }
+
+    fn warn(&mut self, warning: EtcdWarning) {
+        let warning = warning.into();
+        if !self.plan.warnings.contains(&warning) {
+            self.plan.warnings.push(warning);
+        }
+    }
+}
+
+/// Counts the keys that etcd has lost since the view, for [`choose_view`](crate::choose_view):
+/// they are missing, were created again, or are Terminating.
+pub async fn count_lost_keys(
+    etcd: &Connection,
+    view: &View,
+    keys: &[KeyValue<'_>],
+) -> Result<usize, LiveError> {
+    let stored: BTreeMap<&[u8], &KeyValue<'_>> = keys.iter().map(|kv| (kv.key, kv)).collect();
+    let Some((first, last)) = stored.keys().next().zip(stored.keys().next_back()) else {
+        return Ok(0);
+    };
+    let (mut kept, mut modified) = (0, Vec::new());
+    live::for_each_key(etcd.read_range(KeyRange::between(first, last)).keys_only(), |live| {
+        let same =
+            stored.get(&live.key[..]).filter(|kv| kv.create_revision == live.create_revision);
+        match same {
+            Some(kv) if kv.mod_revision != live.mod_revision && view.locate(kv.key).is_some() => {
+                modified.push(kv.key);
+            }
+            Some(_) => kept += 1,
+            None => {}
+        }
+    })
+    .await?;
+    let live = LiveObjects { etcd: etcd.clone(), keyring: view.keyring().clone() };
+    for key in modified {
+        kept += usize::from(live.read_presence(key).await?.is_some_and(|it| !it.is_marked));
+    }
+    Ok(stored.len() - kept)
+}
