@@ -41,10 +41,10 @@ fn delete_and_undelete(shop: &mut Shop) {
     let again = shop.undelete(&["namespace/shop"]).ok();
     assert!(again.stdout.contains("Nothing to restore"), "{again}");
 
-    // The Secret is deleted with its owner.
-    shop.kubectl(&["delete", "widget/parent"]).ok();
-    shop.wait_for("secrets", |all| items(all).len() == 2);
+    shop.back_up();
     shop.kubectl(&["delete", "crd/widgets.example.com"]).ok();
+    // The garbage collector deletes the Secret that a Widget owned.
+    shop.wait_for("secrets", |all| items(all).len() == 2);
     shop.undelete(&["crd/widgets.example.com", "--yes"]).ok();
     shop.assert_restored();
 
