@@ -27,6 +27,7 @@ use undelete::{Backup, Live, Plan, SourcePoint, Target};
 ///   lifeboat undelete namespace/shop --dry-run --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[cfg_attr(not(feature = "operator"), allow(dead_code, reason = "flags of the API client"))]
 pub(crate) struct UndeleteArgs {
     #[command(flatten)]
     selection: SelectionArgs,

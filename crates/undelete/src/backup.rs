@@ -54,6 +54,7 @@ pub struct Backup {
     /// The objects that owner references can name, by their uid in the backup.
     pub(crate) owners: HashMap<String, ObjectId>,
     /// Owners and claims that were not collected, with their `apiVersion`.
+    #[cfg_attr(not(feature = "api"), allow(dead_code))]
     pub(crate) related: BTreeMap<ObjectId, String>,
     /// Collected keys that are not objects.
     pub(crate) plain_keys: Vec<(Vec<u8>, SkipReason)>,
