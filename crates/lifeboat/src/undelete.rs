@@ -16,6 +16,9 @@ use inspect::{Selection, View};
 use std::path::{Path, PathBuf};
 use undelete::{Backup, Live, Plan, SourcePoint, Target};
 
+const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, \
+    before:KEY@REVISION or a backup name [default: before the deletion]";
+
 /// Restore deleted objects without rolling back the cluster
 ///
 /// Recreates the selected objects through the API server, with all that belongs
@@ -26,7 +29,7 @@ use undelete::{Backup, Live, Plan, SourcePoint, Target};
 /// Example:
 ///   lifeboat undelete namespace/shop --dry-run --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_arg("at", |at| at.help(AT_HELP)))]
 #[cfg_attr(not(feature = "operator"), allow(dead_code, reason = "flags of the API client"))]
 pub(crate) struct UndeleteArgs {
     #[command(flatten)]
