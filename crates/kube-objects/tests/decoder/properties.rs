@@ -71,7 +71,9 @@ proptest! {
     #[test]
     fn floats_survive(number in prop::num::f64::NORMAL | prop::num::f64::NEGATIVE | prop::num::f64::POSITIVE) {
         let object = json!({"apiVersion": "example.com/v1", "kind": "Gauge", "value": number});
-        prop_assert_eq!(decoded(&cbor(&object))["value"].as_f64(), Some(number));
+        for value in [cbor(&object), object.to_string().into_bytes()] {
+            prop_assert_eq!(decoded(&value)["value"].as_f64(), Some(number));
+        }
     }
 
     #[test]
