@@ -21,6 +21,7 @@ mod selector;
 mod table;
 mod unknown;
 mod validate;
+mod yaml;
 
 pub use catalog::{Catalog, LookupError, ObjectRef, find_prefixes};
 pub use convert::convert_to_stable;
@@ -33,3 +34,4 @@ pub use resources::Resource;
 pub use selector::{LabelSelector, SelectorError};
 pub use unknown::{UNKNOWN_FIELDS, remove_unknown_fields};
 pub use validate::validate;
+pub use yaml::to_yaml;

@@ -25,7 +25,6 @@ mod prepare;
 mod raw;
 mod stuck;
 mod warnings;
-mod yaml;
 
 pub use backup::{Backup, Object};
 pub use collect::{Collected, Item, Role, collect};

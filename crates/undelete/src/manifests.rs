@@ -12,7 +12,6 @@ use crate::{
     error::UndeleteError,
     plan::{Action, ObjectId, Plan},
     prepare,
-    yaml::to_yaml,
 };
 
 /// Leaves room for the number and the extension within the usual limit of 255 bytes.
@@ -54,7 +53,7 @@ fn write(backup: &Backup, plan: &Plan, directory: &Path) -> io::Result<usize> {
     for (number, (it, _)) in (1..).zip(&objects) {
         let name = format!("{number:0digits$}-{}.yaml", file_stem(&it.id));
         let manifest = prepare::for_creation(&it.id, &it.value, it.is_custom);
-        let yaml = to_yaml(&manifest);
+        let yaml = kube_objects::to_yaml(&manifest);
         let mut options = OpenOptions::new();
         let mut file =
             options.write(true).create_new(true).mode(0o600).open(staged.path().join(name))?;

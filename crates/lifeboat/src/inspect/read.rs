@@ -12,7 +12,7 @@ use crate::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use etcd_schema::KeyValue;
 use inspect::{InspectError, ObjectError, Selection, View};
-use kube_objects::{MASK, mask_secrets};
+use kube_objects::{MASK, mask_secrets, to_yaml};
 use serde_json::Value;
 
 /// Print one Kubernetes object, or the value of one key
@@ -133,9 +133,7 @@ impl GetArgs {
             (Content::Object(object), Format::Json) => {
                 output::print_result(&output::to_json_line(object))
             }
-            (Content::Object(object), _) => output::print_result(
-                &serde_saphyr::to_string(object).expect("JSON can be written as YAML"),
-            ),
+            (Content::Object(object), _) => output::print_result(&to_yaml(object)),
             (Content::ValueBase64(_), Format::Json) => {
                 output::print_result(&output::to_json_line(&read))
             }

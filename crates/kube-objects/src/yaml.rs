@@ -11,7 +11,7 @@ use serde_json::Value;
 const MAX_SIMPLE_KEY_BYTES: usize = 1000;
 
 /// The YAML document for a JSON object.
-pub(crate) fn to_yaml(object: &Value) -> String {
+pub fn to_yaml(object: &Value) -> String {
     let mut yaml = String::new();
     write_value(&mut yaml, object, 0, true);
     yaml.trim_start().to_owned()
