@@ -88,7 +88,8 @@ impl Explain for VerifyError {
 pub enum ObjectScope {
     /// It does not.
     Skip,
-    /// With the encryption configuration that the backup includes, if any.
+    /// With the encryption configuration that the backup includes, if any. Its KMS plugins are
+    /// not called: that would put load on a production KMS without being requested.
     IncludedKeys,
     /// With these keys.
     Keys(Keyring),
@@ -135,7 +136,7 @@ pub(crate) async fn verify_with_objects(
     let Some((snapshot, included)) = snapshot.zip(included) else { return Ok((problems, None)) };
     let (keyring, mut unusable_configs) = match scope {
         ObjectScope::Skip => return Ok((problems, None)),
-        ObjectScope::IncludedKeys => (included.keyring, included.unusable),
+        ObjectScope::IncludedKeys => (included.keyring.without_kms(), included.unusable),
         ObjectScope::Keys(keyring) => (keyring.clone(), Vec::new()),
     };
     let checking = tokio::task::spawn_blocking(move || check_objects(&snapshot, &keyring));

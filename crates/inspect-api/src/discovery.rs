@@ -81,8 +81,8 @@ impl Served {
 }
 
 fn read_crd(view: &View, catalog: &Catalog, resource: &Resource) -> Option<Value> {
-    let crds = catalog.find_kind("apiextensions.k8s.io", "CustomResourceDefinition")?;
-    let key = resource.is_custom.then(|| catalog.key(crds, None, &resource.name()))?;
+    let key =
+        resource.is_custom.then(|| [catalog.crd_prefix(), resource.name().into()].concat())?;
     let mut crd = view.object(&view.keys().get(&key)?).ok()??;
     convert_to_stable(&mut crd);
     Some(crd)

@@ -114,7 +114,7 @@ impl Listing {
                 break;
             }
             if let Some(object) = catalog.locate(kv.key).and_then(|found| self.select(&kv, found)) {
-                self.write_item(&mut chunk, object);
+                self.write_item(&mut chunk, kv.key, object);
             }
         }
         self.is_finished = self.next.is_none() || limit.is_some();
@@ -155,12 +155,12 @@ impl Listing {
         }
     }
 
-    fn write_item(&mut self, chunk: &mut Vec<u8>, object: Value) {
+    fn write_item(&mut self, chunk: &mut Vec<u8>, key: &[u8], object: Value) {
         let (before, item, after) = match self.mode {
-            Mode::List { .. } if self.items == 0 => ("", self.reader.encode(object), ""),
-            Mode::List { .. } => (",", self.reader.encode(object), ""),
+            Mode::List { .. } if self.items == 0 => ("", self.reader.encode(key, object), ""),
+            Mode::List { .. } => (",", self.reader.encode(key, object), ""),
             Mode::Watch { .. } => {
-                (r#"{"type":"ADDED","object":"#, self.reader.encode_alone(object), "}\n")
+                (r#"{"type":"ADDED","object":"#, self.reader.encode_alone(key, object), "}\n")
             }
         };
         chunk.extend(before.bytes());

@@ -12,7 +12,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use etcd_schema::KeyValue;
 use inspect::{ObjectError, View};
 use jiff::Timestamp;
-use kube_objects::{Catalog, MASK, ObjectRef, convert_to_stable, mask_secrets};
+use kube_objects::{Catalog, MASK, ObjectRef, convert_to_stable};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, error::Error, iter, mem, sync::Arc};
 
@@ -87,7 +87,7 @@ impl Reader {
                 return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message));
             }
         };
-        Ok(Reply::Json(self.encode_alone(object), self.take_warnings()))
+        Ok(Reply::Json(self.encode_alone(kv.key, object), self.take_warnings()))
     }
 
     /// Decodes an object, in the requested version if it can be converted. Fails with the reason.
@@ -126,14 +126,14 @@ impl Reader {
 
     /// Encodes an object as an item of a list or a row of a table. Every object passes through
     /// here, and is masked first.
-    pub(crate) fn encode(&mut self, mut object: Value) -> Value {
+    pub(crate) fn encode(&mut self, key: &[u8], mut object: Value) -> Value {
         // Typed clients decode Secret values, so the placeholder must be valid base64.
         let is_masked =
-            !self.show_secrets && mask_secrets(&mut object, &BASE64_STANDARD.encode(MASK));
+            !self.show_secrets && self.view.mask(key, &mut object, &BASE64_STANDARD.encode(MASK));
         if is_masked && self.has_bodies {
             self.warn(Topic::Masked, || {
-                "Secret values are masked, which also hides Helm releases; to see them, pass \
-                 --show-secrets to lifeboat"
+                "Secret values are masked: `describe` shows the placeholder's size, and Helm finds \
+                 no releases; to see the values, pass --show-secrets to lifeboat"
                     .to_owned()
             });
         }
@@ -159,9 +159,9 @@ impl Reader {
     }
 
     /// Encodes an object as a document of its own.
-    pub(crate) fn encode_alone(&mut self, object: Value) -> Value {
+    pub(crate) fn encode_alone(&mut self, key: &[u8], object: Value) -> Value {
         let version = object["metadata"]["resourceVersion"].clone();
-        let item = self.encode(object);
+        let item = self.encode(key, object);
         let Some(table) = &self.table else { return item };
         json!({
             "kind": "Table", "apiVersion": META_V1, "metadata": {"resourceVersion": version},

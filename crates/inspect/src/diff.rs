@@ -122,17 +122,49 @@ impl Comparison {
             };
             resolved.filter(|filter| !is_mistaken(filter)).ok_or(error)
         })?;
-        let make_side = |view: View| {
-            let own = view.catalog().ok().filter(|_| filter.catalog.is_some()).cloned();
-            let catalog = own.or_else(|| filter.catalog.clone());
-            Side { view, filter: Filter { catalog, ..filter.clone() } }
-        };
-        let (old, new) = (make_side(old), make_side(new));
+        let (old, new) = (Side::new(old, &filter)?, Side::new(new, &filter)?);
+        let mut comparison = Self { old, new, live, options, hides_routine_keys: false };
+        if filter.key.is_some() && !comparison.has_match()? {
+            for side in [&mut comparison.old, &mut comparison.new] {
+                side.filter = side.filter.clone().with_key_as_prefix();
+            }
+        }
+        if (filter.key.is_some() || filter.name.is_some()) && !comparison.has_match()? {
+            let place = filter.namespace.map(|name| format!(" in namespace {name}"));
+            let target = selection.target.clone().unwrap_or_default();
+            return Err(InspectError::OnNeitherSide(target + &place.unwrap_or_default()));
+        }
+        let (filter, sides) = (&comparison.old.filter, [&comparison.old, &comparison.new]);
         let is_requested = filter.key.is_some()
             || filter.resource.is_some()
-            || [&old, &new].iter().any(|side| routine::is_routine_key(&side.view, &filter.prefix));
-        let hides_routine_keys = !options.show_routine && !is_requested;
-        Ok(Self { old, new, live, options, hides_routine_keys })
+            || sides.iter().any(|side| routine::is_routine_key(&side.view, &filter.prefix));
+        comparison.hides_routine_keys = !options.show_routine && !is_requested;
+        Ok(comparison)
+    }
+
+    fn selects(&self, key: &[u8]) -> bool {
+        let sides = [&self.old, &self.new];
+        sides.iter().any(|side| side.filter.matches_key(key))
+            && sides.iter().all(|side| side.view.is_chosen(key))
+    }
+
+    /// Returns true if either side has a selected key, whatever its labels are.
+    fn has_match(&self) -> Result<bool, InspectError> {
+        // A key sorts first among the keys that start with it.
+        let limit = if self.old.filter.key.is_some() { 1 } else { usize::MAX };
+        for stored in self.old.read().take(limit).chain(self.read_new().take(limit)) {
+            if self.selects(stored?.kv().key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn read_new(&self) -> Keys<'_> {
+        match &self.live {
+            Some(live) => Box::new(live.read(&self.new.prefix()).map(|key| key.map(Stored::Live))),
+            None => self.new.read(),
+        }
     }
 
     /// The revisions of the point and of the other side.
@@ -143,17 +175,10 @@ impl Comparison {
 
     /// Iterates over the differences in key order.
     pub fn differences(&self) -> Differences<'_> {
-        let new = match &self.live {
-            Some(live) => {
-                let keys = live.read(&self.new.filter.common_prefix());
-                Box::new(keys.map(|key| key.map(Stored::Live)))
-            }
-            None => self.new.read(),
-        };
         Differences {
             comparison: self,
             old: self.old.read().peekable(),
-            new: new.peekable(),
+            new: self.read_new().peekable(),
             summary: DiffSummary::default(),
         }
     }
@@ -166,9 +191,7 @@ impl Comparison {
     ) -> Option<Difference<'_>> {
         let key = old.or(new)?.key;
         let sides = [&self.old, &self.new];
-        if old.map(|kv| kv.value) == new.map(|kv| kv.value)
-            || !sides.iter().any(|side| side.filter.matches_key(key))
-        {
+        if old.map(|kv| kv.value) == new.map(|kv| kv.value) || !self.selects(key) {
             return None;
         }
         let reader = ValueReader { views: sides.map(|side| &side.view), options: self.options };
@@ -214,8 +237,21 @@ impl Comparison {
 type Keys<'a> = Box<dyn Iterator<Item = Result<Stored<'a>, InspectError>> + 'a>;
 
 impl Side {
+    /// A side without Kubernetes objects uses the catalog of the other one.
+    fn new(view: View, filter: &Filter) -> Result<Self, InspectError> {
+        let mut filter = filter.clone();
+        if filter.catalog.is_some() && !view.catalogs().is_empty() {
+            filter.catalog = Some(view.catalog()?.clone());
+        }
+        Ok(Self { view, filter })
+    }
+
+    fn prefix(&self) -> Vec<u8> {
+        self.view.narrow(self.filter.common_prefix())
+    }
+
     fn read(&self) -> Keys<'_> {
-        let keys = self.view.keys().range(&self.filter.common_prefix());
+        let keys = self.view.keys().range(&self.prefix());
         Box::new(keys.map(|kv| Ok(Stored::Snapshot(kv))))
     }
 }

@@ -1,5 +1,6 @@
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::LiveError;
+use history::RestorePoint;
 use kube_encryption::DecryptError;
 use kube_objects::{DecodeError, LookupError};
 use source::SourceError;
@@ -10,6 +11,14 @@ pub enum InspectError {
     /// The source cannot be read at the point.
     #[error(transparent)]
     Source(Box<SourceError>),
+    /// The point is of a kind that a snapshot does not record.
+    #[error(
+        "the point {0} is not available: a snapshot file records no times, marks or backup names"
+    )]
+    NotInSnapshot(RestorePoint),
+    /// A named object or key is on neither side of a comparison.
+    #[error("{0} not found on either side")]
+    OnNeitherSide(String),
     /// Kubernetes objects were requested from plain etcd data.
     #[error("the source contains no Kubernetes objects")]
     NotKubernetes,
@@ -73,8 +82,9 @@ impl Explain for InspectError {
         match self {
             Self::Source(error) => error.kind(),
             Self::Live(error) => error.kind(),
-            Self::Runtime(_) => FailureKind::Failed,
-            Self::NotKubernetes
+            Self::Runtime(_) | Self::OnNeitherSide(_) => FailureKind::Failed,
+            Self::NotInSnapshot(_)
+            | Self::NotKubernetes
             | Self::SeveralPrefixes(_)
             | Self::EmptyPrefix(_)
             | Self::Kind(_) => FailureKind::Settings,
@@ -87,6 +97,10 @@ impl Explain for InspectError {
             Self::Source(error) => error.advice(),
             Self::Live(error) => error.advice(),
             Self::Runtime(_) => advise!("check the limit on open files (`ulimit -n`)"),
+            Self::NotInSnapshot(_) => {
+                advise!("use latest, revision:N, before-delete:KEY or before:KEY@REVISION")
+            }
+            Self::OnNeitherSide(_) => advise!("check the name with `lifeboat inspect ls`"),
             Self::NotKubernetes => advise!("list its keys with `lifeboat inspect ls`"),
             Self::SeveralPrefixes(_) => advise!("choose one with `--etcd-prefix PREFIX`"),
             Self::EmptyPrefix(_) => advise!("use the API server's etcd prefix, such as /registry"),

@@ -1,9 +1,9 @@
 //! Opens views of one source.
 
 use crate::{InspectError, View, keyring::choose_keyring};
-use backup::Watcher;
+use backup::{Watcher, fetch::From as Location};
 use codec::Identities;
-use history::RestorePoint;
+use history::{ChainError, HistoryError, RestorePoint};
 use source::{KeyView, Notice, ReadOptions, RepositoryPoint, ResolvedPoint, Source, SourceError};
 use std::sync::Arc;
 
@@ -25,9 +25,26 @@ pub struct Inspector {
 impl Inspector {
     /// Fetches, verifies and indexes a point.
     pub async fn view(&self, at: &RestorePoint) -> Result<View, InspectError> {
-        let (keys, point) = self.open_point(at).await?;
+        let (keys, point) = self.open_point(at).await.map_err(|error| self.explain(error, at))?;
         let keyring = choose_keyring(self, &keys, point.as_ref()).await;
-        View::new(keys, point, keyring, self.etcd_prefix.as_deref())
+        let mut view = View::new(keys, point, keyring, self.etcd_prefix.as_deref())?;
+        view.notices = self.options.notices.clone();
+        Ok(view)
+    }
+
+    /// The source's own advice is for a restore, which cannot use a snapshot's earlier revisions.
+    fn explain(&self, error: SourceError, at: &RestorePoint) -> InspectError {
+        let is_file = matches!(
+            &self.source,
+            Source::External { location: Location::File(path), .. } if path.is_file()
+        );
+        match error {
+            SourceError::History(HistoryError::Chain(ChainError::NoChain(_))) => {
+                InspectError::NotInSnapshot(at.clone())
+            }
+            SourceError::NeedsRepository(_) if is_file => InspectError::NotInSnapshot(at.clone()),
+            error => error.into(),
+        }
     }
 
     pub(crate) async fn open_keys(

@@ -33,4 +33,4 @@ pub use timeline::{
 pub use undone::{
     LaterSource, LaterState, ObjectNames, Undone, UndoneChanges, UndoneReport, UndoneSearch,
 };
-pub use view::View;
+pub use view::{Shown, View};

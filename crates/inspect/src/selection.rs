@@ -64,7 +64,16 @@ impl Selection {
             None => {}
         }
         if filter.resource.is_some() || filter.namespace.is_some() || filter.labels.is_some() {
-            filter.catalog = Some(Arc::clone(view.catalog()?));
+            let catalog = view.catalog()?;
+            // A namespace stands for its contents, which can be of any kind.
+            let is_any_kind = filter
+                .resource
+                .as_ref()
+                .is_none_or(|resource| resource.path == "namespaces" && filter.name.is_some());
+            if is_any_kind && filter.key.is_none() {
+                view.warn_of_objects_outside(catalog);
+            }
+            filter.catalog = Some(Arc::clone(catalog));
         }
         Ok(filter)
     }
@@ -92,6 +101,7 @@ impl Filter {
         if let Some(key) = self.key.take_if(|key| key.starts_with(&self.prefix)) {
             self.prefix = key;
         }
+        self.key.take_if(|key| self.prefix.starts_with(key));
         self
     }
 
@@ -105,14 +115,14 @@ impl Filter {
 }
 
 impl View {
-    /// Iterates over the matching keys, in key order. An item is an error if its labels are needed
-    /// and cannot be read.
+    /// Iterates over the matching keys in key order, and only over those of the chosen cluster if
+    /// there is one. An item is an error if its labels are needed and cannot be read.
     pub fn select<'a>(
         &'a self,
         filter: &'a Filter,
     ) -> impl Iterator<Item = Result<KeyValue<'a>, InspectError>> {
-        let keys = self.keys().range(&filter.common_prefix());
-        keys.filter(|kv| filter.matches_key(kv.key)).filter_map(|kv| {
+        let keys = self.keys().range(&self.narrow(filter.common_prefix()));
+        keys.filter(|kv| filter.matches_key(kv.key) && self.is_chosen(kv.key)).filter_map(|kv| {
             self.matches_labels(filter, &kv).map(|is_match| is_match.then_some(kv)).transpose()
         })
     }

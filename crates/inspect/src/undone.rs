@@ -9,7 +9,7 @@
 mod tally;
 
 use backup::Watcher;
-use etcd_live::{Connection, Connector, Endpoint, KeyRange, one_line};
+use etcd_live::{Connection, Connector, Endpoint, KeyRange, Status, one_line};
 use etcd_schema::MemberId;
 use history::{ChangeLog, RestorePoint};
 use jiff::Timestamp;
@@ -112,6 +112,8 @@ pub struct UndoneReport {
 pub struct UndoneSearch<'a> {
     /// The restored revision.
     revision: Revision,
+    /// The raft index at that revision, if it is known.
+    pub raft_index: Option<u64>,
     /// The members at that time, which identify the cluster.
     members: BTreeSet<MemberId>,
     /// The point, if it is in a repository.
@@ -123,7 +125,7 @@ pub struct UndoneSearch<'a> {
 impl<'a> UndoneSearch<'a> {
     /// Prepares a search for a snapshot file, which only a live cluster can be compared with.
     pub fn new(revision: Revision, members: BTreeSet<MemberId>) -> Self {
-        Self { revision, members, point: None, live: None }
+        Self { revision, raft_index: None, members, point: None, live: None }
     }
 
     /// Prepares a search in the point's repository.
@@ -277,6 +279,12 @@ impl<'a> UndoneSearch<'a> {
         while let Some(page) = pages.next().await.map_err(|error| one_line(&error))? {
             page.iter().for_each(|key| tally.add(&key.as_key_value()));
         }
+        for key in tally.sample_keys() {
+            let found = connection.read_key(key.as_bytes()).await;
+            if let Some(found) = found.map_err(|error| one_line(&error))? {
+                tally.add_value(&found.as_key_value());
+            }
+        }
         let revision = pages.revision().expect("a page was read");
         let up_to = LaterState { source: LaterSource::Live, revision, time: Some(time) };
         Ok(Some(Undone { up_to, changes: tally.finish()? }))
@@ -312,12 +320,25 @@ impl<'a> UndoneSearch<'a> {
                 "has no leader, or is a learner"
             } else if status.header.revision < self.revision {
                 "is at an earlier revision"
+            } else if !self.may_continue_at(&status) {
+                "has been restored, so its revisions may not continue those of the backup; compare \
+                 them with `lifeboat diff --against live`"
             } else {
                 return Ok(connection);
             };
             reason = format!("{} {flaw}", connection.endpoint());
         }
         Err(reason)
+    }
+
+    /// Each revision takes at least one raft entry, and a restore restarts the raft log. Without
+    /// the point's index, a restore before the point cannot be told from one after it.
+    fn may_continue_at(&self, live: &Status) -> bool {
+        // A state that was built from history or deltas has the index 0.
+        let index = self.raft_index.filter(|index| *index > 0);
+        let entries =
+            i128::from(live.raft_index) - index.map_or(self.revision.0.into(), i128::from);
+        entries >= i128::from(live.header.revision.0 - self.revision.0)
     }
 }
 

@@ -1,12 +1,16 @@
 //! The keys of one point, read as Kubernetes objects where they are such.
 
+mod secrets;
+
+pub use secrets::Shown;
+
 use crate::{InspectError, ObjectError};
 use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use kube_encryption::Keyring;
-use kube_objects::{Catalog, Encoding, ObjectRef, find_prefixes};
+use kube_objects::{Catalog, Encoding, ObjectRef, find_clusters};
 use serde_json::Value;
-use source::{KeyView, RepositoryPoint};
+use source::{KeyView, Notice, Notices, RepositoryPoint};
 use std::sync::Arc;
 use units::Revision;
 
@@ -16,9 +20,13 @@ pub struct View {
     keys: KeyView,
     point: Option<Arc<RepositoryPoint>>,
     keyring: Arc<Keyring>,
-    etcd_prefix: Option<String>,
-    /// One for each Kubernetes cluster in the data.
+    /// The prefix that the user has chosen, cleaned.
+    etcd_prefix: Option<Vec<u8>>,
+    /// One for the chosen cluster, or else for each Kubernetes cluster in the data.
     catalogs: Vec<Arc<Catalog>>,
+    /// The prefixes of the clusters that were not chosen.
+    other_prefixes: Vec<Vec<u8>>,
+    pub(crate) notices: Notices,
 }
 
 impl View {
@@ -29,8 +37,11 @@ impl View {
         keyring: Arc<Keyring>,
         etcd_prefix: Option<&str>,
     ) -> Result<Self, InspectError> {
-        let (point, etcd_prefix) = (point.map(Arc::new), etcd_prefix.map(str::to_owned));
-        Self { keys, point, keyring, etcd_prefix, catalogs: Vec::new() }.with_catalogs()
+        let etcd_prefix = etcd_prefix.map(|given| Catalog::new(given.as_bytes()).prefix().to_vec());
+        let (point, notices) = (point.map(Arc::new), Notices::new(drop));
+        let (catalogs, other_prefixes) = Default::default();
+        Self { keys, point, keyring, etcd_prefix, catalogs, other_prefixes, notices }
+            .with_catalogs()
     }
 
     /// Returns the view at another revision that the same snapshot has not compacted.
@@ -39,44 +50,84 @@ impl View {
     }
 
     pub(crate) fn with_catalogs(mut self) -> Result<Self, InspectError> {
-        let keys_under = |prefix: &[u8]| self.keys.range(&[prefix, b"/"].concat());
-        let prefixes = match &self.etcd_prefix {
-            Some(given) => {
-                // The API server joins its prefix with "/" and cleans the path.
-                let parts = given.split('/').filter(|part| !part.is_empty());
-                let prefix = parts.flat_map(|part| ["/", part]).collect::<String>().into_bytes();
-                if keys_under(&prefix).next().is_none() {
-                    return Err(InspectError::EmptyPrefix(given.clone()));
-                }
-                vec![prefix]
+        let mut prefixes = find_clusters(self.keys.range(b"/").map(|kv| (kv.key, kv.value)));
+        if let Some(chosen) = &self.etcd_prefix {
+            if self.keys.range(&directory(chosen)).next().is_none() {
+                let name = String::from_utf8_lossy(&directory(chosen)).into_owned();
+                return Err(InspectError::EmptyPrefix(name));
             }
-            None => {
-                let mut found = find_prefixes(self.keys.range(b"").map(|kv| kv.key));
-                found.retain(|prefix| keys_under(prefix).any(|kv| looks_like_object(kv.value)));
-                found
-            }
-        };
+            prefixes.retain(|prefix| prefix != chosen);
+            self.other_prefixes = std::mem::replace(&mut prefixes, vec![chosen.clone()]);
+        }
         self.catalogs = prefixes.iter().map(|prefix| Arc::new(self.read_catalog(prefix))).collect();
         Ok(self)
     }
 
     fn read_catalog(&self, prefix: &[u8]) -> Catalog {
         let mut catalog = Catalog::new(prefix);
-        let crds = [prefix, b"/apiextensions.k8s.io/customresourcedefinitions/"].concat();
-        for crd in self.keys.range(&crds).filter_map(|kv| self.object(&kv).ok().flatten()) {
+        let crds = self.keys.range(&catalog.crd_prefix());
+        for crd in crds.filter_map(|kv| self.object(&kv).ok().flatten()) {
             catalog.add_crd(&crd);
         }
-        // Custom resources stay listable if their CRD is deleted or cannot be decrypted.
-        for kv in self.keys.range(&[prefix, b"/"].concat()) {
-            if catalog.locate(kv.key).is_none() {
-                catalog.add_unknown(kv.key);
-                // The object supplies the kind, also for a built-in resource of a later release.
-                if let Ok(Some(object)) = self.metadata(&kv) {
-                    catalog.add_object(kv.key, &object);
-                }
+        self.keys.range(&directory(prefix)).for_each(|kv| self.add_resource(&mut catalog, &kv));
+        catalog
+    }
+
+    /// Keeps custom resources listable if their CRD is deleted or cannot be decrypted.
+    pub(crate) fn add_resource(&self, catalog: &mut Catalog, kv: &KeyValue<'_>) {
+        if catalog.locate(kv.key).is_none() && self.is_chosen(kv.key) {
+            catalog.add_unknown(kv.key);
+            // The object supplies the kind, also for a built-in resource of a later release.
+            if let Ok(Some(object)) = self.metadata(kv) {
+                catalog.add_object(kv.key, &object);
             }
         }
-        catalog
+    }
+
+    /// Returns false if a cluster was chosen, and the key is not one of its own.
+    pub(crate) fn is_chosen(&self, key: &[u8]) -> bool {
+        self.etcd_prefix.as_ref().is_none_or(|chosen| {
+            let mut nested = self.other_prefixes.iter().filter(|other| other.len() > chosen.len());
+            is_under(key, chosen) && !nested.any(|other| is_under(key, other))
+        })
+    }
+
+    /// Extends a key prefix to that of the chosen cluster, so that fewer keys are read.
+    pub(crate) fn narrow(&self, prefix: Vec<u8>) -> Vec<u8> {
+        let chosen = self.etcd_prefix.as_deref().map(directory);
+        chosen.filter(|chosen| chosen.starts_with(&prefix)).unwrap_or(prefix)
+    }
+
+    /// The prefix of a cluster that the key is under, whether or not that cluster was chosen.
+    fn cluster_of(&self, key: &[u8]) -> Option<&[u8]> {
+        let own = self.catalogs.iter().map(|catalog| catalog.prefix());
+        own.chain(self.other_prefixes.iter().map(Vec::as_slice)).find(|it| is_under(key, it))
+    }
+
+    /// Returns false for another application's value, even if it is JSON like that of an object.
+    pub(crate) fn may_be_object(&self, kv: &KeyValue<'_>) -> bool {
+        Encoding::of(kv.value).is_kubernetes() || self.cluster_of(kv.key).is_some()
+    }
+
+    /// Warns of objects that a selection cannot match because they are under no cluster's prefix,
+    /// such as OpenShift's under `/openshift.io`.
+    pub(crate) fn warn_of_objects_outside(&self, catalog: &Catalog) {
+        let mut keys = self.keys.range_from(b"/");
+        while let Some(kv) = keys.next().filter(|kv| kv.key.starts_with(b"/")) {
+            if let Some(prefix) = self.cluster_of(kv.key) {
+                // `0` follows `/`, so this skips the cluster.
+                keys = self.keys.range_from(&[prefix, b"0"].concat());
+            } else if Encoding::of(kv.value).is_kubernetes() {
+                let own = directory(catalog.prefix());
+                let shared = kv.key.iter().zip(&own).take_while(|(a, b)| a == b).count();
+                let rest = kv.key[shared..].iter().take_while(|byte| **byte != b'/').count();
+                let (own, other) = (own.escape_ascii(), kv.key[..shared + rest].escape_ascii());
+                return self.notices.emit(Notice::Doubt(format!(
+                    "Kubernetes objects outside {own} are omitted, such as those under {other}; \
+                     select them separately with --etcd-prefix {other}"
+                )));
+            }
+        }
     }
 
     /// The keys.
@@ -137,12 +188,8 @@ impl View {
         self.catalogs.iter().find_map(|catalog| catalog.locate(key))
     }
 
-    /// Returns true if the value of this key must be masked even if it does not decode.
-    pub fn is_secret(&self, key: &[u8]) -> bool {
-        self.locate(key).is_some_and(|object| object.resource.name() == "secrets")
-    }
-
-    /// Decrypts and decodes a value. Secrets are not masked. `None` is a value of another kind.
+    /// Decrypts and decodes the value of an object's key. `None` is a value that is not an object.
+    /// Secrets are not masked. For any other key, use [`show`](Self::show).
     pub fn object(&self, kv: &KeyValue<'_>) -> Result<Option<Value>, ObjectError> {
         let object = kube_objects::decode(&self.keyring.decrypt(kv.key, kv.value)?)?;
         Ok(object.map(|object| with_resource_version(object, kv)))
@@ -155,9 +202,12 @@ impl View {
     }
 }
 
-fn looks_like_object(value: &[u8]) -> bool {
-    Encoding::of(value) == Encoding::Encrypted
-        || kube_objects::decode_metadata(value).is_ok_and(|object| object.is_some())
+fn directory(prefix: &[u8]) -> Vec<u8> {
+    [prefix, b"/"].concat()
+}
+
+fn is_under(key: &[u8], prefix: &[u8]) -> bool {
+    key.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(b"/"))
 }
 
 /// The API server does not store the resource version: it is the key's mod revision.

@@ -1,7 +1,7 @@
 //! Checks that stored Kubernetes objects decrypt and decode, and counts the keys that they need.
 
-use crate::{DecryptError, KeyName, Keyring, is_encrypted};
-use kube_objects::{Catalog, DecodeError, Encoding, find_prefixes, validate};
+use crate::{DecryptError, KeyName, Keyring};
+use kube_objects::{Catalog, DecodeError, Encoding, find_clusters, has_kind, validate};
 use std::collections::{BTreeMap, HashSet};
 
 /// Bounds the memory of a report, and the size of a manifest.
@@ -125,7 +125,7 @@ impl<'a> ObjectCheck<'a> {
     {
         Self {
             keyring,
-            clusters: find_clusters(pairs),
+            clusters: read_clusters(pairs),
             report: ObjectReport::default(),
             counts: KeyCounts::default(),
             unchecked: BTreeMap::new(),
@@ -170,8 +170,13 @@ impl<'a> ObjectCheck<'a> {
     }
 
     fn add_plain(&mut self, key: &[u8], plain: &[u8]) {
+        let located = self.clusters.iter().rev().find_map(|cluster| cluster.catalog.locate(key));
+        let expected = located.map(|object| &object.resource.kind);
         match validate(plain) {
-            Ok(true) => self.report.decoded += 1,
+            Ok(true) => match expected.filter(|kind| !has_kind(plain, kind)) {
+                Some(kind) => self.report.add_undecodable(key, &format!("its kind is not {kind}")),
+                None => self.report.decoded += 1,
+            },
             Ok(false) => self.report.add_undecodable(key, &DecodeError::NotAnObject),
             Err(error) => self.report.add_undecodable(key, &error),
         }
@@ -208,34 +213,25 @@ impl<'a> ObjectCheck<'a> {
     }
 }
 
-/// Another application can use keys like those of Kubernetes, so a prefix counts only if at least
-/// one value under it is clearly from an API server.
-fn find_clusters<'a, I>(pairs: impl Fn() -> I) -> Vec<Cluster<'a>>
+fn read_clusters<'a, I>(pairs: impl Fn() -> I) -> Vec<Cluster<'a>>
 where
     I: Iterator<Item = (&'a [u8], &'a [u8])>,
 {
-    const CRDS: &[u8] = b"apiextensions.k8s.io/customresourcedefinitions/";
-    let mut candidates: Vec<_> = find_prefixes(pairs().map(|(key, _)| key))
-        .iter()
-        .map(|prefix| (Cluster { catalog: Catalog::new(prefix), custom: HashSet::new() }, false))
-        .collect();
-    if candidates.is_empty() {
-        return Vec::new();
+    let catalogs = find_clusters(pairs()).into_iter().map(|prefix| Catalog::new(&prefix));
+    let mut clusters: Vec<_> =
+        catalogs.map(|catalog| Cluster { catalog, custom: HashSet::new() }).collect();
+    if clusters.is_empty() {
+        return clusters;
     }
-    for (key, value) in pairs() {
-        for (cluster, is_confirmed) in &mut candidates {
-            let Some(relative) = cluster.relative(key) else { continue };
-            *is_confirmed = *is_confirmed
-                || cluster.catalog.locate(key).is_some()
-                    && (Encoding::of(value) == Encoding::Protobuf
-                        || is_encrypted(value)
-                        || validate(value) == Ok(true));
-            if let Some(name) = relative.strip_prefix(CRDS)
+    let crds: Vec<_> = clusters.iter().map(|cluster| cluster.catalog.crd_prefix()).collect();
+    for (key, _) in pairs() {
+        for (cluster, crds) in clusters.iter_mut().zip(&crds) {
+            if let Some(name) = key.strip_prefix(&crds[..])
                 && let Some(dot) = name.iter().position(|byte| *byte == b'.')
             {
                 cluster.custom.insert((&name[..dot], &name[dot + 1..]));
             }
         }
     }
-    candidates.into_iter().filter(|(_, is_confirmed)| *is_confirmed).map(|(it, _)| it).collect()
+    clusters
 }

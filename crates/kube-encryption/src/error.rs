@@ -105,6 +105,9 @@ pub enum DecryptError {
         "the key {0} does not decrypt the value: it was written with another key of that name, or is damaged"
     )]
     WrongKey(KeyName),
+    /// The keyring does not call KMS plugins.
+    #[error("the value is encrypted with the key {0}, and the KMS plugin was not called")]
+    KmsSkipped(KeyName),
     /// The value is truncated, or its envelope is invalid.
     #[error("the encrypted value is damaged: {0}")]
     Malformed(&'static str),
@@ -126,6 +129,7 @@ impl DecryptError {
             Self::NoConfiguration(key)
             | Self::MissingKey(key)
             | Self::WrongKey(key)
+            | Self::KmsSkipped(key)
             | Self::Plugin { key, .. } => Some(key),
             Self::Malformed(_) => None,
         }
@@ -147,6 +151,9 @@ impl Explain for DecryptError {
             ),
             Self::MissingKey(_) | Self::WrongKey(_) => advise!(
                 "pass the EncryptionConfiguration that was in use when the value was written" => EncryptionConfig
+            ),
+            Self::KmsSkipped(_) => advise!(
+                "to call the KMS plugin, pass the API server's EncryptionConfiguration" => EncryptionConfig
             ),
             Self::Malformed(_) => Advice::NONE,
             Self::Plugin { source, .. } => source.advice(),

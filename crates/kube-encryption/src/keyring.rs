@@ -11,6 +11,7 @@ use std::{borrow::Cow, fmt, path::Path, sync::Arc};
 pub struct Keyring {
     rules: Arc<[Rule]>,
     keys: Arc<[Arc<NamedKey>]>,
+    skips_kms: bool,
 }
 
 /// One entry of `resources`.
@@ -36,6 +37,7 @@ pub(crate) enum OpenError {
     WrongKey,
     Malformed(&'static str),
     Plugin(PluginError),
+    KmsSkipped,
 }
 
 impl Keyring {
@@ -54,7 +56,13 @@ impl Keyring {
             .map_err(|defect| ConfigDefect::Unreadable(defect.into()))
             .and_then(|text| config::parse(&text))
             .map_err(|defect| ConfigError { file: file.to_owned(), defect })?;
-        Ok(Self { rules: rules.into(), keys: keys.into() })
+        Ok(Self { rules: rules.into(), keys: keys.into(), skips_kms: false })
+    }
+
+    /// Returns a keyring that calls no KMS plugin to decrypt.
+    #[must_use]
+    pub fn without_kms(self) -> Self {
+        Self { skips_kms: true, ..self }
     }
 
     /// Also decrypts with the keys of `other`. Encryption is not affected.
@@ -78,6 +86,10 @@ impl Keyring {
         let mut failure = None;
         for candidate in self.keys.iter() {
             let Some(body) = value.strip_prefix(candidate.prefix.as_bytes()) else { continue };
+            if self.skips_kms && matches!(candidate.method, Method::Kms(_)) {
+                failure = Some(OpenError::KmsSkipped);
+                continue;
+            }
             match candidate.open(key, body) {
                 Ok(plain) => return Ok(Cow::Owned(plain)),
                 // A plugin that failed may have the right key, so its error is the one to report.
@@ -90,6 +102,7 @@ impl Keyring {
             None if self.is_empty() => DecryptError::NoConfiguration(name),
             None => DecryptError::MissingKey(name),
             Some(OpenError::WrongKey) => DecryptError::WrongKey(name),
+            Some(OpenError::KmsSkipped) => DecryptError::KmsSkipped(name),
             Some(OpenError::Malformed(reason)) => DecryptError::Malformed(reason),
             Some(OpenError::Plugin(source)) => {
                 DecryptError::Plugin { key: name, source: source.into() }

@@ -2,13 +2,11 @@
 //!
 //! A key is `PREFIX/PATH/[NAMESPACE/]NAME`. Only keys are needed, so encrypted objects are found too.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use serde_json::Value;
 
 use crate::resources::{BUILT_IN, Resource, split_api_version};
-
-const DEFAULT_PREFIX: &str = "/registry";
 
 /// Directories of the API server's own records, which are not objects.
 const INTERNAL: [&str; 3] = ["ranges", "masterleases", "peerserverleases"];
@@ -67,6 +65,12 @@ impl Catalog {
         &self.prefix
     }
 
+    /// The prefix of the keys of CRDs, with a trailing slash.
+    pub fn crd_prefix(&self) -> Vec<u8> {
+        let crds = self.find_kind("apiextensions.k8s.io", "CustomResourceDefinition");
+        self.key_prefix(crds.expect("CRDs are built in"), None)
+    }
+
     /// Registers the resource of a CRD (`v1` or `v1beta1`). A malformed CRD is ignored.
     pub fn add_crd(&mut self, crd: &Value) {
         if let Some(resource) = Resource::of_crd(crd) {
@@ -80,15 +84,7 @@ impl Catalog {
         let Some(rest) = self.relative(key).filter(|rest| self.split(rest).is_none()) else {
             return;
         };
-        let parts: Vec<&str> = rest.splitn(5, '/').collect();
-        let (group, plural, namespaced) = match parts[..] {
-            [group, plural, name] if !name.is_empty() => (group, plural, false),
-            [group, plural, namespace, name] if is_dns_label(namespace) && !name.is_empty() => {
-                (group, plural, true)
-            }
-            _ => return,
-        };
-        if is_custom_group(group) && is_dns_label(plural) {
+        if let Some((group, plural, namespaced)) = split_custom(rest) {
             self.insert(Resource {
                 group: group.to_owned(),
                 plural: plural.to_owned(),
@@ -192,6 +188,11 @@ impl Catalog {
         key
     }
 
+    /// Returns true if a resource is stored in this directory under the etcd prefix.
+    pub(crate) fn has_path(&self, path: &str) -> bool {
+        self.by_path.contains_key(path)
+    }
+
     fn insert(&mut self, resource: Resource) {
         match self.by_path.get(&resource.path) {
             Some(&at) if self.resources[at].is_custom => self.resources[at] = resource,
@@ -215,6 +216,19 @@ impl Catalog {
             Some((resource, &relative[at + 1..]))
         })
     }
+}
+
+/// The group, the plural and whether it is namespaced, if a relative key is like a custom resource's.
+pub(crate) fn split_custom(relative: &str) -> Option<(&str, &str, bool)> {
+    let parts: Vec<&str> = relative.splitn(5, '/').collect();
+    let (group, plural, namespaced) = match parts[..] {
+        [group, plural, name] if !name.is_empty() => (group, plural, false),
+        [group, plural, namespace, name] if is_dns_label(namespace) && !name.is_empty() => {
+            (group, plural, true)
+        }
+        _ => return None,
+    };
+    (is_custom_group(group) && is_dns_label(plural)).then_some((group, plural, namespaced))
 }
 
 /// The resource of an object that is stored under a relative key.
@@ -259,59 +273,11 @@ fn is_version(text: &str) -> bool {
     text.strip_prefix('v').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-fn is_dns_label(text: &str) -> bool {
+pub(crate) fn is_dns_label(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=63).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
-fn is_custom_group(text: &str) -> bool {
+pub(crate) fn is_custom_group(text: &str) -> bool {
     text.contains('.') && text.split('.').all(is_dns_label)
-}
-
-/// The etcd prefixes of all Kubernetes clusters among the keys: sorted, without a trailing slash.
-///
-/// A cluster is recognised by its namespaces, APIServices, CRDs or the API server's own records.
-/// Under `/registry` any built-in resource is enough, as in an etcd that holds only Events.
-pub fn find_prefixes<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Vec<Vec<u8>> {
-    const BOTH_RANGES: u8 = 0b11;
-    let default = Catalog::new(DEFAULT_PREFIX.as_bytes());
-    let mut has_default = false;
-    // Each candidate, with a bit for each of the two allocation ranges that it has.
-    let mut candidates = BTreeMap::<&str, u8>::new();
-    for key in keys.filter(|key| key.starts_with(b"/")) {
-        has_default = has_default || default.locate(key).is_some();
-        let Ok(key) = str::from_utf8(key) else { continue };
-        let Some((parent, name)) = key.rsplit_once('/') else { continue };
-        let Some((above, directory)) = parent.rsplit_once('/') else { continue };
-        let (prefix, range) = match (directory, name) {
-            ("ranges", "serviceips") => (Some(above), 0b01),
-            ("ranges", "servicenodeports") => (Some(above), 0b10),
-            ("namespaces", _) if is_dns_label(name) => (Some(above), 0),
-            ("masterleases", _) => (Some(above), 0),
-            ("apiservices", _) => (above.strip_suffix("/apiregistration.k8s.io"), 0),
-            ("customresourcedefinitions", _) => (above.strip_suffix("/apiextensions.k8s.io"), 0),
-            _ => continue,
-        };
-        if let Some(prefix) = prefix {
-            *candidates.entry(prefix).or_default() |= range;
-        }
-    }
-    if has_default {
-        candidates.entry(DEFAULT_PREFIX).or_default();
-    }
-    // A namespace or a custom resource can be called `namespaces`, which makes a directory of a
-    // cluster look like a prefix. A parent sorts before its directories.
-    let mut prefixes: Vec<&str> = Vec::new();
-    for (candidate, ranges) in candidates {
-        let is_directory = candidate.match_indices('/').any(|(at, _)| {
-            let path = &candidate[at + 1..];
-            let is_custom = is_custom_group(path.split('/').next().unwrap_or(path));
-            prefixes.binary_search(&&candidate[..at]).is_ok()
-                && (default.by_path.contains_key(path) || is_custom && ranges != BOTH_RANGES)
-        });
-        if !is_directory {
-            prefixes.push(candidate);
-        }
-    }
-    prefixes.into_iter().map(|prefix| prefix.as_bytes().to_vec()).collect()
 }

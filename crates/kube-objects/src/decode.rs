@@ -38,6 +38,11 @@ impl Encoding {
             Self::Other
         }
     }
+
+    /// Returns true if only an API server writes this encoding. Others write JSON and CBOR too.
+    pub fn is_kubernetes(self) -> bool {
+        matches!(self, Self::Protobuf | Self::Encrypted)
+    }
 }
 
 impl fmt::Display for Encoding {

@@ -8,6 +8,7 @@
 
 mod catalog;
 mod cbor;
+mod clusters;
 mod convert;
 mod decode;
 mod deletion;
@@ -23,15 +24,16 @@ mod unknown;
 mod validate;
 mod yaml;
 
-pub use catalog::{Catalog, LookupError, ObjectRef, find_prefixes};
+pub use catalog::{Catalog, LookupError, ObjectRef};
+pub use clusters::{ClusterFinder, DEFAULT_PREFIX, find_clusters, find_prefixes};
 pub use convert::convert_to_stable;
 pub use decode::{Encoding, decode, decode_metadata};
 pub use deletion::{cancel_deletion, is_being_deleted, reset_finalizers};
 pub use error::DecodeError;
 pub use lease::read_renewal_time;
-pub use mask::{MASK, mask_secrets};
+pub use mask::{MASK, mask_as_secret, mask_secrets};
 pub use resources::Resource;
 pub use selector::{LabelSelector, SelectorError};
 pub use unknown::{UNKNOWN_FIELDS, remove_unknown_fields};
-pub use validate::validate;
+pub use validate::{has_kind, validate};
 pub use yaml::to_yaml;

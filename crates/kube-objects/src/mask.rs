@@ -22,9 +22,11 @@ const COPYING_ANNOTATIONS: [&str; 5] = [
 /// This covers `data`, `stringData`, unknown fields, and annotations that copy the object. Key
 /// names stay visible. Other objects, including custom kinds named `Secret`, are not changed.
 pub fn mask_secrets(object: &mut Value, placeholder: &str) -> bool {
-    if type_of(object) != Some(("v1", "Secret")) {
-        return false;
-    }
+    type_of(object) == Some(("v1", "Secret")) && mask_as_secret(object, placeholder)
+}
+
+/// Like [`mask_secrets`], whatever the object's type is: that of a Secret can be damaged.
+pub fn mask_as_secret(object: &mut Value, placeholder: &str) -> bool {
     let mut masked = false;
     for (name, field) in object.as_object_mut().into_iter().flatten() {
         masked |= match name.as_str() {

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use crate::protobuf::{DEPTH_MAX, Envelope, first_fields, read_value};
 use crate::table::{MessageId, Shape, TABLE, Type};
-use crate::{DecodeError, Encoding, decode};
+use crate::{DecodeError, Encoding, decode, decode_metadata};
 
 /// Whether `value` is a Kubernetes object. The result is that of [`decode`], but much faster.
 pub fn validate(value: &[u8]) -> Result<bool, DecodeError> {
@@ -18,6 +18,14 @@ pub fn validate(value: &[u8]) -> Result<bool, DecodeError> {
     };
     // The decoder judges everything that the fast check does not accept, and explains it.
     Ok(is_valid || decode(value)?.is_some())
+}
+
+/// Whether `value` is an object of this kind.
+pub fn has_kind(value: &[u8], kind: &str) -> bool {
+    match Encoding::of(value) {
+        Encoding::Protobuf => Envelope::open(value).is_ok_and(|envelope| envelope.kind == kind),
+        _ => matches!(decode_metadata(value), Ok(Some(object)) if object["kind"] == kind),
+    }
 }
 
 #[derive(Deserialize)]

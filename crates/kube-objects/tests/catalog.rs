@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use kube_objects::{Catalog, LabelSelector, LookupError, find_prefixes};
+use kube_objects::{Catalog, LabelSelector, LookupError, find_clusters, find_prefixes};
 use serde_json::{Value, json};
 
 fn crd(group: &str, plural: &str, kind: &str) -> Value {
@@ -53,16 +53,38 @@ fn every_key_of_the_fixtures_is_located() {
 #[test]
 fn prefixes_are_free() {
     assert_eq!(prefixes(&["/namespaces/a", "/pods/a/b"]), [""]);
-    assert_eq!(prefixes(&["/a/pods/namespaces/a", "/b/ranges/serviceips"]), ["/a/pods", "/b"]);
+    assert_eq!(
+        prefixes(&["/a/pods/namespaces/a", "/b/ranges/serviceips", "/b/minions/n"]),
+        ["/a/pods", "/b"]
+    );
     assert_eq!(prefixes(&["/a/namespaces/x", "/a/b/namespaces/x"]), ["/a", "/a/b"]);
     assert_eq!(prefixes(&["/registry/events/default/x"]), ["/registry"]);
-    let nested =
-        ["/namespaces/a", "/eu.prod/ranges/serviceips", "/eu.prod/ranges/servicenodeports"];
+    let nested = [
+        "/namespaces/a",
+        "/eu.prod/ranges/serviceips",
+        "/eu.prod/ranges/servicenodeports",
+        "/eu.prod/minions/n",
+    ];
     assert_eq!(prefixes(&nested), ["", "/eu.prod"]);
     for (given, key) in [("/", "/minions/n"), ("a/b/", "/a/b/minions/n")] {
         assert_eq!(Catalog::new(given.as_bytes()).locate(key.as_bytes()).unwrap().name, "n");
     }
     assert_eq!(Catalog::new(b"/a").locate(b"/ab/minions/n"), None);
+}
+
+#[test]
+fn a_cluster_needs_an_object_under_the_key_of_one() {
+    const OBJECT: &str = r#"{"apiVersion":"v1","kind":"A"}"#;
+    let find = |pairs: &[(&str, &str)]| {
+        find_clusters(pairs.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes())))
+    };
+    assert!(find(&[("/app/config", OBJECT), ("/app/namespaces/a", "x")]).is_empty());
+    assert!(find(&[("/registry/pods/a/b", "{}"), ("/registry/config", OBJECT)]).is_empty());
+    assert_eq!(find(&[("/k/minions/n", OBJECT), ("/k/namespaces/a", "x")]), [b"/k"]);
+    assert_eq!(find(&[("/namespaces/a", "x"), ("/k.io/namespaces/a", OBJECT)]), [b"/k.io"]);
+    for key in ["/registry/pods/a/b", "/registry/example.com/widgets/a"] {
+        assert_eq!(find(&[(key, OBJECT)]), [b"/registry"]);
+    }
 }
 
 #[test]

@@ -71,6 +71,7 @@ pub(crate) fn report_objects(subject: &str, report: &ObjectReport) {
 fn explain_unchecked(error: &DecryptError) -> (String, bool) {
     match error {
         DecryptError::NoConfiguration(_) => ("no encryption configuration".to_owned(), false),
+        DecryptError::KmsSkipped(_) => ("the KMS plugin was not called".to_owned(), false),
         DecryptError::MissingKey(_) => ("the configuration has no such key".to_owned(), true),
         DecryptError::WrongKey(_) => (
             "the configured key of that name is different, or the data is damaged".to_owned(),

@@ -340,7 +340,8 @@ impl NewClusterArgs {
         if let Some(lookup) = undone_lookup {
             let survey = snapshot.survey();
             let members = survey.members.iter().map(|member| member.id).collect();
-            let search = UndoneSearch::new(survey.revision(), members);
+            let mut search = UndoneSearch::new(survey.revision(), members);
+            search.raft_index = survey.meta.consistent_index;
             restored.undone = lookup.run(search, Some(interrupt))?;
             if !self.dry_run {
                 stderr_text!("{}", restored.undone.to_text());

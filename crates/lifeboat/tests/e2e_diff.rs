@@ -78,6 +78,14 @@ impl Scene {
         lines.map(|line| (line["key"].as_str().unwrap().to_owned(), line)).collect()
     }
 
+    /// The lines of a command with JSON output, by key.
+    #[track_caller]
+    fn lines(&self, line: &str) -> BTreeMap<String, Value> {
+        let run = self.run(&format!("{line} -w json"));
+        let lines = run.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        lines.map(|line| (line["key"].as_str().unwrap().to_owned(), line)).collect()
+    }
+
     fn plan(&self, flags: &str) -> Value {
         self.run(&format!("restore --dry-run -w json {flags}")).json()
     }
@@ -91,6 +99,16 @@ fn make_object(key: &str, kind: &str, fields: Value) -> String {
         object["apiVersion"] = "v1".into();
     }
     object.to_string()
+}
+
+/// An object in protobuf. A Secret, even with a damaged kind, has a password.
+fn make_protobuf(kind: &str, namespace: &str, name: &str) -> Vec<u8> {
+    let types = nest(1, &[nest(1, b"v1"), nest(2, kind.as_bytes())].concat());
+    let mut object = nest(1, &[nest(1, name.as_bytes()), nest(3, namespace.as_bytes())].concat());
+    if kind.starts_with("Secre") {
+        object.extend(nest(2, &[nest(1, b"password"), nest(2, b"hunter2")].concat()));
+    }
+    [&b"k8s\0"[..], &types, &nest(2, &object)].concat()
 }
 
 fn make_crd(plural: &str, kind: &str) -> Value {
@@ -297,6 +315,157 @@ fn a_kind_needs_its_crd_on_only_one_side() {
 }
 
 #[test]
+fn damaged_secrets_are_masked_in_any_cluster_and_outside_one() {
+    let scene = Scene::kubernetes();
+    scene.put_object("/other/namespaces/shop", "Namespace", json!({}));
+    for prefix in ["/registry", "/other", "/undetected"] {
+        let key = |name: &str| format!("{prefix}/secrets/shop/{name}");
+        let secret = make_protobuf("Secret", "shop", "cut");
+        scene.put(key("cut"), &secret[..secret.len() - 1]);
+        scene.put(key("mistyped"), make_protobuf("Secreu", "shop", "mistyped"));
+        scene.put_object(&key("json"), "Secret", json!({"data": {"a": "hunter2"}}));
+    }
+    scene.save("old.db");
+    for (flags, count) in [("", 9), (" --etcd-prefix /other", 3)] {
+        let mut lines = scene.lines(&format!("inspect dump --from old.db{flags}"));
+        lines.retain(|key, _| key.contains("/secrets/"));
+        assert_eq!(lines.len(), count);
+        for line in lines.values() {
+            let mut values = ["/data/a", "/$unknownFields/2"].iter();
+            let is_masked = values.any(|at| line["object"].pointer(at) == Some(&json!("<masked>")));
+            assert!(line["masked"] == true && (is_masked || line["value_base64"] == ""), "{line}");
+        }
+    }
+    for name in ["mistyped", "json"] {
+        let line = format!("inspect get /registry/secrets/shop/{name} --from old.db");
+        let got = scene.run(&format!("{line} --etcd-prefix /other")).stderr_has(&["masked"]);
+        assert!(got.stdout.contains("<masked>"), "{got}");
+    }
+    let verified = scene.run("snapshot verify old.db");
+    verified.stderr_has(&["/registry/secrets/shop/mistyped: its kind is not Secret"]);
+}
+
+#[test]
+fn json_outside_a_cluster_is_bytes() {
+    let scene = Scene::kubernetes();
+    let config = |version: &str| {
+        format!(
+            r#"{{"kind":"A","apiVersion":"v1","n":1.50,"metadata":{{"resourceVersion":"{version}"}}}}"#
+        )
+    };
+    let log = format!("{0}\n{0}\n", config("0"));
+    scene.put("/app/config", config("1"));
+    scene.put("/app/log", &log);
+    scene.put("/app/namespaces/tenant", "x");
+    scene.put("/app/secrets/db/password", "x");
+    scene.save("old.db");
+    scene.put("/app/config", config("2"));
+
+    assert_eq!(scene.run("inspect get /app/config --from old.db").stdout, config("1"));
+    assert_eq!(scene.run("inspect get /app/log --from old.db").stdout, log);
+    for line in scene.lines("inspect dump /app/ --from old.db").values() {
+        assert!(line["value_base64"].as_str().is_some_and(|it| !it.is_empty()), "{line}");
+        assert!(line["resource"].is_null() && line["error"].is_null(), "{line}");
+    }
+    for flags in ["", "--all", "/app/", "/app/config", "/app --prefix /app/c"] {
+        assert_eq!(scene.diff(flags).stdout, "modified  /app/config\n", "{flags}");
+    }
+    assert_eq!(scene.diff("namespace/shop").stdout, "");
+    for against in ["new.db", "live LIVE"] {
+        for target in ["nodes/typo", "/typo", "/app/log --etcd-prefix /registry"] {
+            let line = format!("diff --from old.db --against {against} {target}");
+            Run::of(&mut scene.command(&line)).code_is(1).stderr_has(&["not found on either side"]);
+        }
+    }
+}
+
+#[test]
+fn an_etcd_prefix_selects_the_keys_of_one_cluster() {
+    let scene = Scene::kubernetes();
+    scene.save("one.db");
+    let write = |name: &str| {
+        for prefix in ["/registry", "/registry/nested", "/registry2"] {
+            scene.put_object(&format!("{prefix}/namespaces/{name}"), "Namespace", json!({}));
+        }
+        scene.put(name, "plain");
+    };
+    write("shop");
+    scene.save("old.db");
+    write("new");
+    let flags = "--from old.db --etcd-prefix registry/";
+    for command in ["ls", "dump"] {
+        let lines = scene.lines(&format!("inspect {command} {flags}"));
+        assert_eq!(Vec::from_iter(lines.keys()), ["/registry/namespaces/shop"]);
+    }
+    assert_eq!(scene.run(&format!("inspect size --json {flags}")).json()["keys"], 1);
+    assert_eq!(scene.diff("--etcd-prefix /registry").stdout, "added     namespaces/new\n");
+    for sides in ["--from one.db --against new.db", "--from new.db --against one.db"] {
+        let run = Run::of(&mut scene.command(&format!("diff {sides} namespaces")));
+        run.code_is(2).stderr_has(&["several prefixes"]);
+    }
+}
+
+#[test]
+fn objects_outside_the_cluster_are_reported_once() {
+    let scene = Scene::kubernetes();
+    scene.put("/openshift.io/routes/shop/web", make_protobuf("Route", "shop", "web"));
+    scene.save("old.db");
+    for (command, warnings) in [
+        ("inspect ls -n shop", 1),
+        ("inspect ls -l app", 1),
+        ("diff --against old.db -n shop", 1),
+        ("undelete namespace/shop --at latest --as-manifests out", 1),
+        ("inspect ls pods -n shop", 0),
+        ("inspect ls", 0),
+    ] {
+        let run = scene.run(&format!("{command} --from old.db"));
+        assert_eq!(run.stderr.matches("--etcd-prefix /openshift.io").count(), warnings, "{run}");
+    }
+    let routes = scene.run("inspect ls -n shop --from old.db --etcd-prefix /openshift.io");
+    assert!(routes.stdout.contains("routes/web") && !routes.stderr.contains("warning"), "{routes}");
+}
+
+#[test]
+fn objects_of_a_new_crd_that_cannot_be_decrypted_are_compared() {
+    let scene = Scene::kubernetes();
+    scene.save("old.db");
+    scene.put(format!("{CRDS}/boats.example.com"), "k8s:enc:aesgcm:v1:lost:crd");
+    scene.put("/registry/example.com/boats/shop/one", "k8s:enc:aesgcm:v1:lost:boat");
+    assert_eq!(scene.diff("-n shop").stdout, "added     boats.example.com/one -n shop\n");
+}
+
+#[test]
+fn a_restore_plan_does_not_trust_the_revisions_of_a_restored_cluster() {
+    let mut scene = Scene::kubernetes();
+    let write = |scene: &Scene, key: &str, times| (0..times).for_each(|_| scene.put(key, "x"));
+    write(&scene, "early", 20);
+    scene.save("a.db");
+    write(&scene, "late", 1);
+    scene.save("b.db");
+    scene.run("backup --repo repo --cluster prod LIVE");
+    for bump in [0, 1000] {
+        scene.0.stop_all();
+        let data = scene.0.set_data_aside();
+        let (name, cluster) = (scene.0.members()[0].name().to_owned(), scene.0.initial_cluster());
+        scene.run(&format!(
+            "restore a.db --name {name} --initial-cluster {cluster} --initial-cluster-token lifeboat-testbed \
+             --bump-revision {bump} --data-dir {}",
+            data.join(&name).display()
+        ));
+        scene.0.start_all();
+        write(&scene, "other", 2);
+        scene.save(&format!("after{bump}.db"));
+        for source in ["b.db", "--repo repo"] {
+            let plan = scene.plan(&format!("{source} LIVE"));
+            let reason = plan["undone_unread"][0]["reason"].as_str().unwrap_or_default();
+            assert!(plan["undone"].is_null() && reason.contains("been restored"), "{plan}");
+        }
+        write(&scene, "other", 1);
+        assert_eq!(scene.plan(&format!("after{bump}.db LIVE"))["undone"]["modified_keys"], 1);
+    }
+}
+
+#[test]
 fn two_backups_are_fetched_from_object_storage_concurrently() {
     let (scene, store) = (Scene::new(), Rclone::start());
     let run = |line: &str| {
@@ -326,13 +495,14 @@ fn change_after_backup(scene: &Scene, take_backup: impl FnOnce()) {
     put("persistentvolumes/new", "PersistentVolume");
     scene.delete("/registry/persistentvolumes/old");
     put("pods/minions/not-a-node", "Pod");
+    scene.put("/app/namespaces/not-a-namespace", "x");
 }
 
 #[track_caller]
 fn assert_undone(scene: &Scene, plan: &Value, source: &str) {
     let undone = &plan["undone"];
     assert!(undone["source"] == source && undone["revision"] == scene.0.revision(), "{plan}");
-    assert_eq!([&undone["created_keys"], &undone["modified_keys"]], [3, 1]);
+    assert_eq!([&undone["created_keys"], &undone["modified_keys"]], [4, 1]);
     assert_eq!(
         undone["created"],
         json!({"nodes": ["joined"], "volumes": ["new"], "namespaces": []})

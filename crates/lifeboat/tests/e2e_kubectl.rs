@@ -11,7 +11,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 use tempfile::TempDir;
-use testbed::{KubeApi, Run, Tool, fixtures::fixture, from_environment};
+use testbed::{Cluster, Etcd, KubeApi, Run, Security, Tool, fixtures::fixture, from_environment};
 
 fn lifeboat() -> Tool {
     Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient()
@@ -185,6 +185,20 @@ fn secrets_are_masked_in_every_form() {
     let annotation = r#"last-applied-configuration":"PG1hc2tlZD4=""#;
     let log = table.stderr.replace('\\', "");
     assert!(log.contains(annotation) && !log.contains(value), "{table}");
+}
+
+#[test]
+fn a_secret_with_a_damaged_kind_is_masked() {
+    let etcd = Cluster::builder(Etcd::V3_7).members(1).security(Security::Plain).start();
+    let secret = json!({"apiVersion": "v1", "kind": "Secreu", "data": {"a": "hunter2"}});
+    etcd.put("/registry/secrets/shop/db", &secret.to_string());
+    let file = etcd.folder().join("snapshot.db");
+    etcd.etcdctl(["snapshot", "save", file.to_str().unwrap()]);
+    let served = Served::start(&file, &[]);
+    for path in ["secrets", "secrets/db"] {
+        let run = served.kubectl(&format!("get --raw /api/v1/namespaces/shop/{path}")).ok();
+        assert!(run.stdout.contains("PG1hc2tlZD4=") && !run.stdout.contains("hunter2"), "{run}");
+    }
 }
 
 #[test]

@@ -2,11 +2,9 @@
 
 use crate::{InspectError, View};
 use etcd_live::{Connection, Connector, Endpoint, KeyRange, LiveKey, choose};
-use kube_objects::Catalog;
+use kube_objects::{Catalog, DEFAULT_PREFIX, find_clusters};
 use tokio::runtime::{Builder, Runtime};
 use units::Revision;
-
-const DEFAULT_PREFIX: &[u8] = b"/registry";
 
 /// A cluster at the revision that it had when it was opened. Its methods block.
 #[derive(Debug)]
@@ -24,9 +22,11 @@ impl LiveCluster {
         let runtime = runtime.map_err(InspectError::Runtime)?;
         let opened = runtime.block_on(async {
             let connection = choose(connector, endpoints).await?.candidates.remove(0).connection;
-            let namespaces = KeyRange::prefix(&[DEFAULT_PREFIX, b"/namespaces/"].concat());
-            let mut pages = connection.read_range(namespaces).keys_only();
-            let has_default_prefix = pages.next().await?.is_some();
+            let namespaces = KeyRange::prefix(format!("{DEFAULT_PREFIX}/namespaces/").as_bytes());
+            let mut pages = connection.read_range(namespaces);
+            let page = pages.next().await?.unwrap_or_default();
+            let pairs = page.iter().map(|kv| (&kv.key[..], &kv.value[..]));
+            let has_default_prefix = !find_clusters(pairs).is_empty();
             let revision = pages.revision().expect("a page was read");
             Ok::<_, InspectError>((connection, revision, has_default_prefix))
         });
@@ -78,18 +78,38 @@ impl LiveCluster {
     pub(super) fn extend_catalogs(&self, view: &View) -> Result<View, InspectError> {
         let mut catalogs: Vec<_> = view.catalogs().iter().map(|own| Catalog::clone(own)).collect();
         if catalogs.is_empty() && self.has_default_prefix {
-            catalogs.push(Catalog::new(DEFAULT_PREFIX));
+            catalogs.push(Catalog::new(DEFAULT_PREFIX.as_bytes()));
         }
         for catalog in &mut catalogs {
-            let crds = [catalog.prefix(), b"/apiextensions.k8s.io/customresourcedefinitions/"];
-            for crd in self.read(&crds.concat()) {
+            let crds = catalog.crd_prefix();
+            for crd in self.read(&crds) {
                 let crd = crd?;
                 let is_known = view.keys().get(&crd.key).is_some_and(|kv| kv.value == crd.value);
-                if !is_known && let Ok(Some(crd)) = view.object(&crd.as_key_value()) {
-                    catalog.add_crd(&crd);
+                let name = &crd.key[crds.len()..];
+                match (!is_known).then(|| view.object(&crd.as_key_value())) {
+                    Some(Ok(Some(crd))) => catalog.add_crd(&crd),
+                    _ => self.add_from_object(view, catalog, name)?,
                 }
             }
         }
         Ok(view.with_resources(catalogs))
+    }
+
+    /// Registers the resource of a CRD that cannot be read, from the first of its objects.
+    fn add_from_object(
+        &self,
+        view: &View,
+        catalog: &mut Catalog,
+        crd: &[u8],
+    ) -> Result<(), InspectError> {
+        let name = str::from_utf8(crd).unwrap_or_default();
+        let is_known = catalog.resources().any(|resource| resource.name() == name);
+        if let Some((plural, group)) = name.split_once('.').filter(|_| !is_known) {
+            let objects = [catalog.prefix(), format!("/{group}/{plural}/").as_bytes()].concat();
+            if let Some(first) = self.read(&objects).next().transpose()? {
+                view.add_resource(catalog, &first.as_key_value());
+            }
+        }
+        Ok(())
     }
 }

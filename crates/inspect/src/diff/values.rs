@@ -8,9 +8,7 @@ use super::{
 use crate::{ObjectError, View};
 use etcd_schema::KeyValue;
 use kube_encryption::DecryptError;
-use kube_objects::{
-    Encoding, LabelSelector, MASK, convert_to_stable, decode, decode_metadata, mask_secrets,
-};
+use kube_objects::{LabelSelector, MASK, convert_to_stable, decode, decode_metadata};
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -64,29 +62,22 @@ impl ValueReader<'_> {
                 return Outcome::Modified(Detail::NotCompared(error.into()));
             }
         };
-        let is_secret = self.views.iter().any(|view| view.is_secret(old.key));
-        let is_located = self.views.iter().any(|view| view.locate(old.key).is_some());
-        let decoded = plain.each_ref().map(|value| decode(value));
-        let is_plain_data = decoded.iter().all(|object| matches!(object, Ok(None)))
-            && [old, new].iter().all(|kv| Encoding::of(kv.value) != Encoding::Encrypted);
-        if let [Ok(Some(old_object)), Ok(Some(new_object))] = decoded {
+        if [old, new].iter().all(|kv| self.views.iter().any(|view| view.may_be_object(kv)))
+            && let [Ok(Some(old_object)), Ok(Some(new_object))] =
+                plain.each_ref().map(|value| decode(value))
+        {
             let revisions = [old.mod_revision, new.mod_revision];
-            return self.compare_objects([old_object, new_object], revisions, is_secret);
+            return self.compare_objects(old.key, [old_object, new_object], revisions);
         }
-        // Outside a known resource, any damaged object may be a Secret.
-        let may_be_secret = is_secret || !is_located && !is_plain_data;
+        let may_be_secret =
+            [old, new].iter().any(|kv| self.views.iter().any(|view| view.must_withhold(kv)));
         Outcome::Modified(match may_be_secret && !self.options.show_secrets {
             true => Detail::MaskedValues,
             false => Detail::Values(plain.map(Cow::into_owned)),
         })
     }
 
-    fn compare_objects(
-        &self,
-        mut objects: [Value; 2],
-        revisions: [i64; 2],
-        is_secret: bool,
-    ) -> Outcome {
+    fn compare_objects(&self, key: &[u8], mut objects: [Value; 2], revisions: [i64; 2]) -> Outcome {
         if objects[0]["apiVersion"] != objects[1]["apiVersion"] {
             for object in &mut objects {
                 convert_to_stable(object);
@@ -97,7 +88,7 @@ impl ValueReader<'_> {
             let [old, new] = objects.each_mut().map(take_routine_fields);
             has_routine_changes = old != new;
         }
-        let shown = objects.each_ref().map(|object| self.mask(object, is_secret));
+        let shown = objects.each_ref().map(|object| self.mask(key, object));
         let [old, new] = [0, 1].map(|side| Node { actual: &objects[side], shown: &shown[side] });
         let mut fields = compare_fields(old, new);
         if fields.is_empty() {
@@ -111,16 +102,14 @@ impl ValueReader<'_> {
         Outcome::Modified(Detail::Fields(fields))
     }
 
-    fn mask<'v>(&self, object: &'v Value, is_secret: bool) -> Cow<'v, Value> {
+    fn mask<'v>(&self, key: &[u8], object: &'v Value) -> Cow<'v, Value> {
         if self.options.show_secrets {
             return Cow::Borrowed(object);
         }
-        // A Secret with a damaged type is masked entirely.
-        if is_secret && (object["apiVersion"] != "v1" || object["kind"] != "Secret") {
-            return Cow::Owned(MASK.into());
-        }
         let mut masked = object.clone();
-        mask_secrets(&mut masked, MASK);
+        for view in self.views {
+            view.mask(key, &mut masked, MASK);
+        }
         Cow::Owned(masked)
     }
 }

@@ -3,7 +3,7 @@
 use super::{ObjectNames, UndoneChanges};
 use etcd_schema::KeyValue;
 use history::{ChangeVisitor, DatedChange};
-use kube_objects::{Encoding, find_prefixes};
+use kube_objects::{ClusterFinder, DEFAULT_PREFIX};
 use std::{
     collections::{BTreeMap, HashMap},
     hash::{BuildHasher, RandomState},
@@ -13,6 +13,9 @@ use units::Revision;
 
 /// Revisions are counted until this many keys have changed, which takes about 9 MiB.
 const CHANGED_KEYS_MAX: usize = 400_000;
+
+/// Limits the reads of single values from a live cluster.
+const SAMPLES_MAX: usize = 100;
 
 const NODES: &str = "minions";
 const VOLUMES: &str = "persistentvolumes";
@@ -31,29 +34,30 @@ const DELETED: Presence = Presence { before: true, after: false };
 
 /// The keys that look like those of nodes, volumes or namespaces.
 #[derive(Default)]
-struct Candidates(BTreeMap<String, Presence>);
+struct Candidates {
+    keys: BTreeMap<String, Presence>,
+    clusters: ClusterFinder,
+}
 
 impl Candidates {
     fn set(&mut self, kv: &KeyValue<'_>, presence: Presence) {
-        let Some(key) = str::from_utf8(kv.key).ok().filter(|key| split(key).is_some()) else {
-            return;
-        };
-        // Deletions and reads of keys only have no value to check.
-        if !presence.before && !presence.after {
-            self.0.remove(key);
-        } else if kv.value.is_empty() || Encoding::of(kv.value) != Encoding::Other {
-            self.0.insert(key.to_owned(), presence);
+        self.clusters.add(kv.key, kv.value);
+        let Ok(key) = str::from_utf8(kv.key) else { return };
+        let Some((prefix, ..)) = split(key) else { return };
+        // The changes in a history need not include a namespace, by which a cluster is recognised.
+        self.clusters.add(format!("{prefix}/{NAMESPACES}/x").as_bytes(), b"");
+        if presence.before || presence.after {
+            self.keys.insert(key.to_owned(), presence);
+        } else {
+            self.keys.remove(key);
         }
     }
 
     fn names(&self, wanted: Presence) -> ObjectNames {
-        // In `/registry/pods/minions/web`, `minions` is a namespace. `find_prefixes` rejects such
-        // directories of a cluster.
-        let prefixes = self.0.keys().filter_map(|key| split(key)).map(|(prefix, ..)| prefix);
-        let markers: Vec<_> =
-            prefixes.chain(["/registry"]).map(|prefix| format!("{prefix}/namespaces/x")).collect();
-        let prefixes = find_prefixes(markers.iter().map(String::as_bytes));
-        let keys = self.0.iter().filter(|(_, presence)| **presence == wanted);
+        let mut prefixes = self.clusters.prefixes();
+        // A deletion has no value to check.
+        prefixes.extend((wanted == DELETED).then(|| Vec::from(DEFAULT_PREFIX)));
+        let keys = self.keys.iter().filter(|(_, presence)| **presence == wanted);
         let mut names = ObjectNames::default();
         for (prefix, directory, name) in keys.filter_map(|(key, _)| split(key)) {
             if prefixes.iter().any(|known| known == prefix.as_bytes()) {
@@ -146,6 +150,18 @@ impl StateTally {
         self.changes.created_keys += u64::from(!before);
         self.changes.modified_keys += u64::from(before && kv.mod_revision > self.revision.0);
         self.candidates.set(kv, Presence { before, after: true });
+    }
+
+    /// After a read of keys only: one key for each prefix, whose value [`Self::add_value`] needs.
+    pub(super) fn sample_keys(&self) -> Vec<String> {
+        let created = self.candidates.keys.iter().filter(|(_, presence)| **presence == CREATED);
+        let by_prefix: BTreeMap<_, _> =
+            created.filter_map(|(key, _)| Some((split(key)?.0, key))).collect();
+        by_prefix.into_values().take(SAMPLES_MAX).cloned().collect()
+    }
+
+    pub(super) fn add_value(&mut self, kv: &KeyValue<'_>) {
+        self.candidates.clusters.add(kv.key, kv.value);
     }
 
     pub(super) fn finish(self) -> Result<UndoneChanges, String> {

@@ -18,7 +18,7 @@ pub(crate) struct ViewArgs {
     #[arg(id = "source", long = "from", value_name = "SOURCE", conflicts_with_all = ["repo", "cluster"])]
     from: Option<String>,
 
-    /// The API server's etcd prefix [default: detected]
+    /// Use the Kubernetes cluster with this etcd prefix [default: detected]
     #[arg(long, value_name = "PREFIX")]
     pub(crate) etcd_prefix: Option<String>,
 

@@ -11,8 +11,8 @@ use crate::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use etcd_schema::KeyValue;
-use inspect::{InspectError, ObjectError, Selection, View};
-use kube_objects::{MASK, mask_secrets, to_yaml};
+use inspect::{InspectError, ObjectError, Selection, Shown, View};
+use kube_objects::to_yaml;
 use serde_json::Value;
 
 /// Print one Kubernetes object, or the value of one key
@@ -97,21 +97,11 @@ fn serialize_error<S: serde::Serializer>(
 
 impl<'a> DumpedJson<'a> {
     fn read(view: &'a View, kv: &KeyValue<'a>, show_secrets: bool) -> Self {
-        let (object, error) = match view.object(kv) {
-            Ok(object) => (object, None),
-            Err(error) => (None, Some(error)),
-        };
-        // A damaged Secret still has its values, unless it is encrypted.
-        let is_readable_secret =
-            || view.is_secret(kv.key) && !matches!(error, Some(ObjectError::Decrypt(_)));
-        let (masked, content) = match object {
-            Some(mut object) => {
-                (!show_secrets && mask_secrets(&mut object, MASK), Content::Object(object))
-            }
-            None if !show_secrets && is_readable_secret() => {
-                (true, Content::ValueBase64(String::new()))
-            }
-            None => (false, Content::ValueBase64(BASE64_STANDARD.encode(kv.value))),
+        let Shown { object, is_masked: masked, error } = view.show(kv, show_secrets);
+        let content = match object {
+            Some(object) => Content::Object(object),
+            None if masked => Content::ValueBase64(String::new()),
+            None => Content::ValueBase64(BASE64_STANDARD.encode(kv.value)),
         };
         let key = KeyJson::new(view, kv.key);
         Self { key, mod_revision: kv.mod_revision, content, masked, error }
@@ -192,8 +182,9 @@ impl DumpArgs {
         let view = self.view.open(context)?;
         let (mut masked, mut unreadable) = (0, 0);
         let mut first_error: Option<InspectError> = None;
-        let keys = view.keys().range(self.prefix.unwrap_or_default().as_bytes());
-        output::print_lines(keys.map(|kv| {
+        let filter = Selection { prefix: self.prefix, ..Selection::default() }.resolve(&view)?;
+        output::print_lines(view.select(&filter).map(|kv| {
+            let kv = kv?;
             let read = DumpedJson::read(&view, &kv, self.show_secrets);
             let line = output::to_json_line(&read);
             masked += u64::from(read.masked);

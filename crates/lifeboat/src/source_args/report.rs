@@ -6,11 +6,12 @@ use crate::{
 };
 use jiff::Timestamp;
 use source::{Notice, Notices, RepositoryPoint};
-use std::sync::Mutex;
+use std::{collections::HashSet, sync::Mutex};
 
 /// Returns a receiver that prints notices to stderr.
 pub(crate) fn print_notices() -> Notices {
     let print_finding = Mutex::new(print_first_findings());
+    let warned = Mutex::new(HashSet::new());
     Notices::new(move |notice| match notice {
         Notice::ReplayVerified(revision) => info_line!(
             "replayed history: the HashKV at revision {revision} matches the one that etcd reported"
@@ -26,7 +27,11 @@ pub(crate) fn print_notices() -> Notices {
         Notice::MemberState(report) => report_state(&report),
         Notice::Damage(finding) => print_finding.lock().expect("printing does not panic")(finding),
         Notice::Doubt(_) | Notice::SkippedBackup(..) | Notice::KeyLoss(_) => {
-            stderr_line!("warning: {}", notice.to_warning().unwrap_or_default());
+            // A command that opens several points can receive the same warning for each.
+            let text = notice.to_warning().unwrap_or_default();
+            if warned.lock().expect("printing does not panic").insert(text.clone()) {
+                stderr_line!("warning: {text}");
+            }
         }
     })
 }

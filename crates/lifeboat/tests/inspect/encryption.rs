@@ -99,15 +99,22 @@ fn show_and_verify_name_the_keys_without_having_them() {
 }
 
 #[test]
-fn kms_values_are_checked_while_the_plugin_runs() {
+fn verify_calls_a_kms_plugin_only_with_an_explicit_configuration() {
     let plugin = KmsPlugin::start();
     let text = configuration("1.34-kms").replace("unix:///@kms-fixture", plugin.endpoint());
     let backup = Backup::new("1.34-kms", &[("enc.yaml", &text)]);
-    let verified = backup.run("verify -w json").ok().stderr_has(&["kms-v1:", "(key ID "]).json();
+    let run = backup.run("verify -w json").ok().stderr_has(&["not called", "--encryption-config"]);
+    assert!(!run.stderr.contains("warning") && plugin.calls() == 0, "{run}");
+    let keys = &run.json()["encryption_keys"];
+    assert_eq!(sum(keys, "unchecked"), sum(keys, "values"));
+
+    let path = backup.0.path().join("etc/enc.yaml");
+    let explicit = format!("verify -w json --encryption-config {}", path.display());
+    let verified = backup.run(&explicit).ok().stderr_has(&["kms-v1:", "(key ID "]).json();
     assert_eq!(sum(&verified["encryption_keys"], "unchecked"), 0);
 
     drop(plugin);
-    let verified = backup.run("verify -w json").ok().stderr_has(&["is not available"]).json();
+    let verified = backup.run(&explicit).ok().stderr_has(&["is not available"]).json();
     let keys = &verified["encryption_keys"];
     assert_eq!(sum(keys, "unchecked"), sum(keys, "values"));
     assert!(backup.run("inspect ls secrets").ok().stdout.lines().count() > 5);

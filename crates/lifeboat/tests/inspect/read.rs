@@ -175,3 +175,12 @@ fn a_damaged_snapshot_is_not_read() {
     let run = lifeboat(&format!("inspect ls --from {}", file.path().display()));
     assert_eq!(run.code_is(3).stdout, "");
 }
+
+#[test]
+fn a_snapshot_file_has_no_times_or_marks() {
+    for point in ["time:1h", "mark:x"] {
+        let run = lifeboat(&format!("inspect ls {PLAIN} --at {point}")).code_is(2);
+        let run = run.stderr_has(&["a snapshot file records no times", "revision:N"]);
+        assert!(!run.stderr.contains("time:TIME") && !run.stderr.contains("Full-"), "{run}");
+    }
+}

@@ -26,7 +26,8 @@ fn rotate(cluster: &Cluster, secret: &str) -> Keyring {
 }
 
 fn seal(keyring: &Keyring, key: &str, metadata: Value) -> Vec<u8> {
-    let object = json!({"apiVersion": "v1", "kind": "Test", "metadata": metadata});
+    let kind = if key.contains("/secrets/") { "Secret" } else { "Namespace" };
+    let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata});
     keyring.encrypt("", "any", key.as_bytes(), object.to_string().as_bytes()).unwrap()
 }
 
