@@ -69,17 +69,20 @@ def make_snapshots(objects: int, work: Path) -> tuple[Path, Path]:
 def list_cases(before: Path, after: Path) -> list[Case]:
     source, prefix = ["--from", str(before)], f"/registry/pods/{NAMESPACE}/"
     heap = "heap ≤ 128 MiB"
+    get = ["inspect", "get", f"pod/{POD}", "-n", NAMESPACE, *source]
     return [
-        Case("read one object", f"≥ 10×, {heap}", ["inspect", "get", f"pod/{POD}", "-n", NAMESPACE, *source], ["get", prefix + POD]),
+        Case("read one object", f"≥ 10×, {heap}", get, ["get", prefix + POD]),
         Case("list one namespace", f"≤ 1 s, {heap}", ["inspect", "ls", "-n", NAMESPACE, *source], ["get", prefix, "--prefix", "--keys-only"]),
         Case("diff two snapshots", f"≤ 2 s, {heap}", ["diff", *source, "--against", str(after)]),
+        Case("read one object, `--skip-hash-check`", "", [*get, "--skip-hash-check"], ["get", prefix + POD]),
+        Case("verify, decoding every object", "", ["snapshot", "verify", str(before)]),
     ]
 
 
 def check_results(cases: list[Case], objects: int) -> None:
     """A fast command with a wrong result must not get into the table."""
     get, listing, diff = (
-        subprocess.run([LIFEBOAT, *case.ours], check=True, stdout=subprocess.PIPE, text=True).stdout for case in cases
+        subprocess.run([LIFEBOAT, *case.ours], check=True, stdout=subprocess.PIPE, text=True).stdout for case in cases[:3]
     )
     changes = collections.Counter(line.split()[0] for line in diff.splitlines() if "web-68fc55b6b9-" in line)
     steps = objects // 100
@@ -162,6 +165,8 @@ larger size, and needs {3 * FILE_BYTES_PER_OBJECT / 1e3:.0f} GB of disk space. V
 - **Versions**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
 - **Objects** are copies of the Pods in the Kubernetes 1.34 fixture, with distinct names, {PODS_PER_NAMESPACE} per
   namespace. The files are uncompressed and in the page cache. Each run is a new process.
+- **Checksum**: each command computes the SHA-256 of the whole file, unless `--skip-hash-check` is
+  passed. This is the only check that detects a damaged value.
 - **Baseline**: `etcdutl snapshot restore`, starting etcd until it is healthy (polled every 0.1 s),
   and `etcdctl get`. It prints keys and protobuf, not decoded objects.
 - **Diff**: in the second snapshot, 1% of the Pods are modified, 0.5% are deleted and 0.5% are new.

@@ -398,6 +398,7 @@ hosts:
                 recorded: None,
                 is_before_point: false,
                 keys: None,
+                undone: Vec::new(),
             },
             request: None,
             bump: RevisionBump {

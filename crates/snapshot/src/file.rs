@@ -276,8 +276,21 @@ impl Snapshot<Fetched> {
         self,
         on_finding: &mut dyn FnMut(Finding),
     ) -> Result<Snapshot<Walked>, SnapshotError> {
+        self.walk_for(DigestRule::Required, on_finding)
+    }
+
+    /// Like [`walk`](Self::walk), but computes no digest if `rule` skips it. Pass the same rule to
+    /// [`prove`](Snapshot::prove).
+    pub fn walk_for(
+        self,
+        rule: DigestRule,
+        on_finding: &mut dyn FnMut(Finding),
+    ) -> Result<Snapshot<Walked>, SnapshotError> {
         self.prefetch()?;
-        let digests = self.begin_digests();
+        let digests = match rule {
+            DigestRule::Skip => Computation::Unneeded,
+            _ => self.begin_digests(),
+        };
         let survey = self.survey(Depth::Records, on_finding)?;
         Ok(self.into_state(Walked { survey, digests }))
     }

@@ -58,7 +58,7 @@ impl KeyView {
         rule: DigestRule,
         on_finding: &mut dyn FnMut(Finding),
     ) -> Result<Self, SourceError> {
-        let snapshot = snapshot.walk(on_finding)?;
+        let snapshot = snapshot.walk_for(rule, on_finding)?;
         let revision = snapshot.survey().revision();
         let index = Arc::new(build_index(&snapshot, revision, MIN_BATCH));
         Ok(Self { snapshot: Arc::new(snapshot.prove(rule, on_finding)?), revision, index })

@@ -174,6 +174,8 @@ fn a_damaged_snapshot_is_not_read() {
     std::fs::write(&file, bytes).unwrap();
     let run = lifeboat(&format!("inspect ls --from {}", file.path().display()));
     assert_eq!(run.code_is(3).stdout, "");
+    let unchecked = format!("inspect ls --skip-hash-check --from {}", file.path().display());
+    assert_eq!(lifeboat(&unchecked).ok().stdout, lifeboat(&format!("inspect ls {PLAIN}")).stdout);
 }
 
 #[test]
