@@ -11,8 +11,11 @@ use crate::{
     inspect::args::{SelectionArgs, ViewArgs, report_view},
     report::{Exit, Failure},
 };
+use data_dir::HistoryPoint;
 use etcd_schema::KeyValue;
+use history::RestorePoint;
 use inspect::{Selection, View};
+use kube_objects::LabelSelector;
 use std::path::{Path, PathBuf};
 use undelete::{Backup, Live, Plan, SourcePoint, Target};
 
@@ -74,22 +77,35 @@ pub(crate) struct UndeleteArgs {
 impl UndeleteArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let selection = self.selection.to_selection();
-        let names = [&selection.target, &selection.prefix, &selection.namespace];
-        if names.iter().all(|name| name.as_deref().unwrap_or("").is_empty())
-            && selection.labels.is_none()
-        {
-            return Err(Failure::new(
-                Exit::Usage,
-                "nothing is selected",
-                "pass a target such as namespace/shop, or --namespace, --selector or --prefix",
-            ));
-        }
+        self.check_selection(&selection)?;
         match &self.as_manifests {
             Some(directory) => self.write_manifests(context, &selection, directory),
             None if self.raw => self.write_to_etcd(context, &selection),
             None if self.stuck => self.cancel_in_etcd(context, &selection),
             None => self.write_through_api(context, &selection),
         }
+    }
+
+    /// An empty value is usually an unset variable, and can select far more than was meant.
+    fn check_selection(&self, selection: &Selection) -> Result<(), Failure> {
+        let Selection { target, prefix, namespace, labels } = selection;
+        let is_empty = |text: &Option<String>| text.as_ref().map(String::is_empty);
+        // A plain etcd key may end with a slash.
+        let lacks_name = |text: &String| !self.raw && !text.starts_with('/') && text.ends_with('/');
+        let parts = [
+            ("the target", is_empty(target)),
+            ("the name in KIND/NAME", target.as_ref().map(lacks_name)),
+            ("--prefix", is_empty(prefix)),
+            ("--namespace", is_empty(namespace)),
+            ("--selector", labels.as_ref().map(LabelSelector::is_empty)),
+        ];
+        let message = match parts.iter().find(|(_, is_empty)| *is_empty == Some(true)) {
+            Some((name, _)) => format!("nothing is selected: {name} is empty"),
+            None if parts.iter().all(|(_, given)| given.is_none()) => "nothing is selected".into(),
+            None => return Ok(()),
+        };
+        let help = "pass a target such as namespace/shop, or --namespace, --selector or --prefix";
+        Err(Failure::new(Exit::Usage, message, help))
     }
 
     #[cfg(not(feature = "operator"))]
@@ -116,8 +132,7 @@ impl UndeleteArgs {
         let (backup, source) = self.read_backup(&self.open_view(context, selection)?, selection)?;
         let target = Target::Manifests { directory: directory.display().to_string() };
         let plan = undelete::plan(&backup, &Live::default(), false, source, target);
-        render::print_plan(context, &plan, self.dry_run)?;
-        if self.dry_run {
+        if !self.present(context, &plan)? {
             return Ok(());
         }
         // New files change nothing that exists, so there is no prompt.
@@ -167,15 +182,35 @@ impl UndeleteArgs {
             Some(chosen) => format!("backup {}", chosen.backup.id()),
             None => self.view.source_name(),
         };
-        SourcePoint { name, revision: view.revision(), time: view.time() }
+        let revision = view.revision();
+        let at = match view.point().map(|point| &point.chosen) {
+            Some(chosen) if chosen.revision() == revision => chosen.to_fixed_point(),
+            Some(chosen) => RestorePoint::Fixed(chosen.backup.id(), revision),
+            None => RestorePoint::Past(HistoryPoint::Revision(revision)),
+        };
+        SourcePoint { name, at: at.to_string(), revision, time: view.time() }
     }
 
-    /// Prints the plan, and prompts if it changes anything. Returns false for a dry run.
-    fn approve(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
+    /// Prints the plan, and fails if it skips all that was selected. Returns false for a dry run.
+    fn present(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
         render::print_plan(context, plan, self.dry_run)?;
-        if !self.dry_run && !self.yes && plan.changes() > 0 {
-            confirm()?;
+        if plan.changes() == 0 && self.view.at().is_none() && !self.stuck {
+            info_line!(
+                "note: `lifeboat inspect deleted` lists earlier deletions, each with its --at"
+            );
+        }
+        if !self.dry_run {
+            render::check_selection_is_written(plan)?;
         }
         Ok(!self.dry_run)
+    }
+
+    /// Like [`present`](Self::present), and prompts if the plan changes anything.
+    fn approve(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
+        let is_real = self.present(context, plan)?;
+        if is_real && !self.yes && plan.changes() > 0 {
+            confirm()?;
+        }
+        Ok(is_real)
     }
 }

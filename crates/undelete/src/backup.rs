@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use inspect::View;
+use inspect::{ObjectError, View};
 use kube_objects::{Catalog, MASK, Resource, convert_to_stable};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
-    collect::{Collected, Role, resource_of},
+    collect::{Collected, Role, find_owner, resource_of},
     error::UndeleteError,
     object::{self, ACCOUNTS, CRDS, NAMESPACES, SECRETS, VOLUMES, list, text},
     order,
-    plan::{ObjectId, SkipReason, Warning},
+    plan::{Action, ObjectId, Plan, SkipReason, Warning},
+    warnings::argo_applications,
 };
 
 /// An object as the backup has it.
@@ -25,7 +26,8 @@ pub struct Object {
     pub role: Role,
     /// Whether it is a custom resource.
     pub is_custom: bool,
-    /// The unmasked object. If it is unreadable, this has at most an `apiVersion`.
+    /// The unmasked object. An unreadable object, an Event and a controlled Pod have at most their
+    /// `apiVersion`, uid and owners.
     pub value: Value,
     /// The object in its stored version, if `value` was converted to a newer one.
     pub unconverted: Option<Value>,
@@ -53,12 +55,14 @@ pub struct Backup {
     positions: HashMap<ObjectId, usize>,
     /// The objects that owner references can name, by their uid in the backup.
     pub(crate) owners: HashMap<String, ObjectId>,
-    /// Owners and claims that were not collected, with their `apiVersion`.
+    /// Owners and claims that were not collected or are disposable, with their `apiVersion`.
     #[cfg_attr(not(feature = "api"), allow(dead_code))]
     pub(crate) related: BTreeMap<ObjectId, String>,
     /// Collected keys that are not objects.
     pub(crate) plain_keys: Vec<(Vec<u8>, SkipReason)>,
     pub(crate) warnings: Vec<Warning>,
+    /// The objects whose encryption key is not available.
+    undecryptable: BTreeSet<ObjectId>,
     /// The uid of the kube-system namespace.
     pub cluster_uid: Option<String>,
     /// The names of all Argo CD Applications.
@@ -75,12 +79,7 @@ impl Backup {
         let mut related = BTreeMap::new();
         for it in &objects {
             for owner in object::owners(&it.value) {
-                let group = text(&owner["apiVersion"]).rsplit_once('/').unwrap_or_default().0;
-                let Some(resource) = catalog.find_kind(group, text(&owner["kind"])) else {
-                    continue;
-                };
-                let namespace = it.id.namespace.as_deref().filter(|_| resource.namespaced);
-                let id = ObjectId::new(&resource.name(), namespace, text(&owner["name"]));
+                let Some((id, resource)) = find_owner(catalog, &it.id, owner) else { continue };
                 related.extend(api_version_of(resource).map(|version| (id.clone(), version)));
                 owners.entry(text(&owner["uid"]).to_owned()).or_insert(id);
             }
@@ -88,7 +87,9 @@ impl Backup {
                 related.extend(object::claim_of(&it.value).map(|claim| (claim, "v1".to_owned())));
             }
         }
-        related.retain(|id, _| !positions.contains_key(id));
+        related.retain(|id, _| {
+            positions.get(id).is_none_or(|&at| object::is_disposable(id, &objects[at].value))
+        });
         Self { objects, positions, owners, related, ..Self::default() }
     }
 
@@ -101,6 +102,7 @@ impl Backup {
         let key_under_prefix = |path: &str| [catalog.prefix(), path.as_bytes()].concat();
         let internal = ["/ranges/", "/masterleases/", "/peerserverleases/"].map(key_under_prefix);
         let (mut objects, mut plain_keys) = (Vec::new(), Vec::new());
+        let mut undecryptable = BTreeSet::new();
         for item in &collected.items {
             let key = item.kv.key.to_vec();
             let found = item.id.as_ref().filter(|_| catalog.locate(&key).is_some());
@@ -111,11 +113,23 @@ impl Backup {
                 plain_keys.push((key, reason));
                 continue;
             };
-            let (mut value, unreadable) = match check(id, view.object(&item.kv)) {
+            let head = view.metadata(&item.kv);
+            if matches!(&head, Err(ObjectError::Decrypt(error)) if error.key().is_some()) {
+                undecryptable.insert(id.clone());
+            }
+            let head = head.ok().flatten().unwrap_or_default();
+            let links = || {
+                let metadata =
+                    json!({"uid": object::uid(&head), "ownerReferences": object::owners(&head)});
+                json!({"apiVersion": api_version_of(resource), "metadata": metadata})
+            };
+            let decoded = match object::is_disposable(id, &head) {
+                true => Ok(links()),
+                false => check(id, view.object(&item.kv)),
+            };
+            let (mut value, unreadable) = match decoded {
                 Ok(value) => (value, None),
-                Err(cause) => {
-                    (serde_json::json!({"apiVersion": api_version_of(resource)}), Some(cause))
-                }
+                Err(cause) => (links(), Some(cause)),
             };
             let (id, role, is_custom) = (id.clone(), item.role, resource.is_custom);
             let unconverted = (!is_custom).then(|| value.clone());
@@ -126,17 +140,26 @@ impl Backup {
 
         let system = view.keys().get(&key_under_prefix("/namespaces/kube-system"));
         let system = system.and_then(|kv| view.metadata(&kv).ok().flatten());
-        let applications = key_under_prefix("/argoproj.io/applications/");
-        let applications = view.keys().range(&applications);
         Ok(Self {
             plain_keys,
             warnings: collected.warnings.clone(),
             cluster_uid: system.map(|namespace| object::uid(&namespace).to_owned()),
-            argo_applications: applications
-                .filter_map(|kv| Some(catalog.locate(kv.key)?.name.to_owned()))
-                .collect(),
+            argo_applications: argo_applications(view, catalog),
+            undecryptable,
             ..Self::new(objects, catalog)
         })
+    }
+
+    /// Fails if the plan skips an object for lack of its key. The object's owner is hidden too, so
+    /// it cannot be held back, and its controller would create a new Secret or claim instead.
+    pub fn check_decrypted(&self, plan: &Plan) -> Result<(), UndeleteError> {
+        let mut skipped = plan.entries.iter().filter_map(|entry| {
+            let Action::Skip(SkipReason::Unreadable { cause }) = &entry.action else { return None };
+            Some((self.undecryptable.get(entry.object.as_ref()?)?, cause))
+        });
+        let Some((object, cause)) = skipped.next() else { return Ok(()) };
+        let (object, cause) = (object.to_string(), cause.clone());
+        Err(UndeleteError::Undecryptable { object, cause, count: 1 + skipped.count() })
     }
 
     /// The objects, in the order of creation.
@@ -180,10 +203,7 @@ impl Backup {
 }
 
 /// Returns the object, or why it must not be written.
-fn check(
-    id: &ObjectId,
-    decoded: Result<Option<Value>, inspect::ObjectError>,
-) -> Result<Value, String> {
+fn check(id: &ObjectId, decoded: Result<Option<Value>, ObjectError>) -> Result<Value, String> {
     let value = decoded
         .map_err(|error| etcd_live::one_line(&error))?
         .ok_or("the value is not an object")?;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use etcd_schema::KeyValue;
 use inspect::{Selection, View};
 use kube_objects::{Catalog, Resource};
+use serde_json::Value;
 
 use crate::{
     error::UndeleteError,
@@ -117,7 +118,7 @@ impl<'v> Collector<'v> {
             return;
         }
         for prefix in object::claim_prefixes(id, &value) {
-            let Some(start) = key_of(catalog, &ObjectId::new(CLAIMS, namespace, &prefix)) else {
+            let Some(start) = key_of(catalog, &prefix) else {
                 continue;
             };
             let claims = view.keys().range(&start);
@@ -126,12 +127,7 @@ impl<'v> Collector<'v> {
                 self.add(kv, Role::Needed);
             }
         }
-        let contents = catalog.resources().filter_map(|resource| match id.resource.as_str() {
-            NAMESPACES if resource.namespaced => Some(catalog.key_prefix(resource, Some(&id.name))),
-            CRDS if resource.name() == id.name => Some(catalog.key_prefix(resource, None)),
-            _ => None,
-        });
-        for prefix in contents {
+        for prefix in content_prefixes(catalog, id) {
             view.keys().range(&prefix).for_each(|kv| self.add(kv, Role::Belongs));
         }
         for kv in owned.by_owner.remove(object::uid(&value)).unwrap_or_default() {
@@ -148,6 +144,28 @@ pub(crate) fn key_of(catalog: &Catalog, id: &ObjectId) -> Option<Vec<u8>> {
 pub(crate) fn resource_of<'c>(catalog: &'c Catalog, id: &ObjectId) -> Option<&'c Resource> {
     let (plural, group) = id.split_resource();
     catalog.resources().find(|resource| resource.plural == plural && resource.group == group)
+}
+
+/// The key prefixes of a namespace's contents, or of a CRD's objects.
+pub(crate) fn content_prefixes(catalog: &Catalog, id: &ObjectId) -> Vec<Vec<u8>> {
+    let prefix = |resource: &Resource| match id.resource.as_str() {
+        NAMESPACES if resource.namespaced => Some(catalog.key_prefix(resource, Some(&id.name))),
+        CRDS if resource.name() == id.name => Some(catalog.key_prefix(resource, None)),
+        _ => None,
+    };
+    catalog.resources().filter_map(prefix).collect()
+}
+
+/// The object that one of `id`'s owner references names, if the catalog knows its kind.
+pub(crate) fn find_owner<'c>(
+    catalog: &'c Catalog,
+    id: &ObjectId,
+    owner: &Value,
+) -> Option<(ObjectId, &'c Resource)> {
+    let group = object::text(&owner["apiVersion"]).rsplit_once('/').unwrap_or_default().0;
+    let resource = catalog.find_kind(group, object::text(&owner["kind"]))?;
+    let namespace = id.namespace.as_deref().filter(|_| resource.namespaced);
+    Some((ObjectId::new(&resource.name(), namespace, object::text(&owner["name"])), resource))
 }
 
 /// The objects that have owners, by the uids of these.

@@ -19,6 +19,19 @@ pub enum UndeleteError {
     /// Only plain etcd keys are selected, which no API server can write.
     #[error("the selection contains only plain etcd keys, not Kubernetes objects")]
     PlainKeys,
+    /// Objects to restore are encrypted with a key that is not available.
+    #[error(
+        "cannot decrypt {count} of the objects to restore, so nothing was changed; the first is \
+         {object}: {cause}"
+    )]
+    Undecryptable {
+        /// The first of them.
+        object: String,
+        /// Its error.
+        cause: String,
+        /// Their number.
+        count: usize,
+    },
     /// The directory for manifests is in use.
     #[error("{} already exists and is not an empty directory", .0.display())]
     DirectoryExists(PathBuf),
@@ -54,7 +67,7 @@ impl Explain for UndeleteError {
         match self {
             Self::Inspect(error) => error.kind(),
             Self::PlainKeys | Self::Kubeconfig(_) => FailureKind::Settings,
-            Self::DirectoryExists(_) => FailureKind::Refused,
+            Self::DirectoryExists(_) | Self::Undecryptable { .. } => FailureKind::Refused,
             Self::Unreachable { .. } => FailureKind::ClusterUnreachable,
             Self::NothingSelected { .. } | Self::Manifests { .. } | Self::Unauthorized { .. } => {
                 FailureKind::Failed
@@ -71,6 +84,11 @@ impl Explain for UndeleteError {
                 )
             }
             Self::PlainKeys => advise!("pass `--raw` to write them directly to etcd"),
+            Self::Undecryptable { .. } => advise!(
+                "pass the API server's encryption configuration, with any retired keys" => EncryptionConfig,
+                "if the key is lost, write the readable objects to files with `--as-manifests DIR` \
+                 and create them with kubectl; controllers then generate new Secrets",
+            ),
             Self::DirectoryExists(_) => advise!("choose a new directory"),
             Self::Manifests { .. } => advise!("check the parent directory and its free space"),
             Self::Kubeconfig(_) | Self::Unauthorized { .. } => {

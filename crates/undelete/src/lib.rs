@@ -15,6 +15,7 @@ pub mod api;
 mod backup;
 mod collect;
 mod error;
+mod holds;
 mod manifests;
 mod object;
 mod order;

@@ -7,6 +7,7 @@ use crate::plan::ObjectId;
 pub(crate) const ACCOUNTS: &str = "serviceaccounts";
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+pub(crate) const EVENTS: [&str; 2] = ["events", "events.events.k8s.io"];
 pub(crate) const JOBS: &str = "jobs.batch";
 pub(crate) const NAMESPACES: &str = "namespaces";
 pub(crate) const PODS: &str = "pods";
@@ -45,6 +46,16 @@ pub(crate) fn owners(object: &Value) -> &[Value] {
     list(&object["metadata"]["ownerReferences"])
 }
 
+pub(crate) fn controller(object: &Value) -> Option<&Value> {
+    owners(object).iter().find(|owner| owner["controller"] == true)
+}
+
+/// Events and controlled Pods. They are never created through the API server, and may outnumber all
+/// other objects.
+pub(crate) fn is_disposable(id: &ObjectId, object: &Value) -> bool {
+    EVENTS.contains(&id.resource.as_str()) || id.resource == PODS && controller(object).is_some()
+}
+
 pub(crate) fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     object["metadata"]["annotations"][name].as_str()
 }
@@ -62,11 +73,67 @@ pub(crate) fn account_of_token<'a>(id: &ObjectId, object: &'a Value) -> Option<&
     annotation(object, "kubernetes.io/service-account.name").filter(|_| is_token)
 }
 
-/// The names of a StatefulSet's claims, without their ordinals.
-pub(crate) fn claim_prefixes(id: &ObjectId, object: &Value) -> Vec<String> {
+/// A StatefulSet's claims, without the ordinals that end their names.
+pub(crate) fn claim_prefixes(id: &ObjectId, object: &Value) -> Vec<ObjectId> {
     let templates = list(&object["spec"]["volumeClaimTemplates"]).iter();
-    let prefix = |template: &Value| format!("{}-{}-", text(&template["metadata"]["name"]), id.name);
+    let prefix = |template: &Value| {
+        let name = format!("{}-{}-", text(&template["metadata"]["name"]), id.name);
+        ObjectId::new(CLAIMS, id.namespace.as_deref(), &name)
+    };
     templates.filter(|_| id.resource == STATEFUL_SETS).map(prefix).collect()
+}
+
+/// Whether replacing a StatefulSet removes replicas whose claims its controller then deletes.
+pub(crate) fn would_delete_claims(id: &ObjectId, stored: &Value, live: &Value) -> bool {
+    let deletes =
+        |set: &Value| set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete";
+    let start = |set: &Value| set["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
+    let replicas = |set: &Value| set["spec"]["replicas"].as_i64().unwrap_or(1);
+    // The status counts the Pods of a scale-down that is in progress.
+    let running = replicas(live).max(live["status"]["replicas"].as_i64().unwrap_or(0));
+    let end = |set: &Value, count: i64| start(set).saturating_add(count);
+    id.resource == STATEFUL_SETS
+        && (deletes(stored) || deletes(live))
+        && !list(&live["spec"]["volumeClaimTemplates"]).is_empty()
+        && running > 0
+        && (start(stored) > start(live) || end(stored, replicas(stored)) < end(live, running))
+}
+
+/// Whether a live volume is the stored one, or was recreated for the same storage.
+pub(crate) fn is_same_volume(stored: &Value, live: &Value) -> bool {
+    uid(stored) == uid(live) || is_equal(&volume_source(stored), &volume_source(live))
+}
+
+/// The part of a volume's spec that identifies its storage.
+fn volume_source(volume: &Value) -> Value {
+    let mut spec = volume["spec"].clone();
+    let settings = [
+        "accessModes",
+        "capacity",
+        "claimRef",
+        "mountOptions",
+        "persistentVolumeReclaimPolicy",
+        "storageClassName",
+        "volumeAttributesClassName",
+        "volumeMode",
+    ];
+    remove(&mut spec, "", &settings);
+    remove_where(&mut spec, "/csi", |field| !["driver", "volumeHandle"].contains(&field));
+    // The same path on another node is another disk.
+    if spec["local"].is_null() && spec["hostPath"].is_null() {
+        remove(&mut spec, "", &["nodeAffinity"]);
+    }
+    spec
+}
+
+/// The cluster IPs and node ports of a Service.
+pub(crate) fn addresses(service: &Value) -> Vec<String> {
+    let spec = &service["spec"];
+    let ips = list(&spec["clusterIPs"]).iter().chain([&spec["clusterIP"]]).map(text);
+    let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| format!("cluster IP {ip}"));
+    let ports = list(&spec["ports"]).iter().map(|port| &port["nodePort"]);
+    let ports = ports.chain([&spec["healthCheckNodePort"]]).filter_map(Value::as_u64);
+    ips.chain(ports.filter(|&port| port > 0).map(|port| format!("node port {port}"))).collect()
 }
 
 /// The claim that a volume is bound to or reserved for.
@@ -100,6 +167,28 @@ pub(crate) fn is_finished_job(job: &Value) -> bool {
         let ends = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
         condition["status"] == "True" && ends.contains(&text(&condition["type"]))
     })
+}
+
+pub(crate) fn is_finished_pod(pod: &Value) -> bool {
+    ["Succeeded", "Failed"].contains(&text(&pod["status"]["phase"]))
+}
+
+/// Whether this is a Job or a bare Pod that is meant to run once, and had not finished.
+pub(crate) fn runs_again(id: &ObjectId, object: &Value) -> bool {
+    match id.resource.as_str() {
+        JOBS => !is_finished_job(object),
+        PODS => {
+            ["Never", "OnFailure"].contains(&text(&object["spec"]["restartPolicy"]))
+                && controller(object).is_none()
+                && !is_finished_pod(object)
+        }
+        _ => false,
+    }
+}
+
+/// Unlike `==`, this treats null and absent fields as equal.
+pub(crate) fn is_equal(a: &Value, b: &Value) -> bool {
+    contains(a, b) && contains(b, a)
 }
 
 /// Whether `whole` has every field of `part`, with the same value.

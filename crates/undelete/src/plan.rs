@@ -33,6 +33,15 @@ impl Plan {
         self.warnings.iter().any(|warning| matches!(warning, Warning::OtherCluster { .. }))
     }
 
+    /// The first selected entry, if all of them are skipped as a matter of routine. Carrying out
+    /// the plan would then succeed without restoring anything that was selected.
+    pub fn omitted_selection(&self) -> Option<&Entry> {
+        let mut selected = self.entries.iter().filter(|entry| entry.is_selected);
+        let is_omitted =
+            |entry: &Entry| matches!(&entry.action, Action::Skip(reason) if !reason.is_problem());
+        selected.clone().all(is_omitted).then(|| selected.next())?
+    }
+
     /// The entries that should be restored but cannot be.
     pub fn problems(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.action.is_problem())
@@ -44,6 +53,9 @@ impl Plan {
 pub struct SourcePoint {
     /// The file, backup or history that contains it.
     pub name: String,
+    /// The value of `--at` that selects it again, whatever is backed up later.
+    #[serde(skip)]
+    pub at: String,
     /// Its etcd revision.
     pub revision: Revision,
     /// Its time, if that is known.
@@ -124,6 +136,9 @@ pub struct Entry {
     /// What is done with it.
     #[serde(flatten)]
     pub action: Action,
+    /// Whether the selection matches it, and not only something that it belongs to.
+    #[serde(skip)]
+    pub is_selected: bool,
 }
 
 fn serialize_key<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
@@ -210,6 +225,15 @@ pub enum SkipReason {
         /// The other claim.
         claim: ObjectId,
     },
+    /// A volume with the name of the claim's volume exists, but has other storage.
+    #[error("its volume {volume} was replaced by one with the same name and other storage")]
+    VolumeReplaced {
+        /// The volume's name.
+        volume: String,
+    },
+    /// Replacing the StatefulSet would scale it down, under `whenScaled: Delete`.
+    #[error("replacing it would scale it down and delete claims (whenScaled: Delete)")]
+    WouldDeleteClaims,
     /// It cannot be written directly to etcd.
     #[error(transparent)]
     #[serde(untagged)]
@@ -262,9 +286,10 @@ pub enum Warning {
     VolumeMissing { claim: ObjectId, volume: String },
     #[error(
         "{claim} exists, but does not use its former volume {volume}. To get that data back, stop \
-         the workload, delete the new claim and undelete it"
+         the workload, delete the new claim, and run with the same source and cluster flags: \
+         {command}"
     )]
-    ClaimUsesOtherVolume { claim: ObjectId, volume: String },
+    ClaimUsesOtherVolume { claim: ObjectId, volume: String, command: String },
     #[error(
         "if a volume still exists as Released, its claim stays Pending until you run: kubectl \
          patch pv NAME -p '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\",\
@@ -289,13 +314,22 @@ pub enum Warning {
          unless its source has them; restore the source or suspend syncing first"
     )]
     GitOps { tool: &'static str, application: String, count: usize },
+    #[error("{object} is not linked to its owner {owner} yet; the run that restores it does that")]
+    OwnerPending { object: ObjectId, owner: ObjectId },
     #[error("{object} was created by someone else during this run, and was left alone")]
     Appeared { object: ObjectId },
     #[error(
-        "volume {volume} is not bound to its claim yet, and keeps reclaim policy Retain; check \
-         that kube-controller-manager is running, then repeat the command"
+        "custom resources of {} ({count}) are created without their status at first, so their \
+         operators may repeat finished work, such as a restore or a pipeline run; stop such \
+         operators until the undelete is complete",
+        .resources.join(", ")
     )]
-    NotBound { volume: String },
+    StatusDelayed { count: usize, resources: Vec<String> },
+    #[error(
+        "the status of {object} was not restored: its operator has already written a new one, and \
+         may be repeating finished work"
+    )]
+    StatusDropped { object: ObjectId },
     #[error("service account tokens issued before the deletion stay invalid")]
     TokensInvalid,
     #[error("the files contain the unencrypted values of {count} Secrets; do not commit them")]

@@ -7,7 +7,8 @@ use serde_json::Value;
 use crate::{
     backup::{Backup, Object},
     collect::Role,
-    object::{self, CLAIMS, CRDS, JOBS, NAMESPACES, PODS, SERVICES, VOLUMES, text},
+    holds::{self, Holds},
+    object::{self, CLAIMS, CRDS, EVENTS, JOBS, NAMESPACES, PODS, SERVICES, VOLUMES, text},
     plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
     prepare, warnings,
 };
@@ -59,16 +60,22 @@ pub fn plan(
     planner.block_dependents();
     planner.leave_unclaimed_volumes();
 
-    let mut warnings: Vec<Warning> = warnings::of(&planner);
+    let mut warnings: Vec<Warning> = warnings::of(&planner, &source);
     warnings.extend(backup.warnings.iter().cloned());
     let objects = backup.objects().iter().zip(planner.actions);
     let objects = objects.map(|(it, action)| Entry {
         key: it.key.clone(),
         object: Some(it.id.clone()),
         action,
+        is_selected: it.role == Role::Selected,
     });
     let keys = backup.plain_keys.iter().cloned();
-    let keys = keys.map(|(key, reason)| Entry { key, object: None, action: Action::Skip(reason) });
+    let keys = keys.map(|(key, reason)| Entry {
+        key,
+        object: None,
+        action: Action::Skip(reason),
+        is_selected: true,
+    });
     Plan { source, target, entries: objects.chain(keys).collect(), warnings }
 }
 
@@ -121,6 +128,12 @@ impl Planner<'_> {
         match unreadable {
             Some(reason) if is_replaced || object::is_unfinished(live) => Action::Skip(reason),
             Some(_) => Action::Exists,
+            None if is_replaced
+                && differs(it, live)
+                && object::would_delete_claims(&it.id, &it.value, live) =>
+            {
+                Action::Skip(SkipReason::WouldDeleteClaims)
+            }
             None if is_replaced && differs(it, live) => Action::Replace,
             None if object::is_unfinished(live) => Action::Finish,
             None if self.is_new_default_account(it, live) => Action::Create,
@@ -136,19 +149,22 @@ impl Planner<'_> {
             && !object::contains(live, &prepare::for_creation(&it.id, &it.value, false))
     }
 
+    fn is_named(&self, it: &Object) -> bool {
+        self.is_single && it.role == Role::Selected
+    }
+
     /// Objects that are left out regardless of the live state.
     fn reason_to_omit(&self, it: &Object) -> Option<SkipReason> {
         let (id, value) = (&it.id, &it.value);
-        let is_named = self.is_single && it.role == Role::Selected;
-        let controller = object::owners(value).iter().find(|owner| owner["controller"] == true);
+        let (is_named, controller) = (self.is_named(it), object::controller(value));
         let label = |name: &str| text(&value["metadata"]["labels"][name]);
         let is_managed = match id.resource.as_str() {
-            "events" | "events.events.k8s.io" => return Some(SkipReason::Transient),
+            resource if EVENTS.contains(&resource) => return Some(SkipReason::Transient),
             "leases.coordination.k8s.io" | "leasecandidates.coordination.k8s.io" if !is_named => {
                 return Some(SkipReason::Transient);
             }
             PODS if controller.is_some() => true,
-            PODS if ["Succeeded", "Failed"].contains(&text(&value["status"]["phase"])) => {
+            PODS if object::is_finished_pod(value) => {
                 return Some(SkipReason::WouldRunAgain);
             }
             PODS => object::annotation(value, "kubernetes.io/config.mirror").is_some(),
@@ -179,13 +195,13 @@ impl Planner<'_> {
     fn skip_what_skipped_objects_own(&mut self) {
         let backup = self.backup;
         // Owners come later, so this order reaches indirect dependents too.
-        for it in backup.objects().iter().rev().filter(|it| it.role != Role::Selected) {
+        for it in backup.objects().iter().rev() {
             let owners = object::owners(&it.value);
             let is_omitted = |owner: &Value| {
                 let action = backup.owners.get(text(&owner["uid"])).and_then(|id| self.action(id));
                 matches!(action, Some(Action::Skip(SkipReason::Managed)))
             };
-            if !owners.is_empty() && owners.iter().all(is_omitted) {
+            if !self.is_named(it) && !owners.is_empty() && owners.iter().all(is_omitted) {
                 self.set(&it.id, Action::Skip(SkipReason::Managed));
             }
         }
@@ -207,14 +223,19 @@ impl Planner<'_> {
                 self.set(&volume.id, Action::Exists);
             } else if let Some(cause) = volume.unreadable.clone() {
                 self.set(&volume.id, Action::Skip(SkipReason::Unreadable { cause }));
+            } else if !object::is_same_volume(&volume.value, existing) {
+                let reason = SkipReason::VolumeReplaced { volume: volume.id.name.clone() };
+                self.set(&claim.id, Action::Skip(reason));
+                self.set(&volume.id, Action::Exists);
             } else if self.action(&volume.id) == Some(&Action::Exists) {
                 self.set(&volume.id, Action::Rebind);
             }
         }
     }
 
+    /// One pass is enough: requirements, claims and owned objects come first.
     fn block_dependents(&mut self) {
-        let backup = self.backup;
+        let (backup, mut holds) = (self.backup, Holds::default());
         for (position, it) in backup.objects().iter().enumerate() {
             let blocks =
                 |required: &ObjectId| match (self.action(required), &self.actions[position]) {
@@ -226,8 +247,17 @@ impl Planner<'_> {
                     }
                     (Some(action), _) => action.is_problem(),
                 };
-            if let Some(requires) = backup.requirements(it).into_iter().find(blocks) {
+            let is_written = matches!(self.actions[position], Action::Create | Action::Replace);
+            let held_by = || holds.find_for_object(&it.id, &it.value).filter(|_| is_written);
+            let required = backup.requirements(it).into_iter().find(blocks);
+            if let Some(requires) = required.or_else(|| held_by().cloned()) {
                 self.actions[position] = Action::Skip(SkipReason::Blocked { requires });
+            }
+            let action = &self.actions[position];
+            if matches!(action, Action::Skip(SkipReason::Blocked { .. }))
+                || action.is_problem() && holds::has_state(&it.id)
+            {
+                holds.add_object(&it.id, &it.value);
             }
         }
     }
@@ -266,7 +296,5 @@ pub(crate) fn is_rollout_history(it: &Object) -> bool {
 /// Whether the live object differs in anything but its status and the server's metadata.
 pub(crate) fn differs(it: &Object, live: &Value) -> bool {
     let prepared = |value| prepare::for_creation(&it.id, value, false);
-    let (old, new) = (prepared(&it.value), prepared(live));
-    // Unlike `!=`, this treats null and absent fields as equal.
-    !(object::contains(&old, &new) && object::contains(&new, &old))
+    !object::is_equal(&prepared(&it.value), &prepared(live))
 }

@@ -11,7 +11,7 @@ pub(crate) mod report;
 pub(crate) mod write;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use etcd_live::{Connection, KeyRange, LiveError, Refusal};
 use etcd_schema::KeyValue;
@@ -21,16 +21,18 @@ use kube_objects::{Catalog, is_being_deleted};
 use serde_json::Value;
 
 use self::{
-    check::{Checker, Creation, Links, is_wiped_on_release},
+    check::{Creation, Links, find_skips, is_wiped_on_release},
     encryption::Sealer,
     live::{LatestKeys, LiveObjects, Reference, SYSTEM_NAMESPACE, prefix_name},
     report::{EtcdError, EtcdSkip, EtcdWarning},
     write::Writer,
 };
 use crate::{
-    collect::{Collected, Item, key_of},
+    collect::{Collected, Item, Role, key_of},
+    holds::{self, Holds},
     object,
     plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
+    warnings::{about_claim, about_gitops, argo_applications},
 };
 
 /// An undelete into etcd that is planned, but not yet executed.
@@ -76,23 +78,36 @@ impl<'v> RawUndelete<'v> {
         };
         let (existing, sealer) = undelete.survey(view, &items, live_keyring).await?;
 
-        let (mut missing, mut others) = (Vec::new(), Vec::new());
-        for item in items {
+        let (mut missing, mut others, mut holds) = (Vec::new(), Vec::new(), Holds::default());
+        for item in &items {
             let action = match existing.get(item.kv.key) {
-                Some(&mod_revision) => undelete.judge_existing(&item, mod_revision).await?,
-                None => match undelete.read_missing(view, &item)? {
-                    Ok(creation) => {
-                        missing.push(creation);
-                        continue;
-                    }
+                Some(&mod_revision) => undelete.judge_existing(item, mod_revision).await?,
+                None => match undelete.read_missing(view, item)? {
+                    Ok(creation) => match undelete.find_replaced_volume(view, item).await? {
+                        Some(volume) => Action::Skip(SkipReason::VolumeReplaced { volume }),
+                        None => {
+                            missing.push(creation);
+                            continue;
+                        }
+                    },
                     Err(action) => action,
                 },
             };
-            others.push(Entry { key: item.kv.key.to_vec(), object: item.id, action });
+            if let Some(id) = item.id.as_ref().filter(|id| holds::has_state(id))
+                && action.is_problem()
+            {
+                holds.add_object(id, &view.metadata(&item.kv).ok().flatten().unwrap_or_default());
+            }
+            let (key, object) = (item.kv.key.to_vec(), item.id.clone());
+            others.push(Entry { key, object, action, is_selected: false });
         }
-        undelete.admit(order::sort(missing), sealer.as_ref()).await?;
+        undelete.admit(order::sort(missing), holds, sealer.as_ref()).await?;
         undelete.plan.entries.extend(others);
-        undelete.check_cluster_effects(view).await?;
+        for entry in &mut undelete.plan.entries {
+            let found = items.binary_search_by_key(&&entry.key[..], |item| item.kv.key);
+            entry.is_selected = found.is_ok_and(|at| items[at].role == Role::Selected);
+        }
+        undelete.check_cluster_effects(view, &items).await?;
         Ok(undelete)
     }
 
@@ -261,25 +276,49 @@ impl<'v> RawUndelete<'v> {
         }
     }
 
+    /// The name of a claim's volume, if it now stands for other storage.
+    async fn find_replaced_volume(
+        &self,
+        view: &View,
+        item: &Item<'_>,
+    ) -> Result<Option<String>, LiveError> {
+        let claim = item.id.as_ref().filter(|id| id.resource == object::CLAIMS);
+        let volume = claim.and_then(|id| object::volume_of(id, &read_stored(view, &item.kv)));
+        let Some(volume) = volume else { return Ok(None) };
+        let stored = self.catalog.and_then(|catalog| view.keys().get(&key_of(catalog, &volume)?));
+        let (Some(stored), Some(live)) = (stored, self.read_live(&volume).await?) else {
+            return Ok(None);
+        };
+        let stored = read_stored(view, &stored);
+        Ok((stored.is_object() && !object::is_same_volume(&stored, &live)).then_some(volume.name))
+    }
+
+    /// The live object, if it exists and is readable.
+    async fn read_live(&self, id: &ObjectId) -> Result<Option<Value>, LiveError> {
+        let Some(key) = self.catalog.and_then(|catalog| key_of(catalog, id)) else {
+            return Ok(None);
+        };
+        Ok(self.live.etcd.read_key(&key).await?.and_then(|live| self.live.decode(&live).ok()))
+    }
+
     /// Adds the entries of the missing keys, and keeps those that are safe to create.
     async fn admit(
         &mut self,
         missing: Vec<Creation<'v>>,
+        holds: Holds,
         sealer: Option<&Sealer>,
     ) -> Result<(), EtcdError> {
-        let live = self.live.clone();
-        let mut checker = Checker::new(&live, self.catalog);
+        let skips = find_skips(&self.live, self.catalog, &missing, holds).await?;
         let (mut attached, mut expired) = (0, 0);
-        for mut creation in missing {
+        for (mut creation, skip) in missing.into_iter().zip(skips) {
             let (key, object) = (creation.stored.key.to_vec(), creation.id.clone());
-            let action = match checker.admit(&creation).await? {
+            let is_expired = skip == Some(SkipReason::Etcd(EtcdSkip::LeaseGone));
+            let action = match skip {
                 // Events are the only objects with leases.
-                Some(EtcdSkip::LeaseGone) if object.is_some() => {
-                    Action::Skip(SkipReason::Transient)
-                }
+                Some(_) if is_expired && object.is_some() => Action::Skip(SkipReason::Transient),
                 Some(reason) => {
-                    expired += usize::from(reason == EtcdSkip::LeaseGone);
-                    reason.into()
+                    expired += usize::from(is_expired);
+                    Action::Skip(reason)
                 }
                 None => {
                     if let Some((id, sealer)) = object.as_ref().zip(sealer) {
@@ -293,7 +332,7 @@ impl<'v> RawUndelete<'v> {
                     Action::Create
                 }
             };
-            self.plan.entries.push(Entry { key, object, action });
+            self.plan.entries.push(Entry { key, object, action, is_selected: false });
         }
         if attached > 0 {
             self.warn(EtcdWarning::LeasesAttached { count: attached });
@@ -305,20 +344,36 @@ impl<'v> RawUndelete<'v> {
     }
 
     /// Warns about what controllers will do with the created objects.
-    async fn check_cluster_effects(&mut self, view: &View) -> Result<(), LiveError> {
+    async fn check_cluster_effects(
+        &mut self,
+        view: &View,
+        items: &[Item<'_>],
+    ) -> Result<(), LiveError> {
         let Some(catalog) = self.catalog else { return Ok(()) };
-        let mut warnings: Vec<Warning> = Vec::new();
+        let objects = self.creations.iter().filter(|creation| creation.id.is_some());
+        let created: HashSet<&[u8]> = objects.clone().map(|creation| creation.stored.key).collect();
+        let heads = objects.filter_map(|creation| view.metadata(&creation.stored).ok().flatten());
+        let mut warnings = about_gitops(&argo_applications(view, catalog), heads);
+        let is_volume = |id: &ObjectId| id.resource == object::VOLUMES;
+        for item in items.iter().filter(|item| item.id.as_ref().is_some_and(is_volume)) {
+            let volume = read_stored(view, &item.kv);
+            if let Some(claim) = object::claim_of(&volume)
+                && let Some(live) = self.read_live(&claim).await?
+            {
+                warnings.extend(about_claim(&volume, &live, &self.plan.source, " --raw"));
+            }
+        }
         for creation in &self.creations {
             let Some(id) = creation.id.clone() else { continue };
-            let read = || view.object(&creation.stored).ok().flatten().unwrap_or_default();
+            let read = || read_stored(view, &creation.stored);
             warnings.extend(match id.resource.as_str() {
                 "cronjobs.batch" if read()["spec"]["suspend"] != true => {
                     Some(EtcdWarning::RepeatsRun { object: id }.into())
                 }
-                "jobs.batch" if !object::is_finished_job(&read()) => {
+                object::JOBS | object::PODS if object::runs_again(&id, &read()) => {
                     Some(Warning::RunsAgain { object: id })
                 }
-                object::CLAIMS => self.check_volume(catalog, id, &read()).await?,
+                object::CLAIMS => self.check_volume(catalog, id, &read(), &created).await?,
                 _ if creation.links.is_wiped_on_release && creation.links.claim.is_some() => {
                     Some(Warning::DataProbablyGone { volume: id.name })
                 }
@@ -342,12 +397,13 @@ impl<'v> RawUndelete<'v> {
         catalog: &Catalog,
         claim: ObjectId,
         object: &Value,
+        created: &HashSet<&[u8]>,
     ) -> Result<Option<Warning>, LiveError> {
         let Some(volume) = object::volume_of(&claim, object) else { return Ok(None) };
         let Some(key) = key_of(catalog, &volume) else { return Ok(None) };
         let lost = Some(EtcdWarning::ClaimLost { claim, volume: volume.name.clone() }.into());
         let Some(live) = self.live.etcd.read_key(&key).await? else {
-            return Ok(lost.filter(|_| self.creations.iter().all(|it| it.stored.key != key)));
+            return Ok(lost.filter(|_| !created.contains(&key[..])));
         };
         let live = self.live.decode(&live).unwrap_or_default();
         let bound = Reference::claim(catalog, &volume, &live).and_then(|claim| claim.uid);
@@ -366,6 +422,11 @@ impl<'v> RawUndelete<'v> {
             self.plan.warnings.push(warning);
         }
     }
+}
+
+/// The stored object, or `null` if it is unreadable.
+fn read_stored(view: &View, kv: &KeyValue<'_>) -> Value {
+    view.object(kv).ok().flatten().unwrap_or_default()
 }
 
 /// Counts the keys that etcd has lost since the view, for [`choose_view`](crate::choose_view):

@@ -4,7 +4,7 @@
 
 mod search;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,7 +75,8 @@ impl StuckUndelete {
         };
         let catalog = Arc::new(catalog);
         let filter = resolve(selection, &catalog)?;
-        let source = SourcePoint { name: "the live cluster".to_owned(), revision, time: None };
+        let source =
+            SourcePoint { name: "the live cluster".to_owned(), revision, ..SourcePoint::default() };
         let target = Target::Etcd { endpoints: vec![live.etcd.endpoint().to_string()] };
         let plan = Plan { source, target, entries: Vec::new(), warnings: Vec::new() };
         let mut stuck = Self { plan, cancellations: Vec::new(), live, catalog, filter, sealer };
@@ -98,6 +99,9 @@ impl StuckUndelete {
         let mut pending = std::mem::take(&mut self.cancellations);
         let may_be_marked_again = pending.iter().any(|marked| is_container(&marked.id));
         let freed: HashSet<Vec<u8>> = pending.iter().map(|marked| marked.key.clone()).collect();
+        let keys = self.plan.entries.iter().map(|entry| entry.key.clone());
+        let mut positions: HashMap<Vec<u8>, usize> = keys.zip(0..).collect();
+        let deleted_again = self.list_deleted_again();
         for _ in 0..SETTLE_ROUNDS {
             for (written, marked) in pending.iter().enumerate() {
                 let action = self.cancel(marked).await.map_err(|error| EtcdError::Incomplete {
@@ -106,7 +110,8 @@ impl StuckUndelete {
                     source: error.into(),
                 })?;
                 let entry = entry_of(marked, action);
-                match self.plan.entries.iter_mut().find(|known| known.key == entry.key) {
+                let at = *positions.entry(entry.key.clone()).or_insert(self.plan.entries.len());
+                match self.plan.entries.get_mut(at) {
                     Some(known) => *known = entry,
                     None => self.plan.entries.push(entry),
                 }
@@ -119,7 +124,7 @@ impl StuckUndelete {
             // Anything else that was deleted since is not part of the confirmed plan.
             pending.retain(|it| freed.contains(&it.key) || self.is_inside(&it.key, &freed));
             // An object whose owner is gone is deleted every time, as the plan has warned.
-            pending.retain(|marked| !self.is_deleted_again(&marked.id));
+            pending.retain(|marked| !deleted_again.contains(&marked.id));
             if pending.is_empty() {
                 return Ok(self.plan);
             }
@@ -133,10 +138,12 @@ impl StuckUndelete {
         Reference::containers(&self.catalog, key).iter().any(|it| containers.contains(&it.key))
     }
 
-    fn is_deleted_again(&self, id: &ObjectId) -> bool {
-        self.plan.warnings.iter().any(|warning| {
-            matches!(warning, Warning::Etcd(EtcdWarning::DeletedAgain { object, .. }) if object == id)
-        })
+    fn list_deleted_again(&self) -> HashSet<ObjectId> {
+        let object_of = |warning: &Warning| match warning {
+            Warning::Etcd(EtcdWarning::DeletedAgain { object, .. }) => Some(object.clone()),
+            _ => None,
+        };
+        self.plan.warnings.iter().filter_map(object_of).collect()
     }
 
     /// Plans from the current state of etcd.
@@ -158,21 +165,23 @@ impl StuckUndelete {
                 cancellations.push(marked);
             }
         }
+        // At most one for each resource.
+        let mut about_encryption = Vec::new();
         for marked in &cancellations {
-            let mut warnings = self.find_warnings(marked, &freed).await?;
+            let warnings = self.find_warnings(marked, &freed).await?;
+            plan.warnings.extend(warnings.into_iter().map(Warning::from));
             // Fails now, and not after the first write, if a value cannot be encrypted safely.
             if self.sealer.is_some()
                 && let Some(live) = self.live.etcd.read_key(&marked.key).await?
+                && let Some(warning) = self.edit(&marked.id, &live)?.1
+                && !about_encryption.contains(&warning)
             {
-                warnings.extend(self.edit(&marked.id, &live)?.1);
-            }
-            for warning in warnings.into_iter().map(Into::into) {
-                if !plan.warnings.contains(&warning) {
-                    plan.warnings.push(warning);
-                }
+                about_encryption.push(warning);
             }
         }
-        let unmarked = |(key, id)| Entry { key, object: Some(id), action: Action::Exists };
+        plan.warnings.extend(about_encryption.into_iter().map(Warning::from));
+        let unmarked =
+            |(key, id)| Entry { key, object: Some(id), action: Action::Exists, is_selected: true };
         plan.entries.extend(search.unmarked.into_iter().map(unmarked));
         let mut count = 0;
         for (key, cause) in search.unreadable {
@@ -180,7 +189,7 @@ impl StuckUndelete {
             if self.is_inside(&key, &freed) {
                 let object = self.catalog.locate(&key).map(ObjectId::from);
                 let action = Action::Skip(SkipReason::Unreadable { cause });
-                plan.entries.push(Entry { key, object, action });
+                plan.entries.push(Entry { key, object, action, is_selected: false });
             } else {
                 count += 1;
             }
@@ -281,7 +290,7 @@ impl StuckUndelete {
 }
 
 fn entry_of(marked: &Marked, action: Action) -> Entry {
-    Entry { key: marked.key.clone(), object: Some(marked.id.clone()), action }
+    Entry { key: marked.key.clone(), object: Some(marked.id.clone()), action, is_selected: true }
 }
 
 /// The built-in resources and the readable CRDs of the live cluster.

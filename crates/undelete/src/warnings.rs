@@ -1,23 +1,31 @@
 //! Finds the ways in which a plan's result may surprise the user.
 
-use std::collections::BTreeMap;
+use std::{
+    borrow::Borrow,
+    collections::{BTreeMap, BTreeSet, HashMap},
+};
 
+use inspect::View;
+use kube_objects::Catalog;
 use serde_json::Value;
 
 use crate::{
-    backup::{Backup, Object},
+    backup::Object,
     collect::Role,
-    object::{self, ACCOUNTS, JOBS, SECRETS, SERVICES, VOLUMES, list, text},
-    plan::{Action, ObjectId, Warning},
+    object::{self, ACCOUNTS, CRDS, SECRETS, SERVICES, VOLUMES, list, text},
+    plan::{Action, ObjectId, SourcePoint, Warning},
     planner::{self, Planner},
 };
 
-pub(crate) fn of(planner: &Planner<'_>) -> Vec<Warning> {
+pub(crate) fn of(planner: &Planner<'_>, source: &SourcePoint) -> Vec<Warning> {
     let mut warnings = Vec::from_iter(about_cluster(planner));
     let is_other_cluster = matches!(warnings[..], [Warning::OtherCluster { .. }]);
     let mut written = Vec::new();
     for (it, action) in planner.backup.objects().iter().zip(&planner.actions) {
         if it.id.resource == VOLUMES {
+            let live_claim =
+                object::claim_of(&it.value).and_then(|id| planner.live.objects.get(&id));
+            warnings.extend(live_claim.and_then(|live| about_claim(&it.value, live, source, "")));
             about_volume(planner, it, action, is_other_cluster, &mut warnings);
         }
         match (action, planner.live.objects.get(&it.id)) {
@@ -29,7 +37,12 @@ pub(crate) fn of(planner: &Planner<'_>) -> Vec<Warning> {
             _ => {}
         }
     }
-    warnings.extend(about_gitops(planner.backup, &written));
+    let values = written.iter().map(|it| &it.value);
+    warnings.extend(about_gitops(&planner.backup.argo_applications, values));
+    let created = written.iter().filter(|it| planner.action(&it.id) == Some(&Action::Create));
+    let created: Vec<&Object> = created.copied().collect();
+    warnings.extend(about_addresses(planner, &created, is_other_cluster));
+    warnings.extend(about_statuses(planner, &created));
 
     let count = |is_counted: &dyn Fn(&Object) -> bool| {
         Some(written.iter().filter(|it| is_counted(it)).count()).filter(|&count| count > 0)
@@ -59,6 +72,29 @@ fn about_cluster(planner: &Planner<'_>) -> Option<Warning> {
     }
 }
 
+/// Warns if a stored volume's claim exists, but has another volume. The command names the point,
+/// because after the new claim is deleted, the default point is the one that has the new claim.
+pub(crate) fn about_claim(
+    volume: &Value,
+    live_claim: &Value,
+    source: &SourcePoint,
+    flags: &str,
+) -> Option<Warning> {
+    let (claim, volume) = (object::claim_of(volume)?, text(&volume["metadata"]["name"]));
+    // Kubernetes validates both as DNS names. Anything else must not become part of a command.
+    let word = |name: &str| {
+        let is_safe = name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
+        if is_safe { name.to_owned() } else { "NAME".to_owned() }
+    };
+    let (name, namespace) = (word(&claim.name), word(claim.namespace.as_deref()?));
+    let command = format!("lifeboat undelete pvc/{name} -n {namespace} --at {}{flags}", source.at);
+    (live_claim["spec"]["volumeName"] != volume).then(|| Warning::ClaimUsesOtherVolume {
+        claim,
+        volume: volume.to_owned(),
+        command,
+    })
+}
+
 fn about_volume(
     planner: &Planner<'_>,
     it: &Object,
@@ -70,9 +106,6 @@ fn about_volume(
     let claim = object::claim_of(&it.value);
     let live_claim = claim.as_ref().and_then(|claim| planner.live.objects.get(claim));
     let uses_volume = live_claim.map(|claim| claim["spec"]["volumeName"] == it.id.name);
-    if let (Some(claim), Some(false)) = (&claim, uses_volume) {
-        warnings.push(Warning::ClaimUsesOtherVolume { claim: claim.clone(), volume: volume() });
-    }
     if !matches!(action, Action::Create | Action::Rebind) {
         return;
     }
@@ -95,7 +128,7 @@ fn about_written(planner: &Planner<'_>, it: &Object, is_new: bool, warnings: &mu
     if object::is_terminating(&it.value) {
         warnings.push(Warning::AlreadyDeleting { object: object() });
     }
-    if it.id.resource == JOBS && !object::is_finished_job(&it.value) {
+    if object::runs_again(&it.id, &it.value) {
         warnings.push(Warning::RunsAgain { object: object() });
     }
     if let Some(volume) = object::volume_of(&it.id, &it.value)
@@ -114,34 +147,51 @@ fn about_written(planner: &Planner<'_>, it: &Object, is_new: bool, warnings: &mu
             warnings.push(Warning::OwnerMissing { object: object(), owner });
         }
     }
-    if it.id.resource == SERVICES && is_new {
-        // In another cluster, the Service gets a new cluster IP.
-        let keeps_ips = !matches!(about_cluster(planner), Some(Warning::OtherCluster { .. }));
-        let mut wanted = addresses(&it.value);
-        wanted.retain(|address| keeps_ips || !address.starts_with("cluster IP"));
-        for service in &planner.live.services {
-            let metadata = &service["metadata"];
-            let holder =
-                ObjectId::new(SERVICES, metadata["namespace"].as_str(), text(&metadata["name"]));
-            let taken = addresses(service).into_iter().find(|address| wanted.contains(address));
-            warnings.extend(taken.map(|address| Warning::AddressTaken {
-                object: object(),
-                address,
-                holder,
-            }));
-        }
-    }
 }
 
-/// The cluster IPs and node ports of a Service. A server-side dry run would not do: it misses a
-/// taken cluster IP, and fails while the namespace is missing.
-fn addresses(service: &Value) -> Vec<String> {
-    let spec = &service["spec"];
-    let ips = list(&spec["clusterIPs"]).iter().chain([&spec["clusterIP"]]).map(text);
-    let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| format!("cluster IP {ip}"));
-    let ports = list(&spec["ports"]).iter().map(|port| &port["nodePort"]);
-    let ports = ports.chain([&spec["healthCheckNodePort"]]).filter_map(Value::as_u64);
-    ips.chain(ports.filter(|&port| port > 0).map(|port| format!("node port {port}"))).collect()
+/// A server-side dry run would not do: it misses a taken cluster IP, and fails while the namespace
+/// is missing.
+fn about_addresses(
+    planner: &Planner<'_>,
+    created: &[&Object],
+    is_other_cluster: bool,
+) -> Vec<Warning> {
+    let mut holders = HashMap::new();
+    for service in &planner.live.services {
+        holders.extend(object::addresses(service).into_iter().map(|address| (address, service)));
+    }
+    // In another cluster, a Service gets a new cluster IP.
+    holders.retain(|address, _| !(is_other_cluster && address.starts_with("cluster IP")));
+    let mut warnings = Vec::new();
+    for it in created.iter().filter(|it| it.id.resource == SERVICES) {
+        let mut named = BTreeSet::new();
+        for address in object::addresses(&it.value) {
+            let Some(metadata) = holders.get(&address).map(|it| &it["metadata"]) else { continue };
+            let holder =
+                ObjectId::new(SERVICES, metadata["namespace"].as_str(), text(&metadata["name"]));
+            if named.insert(holder.clone()) {
+                warnings.push(Warning::AddressTaken { object: it.id.clone(), address, holder });
+            }
+        }
+    }
+    warnings
+}
+
+/// The server drops the status of a new custom resource if its CRD has the status subresource.
+fn about_statuses(planner: &Planner<'_>, created: &[&Object]) -> Option<Warning> {
+    let has_subresource = |it: &Object| {
+        let crd = planner.backup.get(&ObjectId::new(CRDS, None, &it.id.resource));
+        crd.is_none_or(|crd| {
+            let mut specs = list(&crd.value["spec"]["versions"]).iter().chain([&crd.value["spec"]]);
+            specs.any(|spec| spec["subresources"]["status"].is_object())
+        })
+    };
+    let delayed = created
+        .iter()
+        .filter(|it| it.is_custom && it.value["status"].is_object() && has_subresource(it));
+    let resources: BTreeSet<_> = delayed.clone().map(|it| it.id.resource.clone()).collect();
+    let (count, resources) = (delayed.count(), Vec::from_iter(resources));
+    (count > 0).then_some(Warning::StatusDelayed { count, resources })
 }
 
 fn about_existing(planner: &Planner<'_>, it: &Object, live: &Value, warnings: &mut Vec<Warning>) {
@@ -163,11 +213,21 @@ fn about_existing(planner: &Planner<'_>, it: &Object, live: &Value, warnings: &m
     }
 }
 
-fn about_gitops(backup: &Backup, written: &[&Object]) -> Vec<Warning> {
+/// The names of all Argo CD Applications.
+pub(crate) fn argo_applications(view: &View, catalog: &Catalog) -> BTreeSet<String> {
+    let keys = view.keys().range(&[catalog.prefix(), b"/argoproj.io/applications/"].concat());
+    keys.filter_map(|kv| Some(catalog.locate(kv.key)?.name.to_owned())).collect()
+}
+
+/// Only the metadata of the written objects is read.
+pub(crate) fn about_gitops(
+    argo_applications: &BTreeSet<String>,
+    written: impl Iterator<Item = impl Borrow<Value>>,
+) -> Vec<Warning> {
     let mut counts = BTreeMap::new();
     // Owned objects inherit the labels, but are not pruned.
-    let unowned = written.iter().filter(|it| object::owners(&it.value).is_empty());
-    for application in unowned.filter_map(|it| gitops_application(backup, &it.value)) {
+    let unowned = written.filter(|it| object::owners(it.borrow()).is_empty());
+    for application in unowned.filter_map(|it| gitops_application(argo_applications, it.borrow())) {
         *counts.entry(application).or_default() += 1;
     }
     let warning = |((tool, application), count)| Warning::GitOps { tool, application, count };
@@ -175,7 +235,10 @@ fn about_gitops(backup: &Backup, written: &[&Object]) -> Vec<Warning> {
 }
 
 /// The tool that would prune the object, and the name of its unit of deployment.
-fn gitops_application(backup: &Backup, value: &Value) -> Option<(&'static str, String)> {
+fn gitops_application(
+    argo_applications: &BTreeSet<String>,
+    value: &Value,
+) -> Option<(&'static str, String)> {
     let label = |name: &str| value["metadata"]["labels"][name].as_str();
     let annotation = |name: &str| object::annotation(value, name);
 
@@ -191,7 +254,7 @@ fn gitops_application(backup: &Backup, value: &Value) -> Option<(&'static str, S
     let tracked = annotation("argocd.argoproj.io/tracking-id").and_then(|id| id.split(':').next());
     // Helm charts set this label too, so it only counts if such an Application exists.
     let instance = label("app.kubernetes.io/instance");
-    let instance = instance.filter(|name| backup.argo_applications.contains(*name));
+    let instance = instance.filter(|name| argo_applications.contains(*name));
     let name = tracked.or(label("argocd.argoproj.io/instance")).or(instance)?;
     (!options.contains("Prune=false")).then(|| ("Argo CD", format!("Application {name}")))
 }

@@ -66,7 +66,8 @@ fn live(objects: &[Object]) -> Live {
 
 fn plan(backup: &Backup, live: &Live, replace: bool) -> Plan {
     let target = Target::ApiServer { server: String::new(), context: None };
-    undelete::plan(backup, live, replace, SourcePoint::default(), target)
+    let source = SourcePoint { at: "revision:7".into(), ..SourcePoint::default() };
+    undelete::plan(backup, live, replace, source, target)
 }
 
 /// `NAME ACTION` or `NAME REASON` for each entry, as in the JSON output.
@@ -147,7 +148,128 @@ fn a_volume_is_rebound_only_to_its_own_claim() {
     let new_claim = object(CLAIMS, "data", json!({"spec": {"volumeName": "empty"}}));
     let plan = plan(&backup, &live(&[new_claim, volume("data", "Retain")]), true);
     assert_eq!(summary(&plan), "disk exists, data exists");
-    assert!(matches!(plan.warnings[0], Warning::ClaimUsesOtherVolume { .. }));
+    let warning = plan.warnings[0].to_string();
+    assert!(warning.ends_with(": lifeboat undelete pvc/data -n shop --at revision:7"), "{warning}");
+}
+
+#[test]
+fn a_recreated_volume_is_rebound_only_if_it_has_the_same_storage() {
+    let with = |uid: &str, source: &Value| {
+        let mut volume = volume("data", "Retain");
+        volume.value["metadata"]["uid"] = uid.into();
+        volume.value["spec"].as_object_mut().unwrap().extend(source.as_object().unwrap().clone());
+        volume
+    };
+    let csi = |handle: &str, size: &str| json!({"csi": {"driver": "d", "volumeHandle": handle}, "capacity": {"storage": size}});
+    let local = |node: &str| json!({"local": {"path": "/mnt"}, "nodeAffinity": {"node": node}});
+    let (same, other) = ("disk rebind, data create", "disk exists, data volume_replaced");
+    for (old, new, expected) in [
+        (csi("a", "1Gi"), csi("a", "2Gi"), same),
+        (csi("a", "1Gi"), csi("b", "1Gi"), other),
+        (csi("a", "1Gi"), local("a"), other),
+        (local("a"), local("a"), same),
+        (local("a"), local("b"), other),
+    ] {
+        let plan = plan(&backup(&[claim(), with("old", &old)]), &live(&[with("new", &new)]), false);
+        assert_eq!(summary(&plan), expected, "{old} {new}");
+    }
+}
+
+/// The StatefulSet `db`, which the Widget `operated` owns.
+fn stateful_set(mut spec: Value) -> Object {
+    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}}]);
+    let mut set = object("statefulsets.apps", "db", owned_by("Widget", "operated"));
+    set.value["spec"] = spec;
+    set
+}
+
+#[test]
+fn a_skipped_claim_or_secret_blocks_what_would_recreate_it() {
+    let unreadable = |it: Object| Object { unreadable: Some("damaged".into()), ..it };
+    let claim = |name| object(CLAIMS, name, json!({"spec": {"volumeName": "disk"}}));
+    let secret = |kind, name| unreadable(object("secrets", "login", owned_by(kind, name)));
+    let blocked = "db blocked, operated blocked";
+    let created = "db create, operated create";
+    for (skipped, existing, expected) in [
+        (vec![unreadable(claim("data-db-10"))], vec![], blocked),
+        (
+            vec![claim("data-db-0"), volume("data-db-0", "Retain")],
+            vec![volume("x", "Retain")],
+            blocked,
+        ),
+        (vec![unreadable(claim("data-db-other-0"))], vec![], created),
+        (vec![unreadable(claim("data-db-0"))], vec![claim("data-db-0")], created),
+        (vec![secret("Widget", "operated")], vec![], "db create, operated blocked"),
+        (vec![secret("Namespace", "shop")], vec![], created),
+    ] {
+        let rest = [
+            object("namespaces", "shop", json!({})),
+            stateful_set(json!({})),
+            object("widgets.example.com", "operated", json!({})),
+        ];
+        let plan = plan(&backup(&[&skipped[..], &rest[..]].concat()), &live(&existing), false);
+        let summary = summary(&plan);
+        assert!(summary.starts_with("shop create") && summary.ends_with(expected), "{summary}");
+    }
+}
+
+#[test]
+fn replace_never_scales_down_a_stateful_set_that_deletes_its_claims() {
+    let set = |(start, replicas, policy): (u8, u8, &str)| {
+        [stateful_set(json!({
+            "ordinals": {"start": start},
+            "replicas": replicas,
+            "persistentVolumeClaimRetentionPolicy": {"whenScaled": policy},
+        }))]
+    };
+    for (old, new, expected) in [
+        ((0, 1, "Delete"), (0, 3, "Delete"), "db would_delete_claims"),
+        ((0, 1, "Delete"), (0, 3, "Retain"), "db would_delete_claims"),
+        ((0, 1, "Retain"), (0, 3, "Delete"), "db would_delete_claims"),
+        ((1, 3, "Delete"), (0, 3, "Delete"), "db would_delete_claims"),
+        ((0, 3, "Delete"), (0, 1, "Delete"), "db replace"),
+        ((0, 1, "Retain"), (0, 3, "Retain"), "db replace"),
+    ] {
+        assert_eq!(summary(&plan(&backup(&set(old)), &live(&set(new)), true)), expected);
+    }
+}
+
+#[test]
+fn an_ephemeral_claim_is_restored_only_by_name_and_an_omitted_selection_is_noticed() {
+    let plan_for = |claim_role, pod_role| {
+        let claim = Object { role: claim_role, ..object(CLAIMS, "tmp", owned_by("Pod", "web-1")) };
+        let pod =
+            Object { role: pod_role, ..object("pods", "web-1", owned_by("ReplicaSet", "web")) };
+        let plan = plan(&backup(&[claim, pod]), &live(&[]), false);
+        (summary(&plan), plan.omitted_selection().is_some())
+    };
+    assert_eq!(
+        plan_for(Role::Selected, Role::Selected),
+        ("tmp managed, web-1 managed".into(), true)
+    );
+    assert_eq!(
+        plan_for(Role::Selected, Role::Belongs),
+        ("tmp create, web-1 managed".into(), false)
+    );
+}
+
+#[test]
+fn work_that_may_run_again_gets_a_warning() {
+    let pod = |name, policy: &str| object("pods", name, json!({"spec": {"restartPolicy": policy}}));
+    let custom = |resource, name| object(resource, name, json!({"status": {"phase": "Completed"}}));
+    let objects = [
+        pod("once", "Never"),
+        pod("server", "Always"),
+        custom("restores.example.com", "a"),
+        custom("restores.example.com", "b"),
+        object("widgets.example.com", "no-status", json!({})),
+    ];
+    let expected = [
+        Warning::RunsAgain { object: id("pods", "once") },
+        Warning::StatusDelayed { count: 2, resources: vec!["restores.example.com".into()] },
+    ];
+    assert_eq!(plan(&backup(&objects), &live(&[]), false).warnings, expected);
+    assert_eq!(plan(&backup(&objects), &live(&objects), false).warnings, []);
 }
 
 #[test]

@@ -36,6 +36,7 @@ impl UndeleteArgs {
             let client = connect().await?;
             let live = read_live(client, &mut backup).await?;
             let plan = undelete::plan(&backup, &live, self.replace, source, client.target());
+            backup.check_decrypted(&plan)?;
             if !self.approve(context, &plan)? {
                 return Ok(());
             }
@@ -53,10 +54,7 @@ impl UndeleteArgs {
                 let line = format!("{}: {}", failure.object, failure.cause);
                 stderr_line!("failed: {}", escape_to_one_line(&line));
             }
-            let text = match plan.changes() {
-                0 => "Nothing to restore.\n".to_owned(),
-                changes => format!("Restored {} of {changes} objects.\n", report.restored),
-            };
+            let text = render::describe_restored(report.restored, &plan, "objects");
             render::print_outcome(context, &plan, &report, &text)?;
             if report.failures.is_empty() {
                 return render::check_problems(&plan);

@@ -1,18 +1,14 @@
 //! `--raw` and `--stuck`: directly in etcd.
 
 use super::{UndeleteArgs, render};
-use crate::{
-    context::CommandContext,
-    report::{Exit, Failure},
-    source_args::print_notices,
-};
+use crate::{context::CommandContext, report::Failure, source_args::print_notices};
 use etcd_live::Connection;
 use etcd_schema::KeyValue;
 use inspect::{Selection, View};
 use kube_encryption::Keyring;
 use serde_json::json;
 use tokio::sync::OnceCell;
-use undelete::{Action, EtcdSkip, Plan, RawUndelete, StuckUndelete};
+use undelete::{EtcdSkip, Plan, RawUndelete, StuckUndelete};
 
 impl UndeleteArgs {
     pub(super) fn write_to_etcd(
@@ -43,13 +39,8 @@ impl UndeleteArgs {
             }
             let planned = raw.plan().clone();
             let done = raw.execute().await?;
-            let text = match planned.changes() {
-                0 => "Nothing to restore.\n".to_owned(),
-                total => format!("Restored {} of {total} keys.\n", done.changes()),
-            };
-            render::print_deviations(&planned, &done);
-            render::print_outcome(context, &done, &json!({"restored": done.changes()}), &text)?;
-            render::check_problems(&done)
+            let text = render::describe_restored(done.changes(), &planned, "keys");
+            report(context, &planned, &done, "restored", &text)
         })
     }
 
@@ -73,16 +64,14 @@ impl UndeleteArgs {
                 1 => "Cancelled the deletion of 1 object.\n".to_owned(),
                 count => format!("Cancelled the deletion of {count} objects.\n"),
             };
-            render::print_deviations(&planned, &done);
-            render::print_outcome(context, &done, &json!({"cancelled": done.changes()}), &text)?;
+            let result = report(context, &planned, &done, "cancelled", &text);
             if done.changes() > 0 {
                 info_line!(
                     "note: cleanup that finalizers have already done is not undone; restore objects \
                      that are already gone with `lifeboat undelete`, without --stuck"
                 );
             }
-            render::check_problems(&done)?;
-            check_pods(&done)
+            result
         })
     }
 
@@ -101,17 +90,17 @@ impl UndeleteArgs {
     }
 }
 
-/// Stopping Pods are expected next to other objects, but fail a command that selects nothing else.
-fn check_pods(plan: &Plan) -> Result<(), Failure> {
-    let stopping = Action::from(EtcdSkip::PodStopping);
-    if plan.entries.is_empty() || plan.entries.iter().any(|entry| entry.action != stopping) {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::Refused,
-        "cannot cancel the deletion of a Pod that has a node: its kubelet never resumes it",
-        "let the Pod's controller replace it, or run `lifeboat undelete` when it is gone",
-    ))
+/// Prints the outcome, with the number of changes in the JSON field `counter`.
+fn report(
+    context: &CommandContext,
+    planned: &Plan,
+    done: &Plan,
+    counter: &str,
+    text: &str,
+) -> Result<(), Failure> {
+    render::print_deviations(planned, done);
+    render::print_outcome(context, done, &json!({counter: done.changes()}), text)?;
+    render::check_problems(done)
 }
 
 /// What to do about a key that was skipped.
@@ -135,6 +124,11 @@ pub(super) fn hint(reason: &EtcdSkip) -> Option<&'static str> {
             "select the namespace or CRD instead, as in `lifeboat undelete --stuck namespace/NAME`"
         }
         EtcdSkip::AlreadyGone => "restore it with `lifeboat undelete`, without --stuck",
-        EtcdSkip::UnknownObject | EtcdSkip::LeaseGone | EtcdSkip::PodStopping => return None,
+        EtcdSkip::PodStopping => {
+            "a kubelet never resumes a Pod: let its controller replace it, or run `lifeboat \
+             undelete` when it is gone"
+        }
+        EtcdSkip::LeaseGone => "read its value with `lifeboat inspect get`",
+        EtcdSkip::UnknownObject => return None,
     })
 }

@@ -60,15 +60,28 @@ pub(super) fn print_outcome(
     }
 }
 
+pub(super) fn describe_restored(restored: usize, plan: &Plan, noun: &str) -> String {
+    match plan.changes() {
+        0 => "Nothing to restore.\n".to_owned(),
+        total => format!("Restored {restored} of {total} {noun}.\n"),
+    }
+}
+
+/// Routine skips are expected next to other objects, but fail a command that selects nothing else.
+pub(super) fn check_selection_is_written(plan: &Plan) -> Result<(), Failure> {
+    let Some(first) = plan.omitted_selection() else { return Ok(()) };
+    let [_, name, reason] = describe(first);
+    let message =
+        format!("everything selected is skipped, so nothing was changed; {name}: {reason}");
+    Err(Failure::new(Exit::Refused, message, hints(plan).join("\nhelp: ")))
+}
+
 /// Fails if the plan skips anything that should have been restored.
 pub(super) fn check_problems(plan: &Plan) -> Result<(), Failure> {
     let Some(first) = plan.problems().next() else { return Ok(()) };
     let is_for_safety = |entry: &Entry| {
-        use SkipReason::{Blocked, Etcd, Terminating, VolumeTaken};
-        matches!(
-            entry.action,
-            Action::Skip(Terminating | Etcd(_) | Blocked { .. } | VolumeTaken { .. })
-        )
+        use SkipReason::{NotServed, PlainKey, Unreadable};
+        !matches!(entry.action, Action::Skip(Unreadable { .. } | NotServed { .. } | PlainKey))
     };
     let exit = if plan.problems().all(is_for_safety) { Exit::Refused } else { Exit::Failed };
     let [_, name, reason] = describe(first);
@@ -82,7 +95,7 @@ pub(super) fn check_problems(plan: &Plan) -> Result<(), Failure> {
 /// What to do about the plan's problems, without repetitions.
 fn hints(plan: &Plan) -> Vec<&'static str> {
     let mut hints = Vec::new();
-    for entry in plan.problems() {
+    for entry in plan.omitted_selection().into_iter().chain(plan.problems()) {
         let Action::Skip(reason) = &entry.action else { continue };
         let hint = match reason {
             SkipReason::Terminating => {
@@ -103,7 +116,23 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
                 Some(hint) => hint,
                 None => continue,
             },
-            _ => continue,
+            SkipReason::VolumeReplaced { .. } => {
+                "write the claim and its volume to files with --as-manifests DIR, and give the \
+                 volume a new name in both"
+            }
+            SkipReason::WouldDeleteClaims => {
+                "set whenScaled to Retain and scale the StatefulSet down yourself, then repeat the \
+                 command"
+            }
+            SkipReason::Blocked { .. } => {
+                "an object that requires another is restored once that one exists: restore or create \
+                 it, then repeat the command"
+            }
+            SkipReason::Managed => "undelete its owner instead, whose controller then recreates it",
+            SkipReason::Transient | SkipReason::WouldRunAgain => {
+                "read it with `lifeboat inspect get`; a finished Job can be restored without \
+                 --as-manifests"
+            }
         };
         if !hints.contains(&hint) {
             hints.push(hint);

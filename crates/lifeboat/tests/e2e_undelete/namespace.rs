@@ -14,9 +14,11 @@ fn they_are_undeleted_with_encryption_at_rest() {
     let mut shop = Shop::create(ControlPlane::start_encrypted());
     delete_and_undelete(&mut shop);
 
-    shop.kubectl(&["delete", "secret/payments"]).ok();
-    let mut without_keys = shop.command_without_keys(&["secret/payments", "-nshop", "--yes"]);
-    Run::of(&mut without_keys).code_is(1).stderr_has(&["key1", "--encryption-config"]);
+    shop.kubectl(&["delete", "secret/payments", "svc/web"]).ok();
+    let mut without_keys = shop.command_without_keys(&["-nshop", "--at=latest", "--yes"]);
+    let hints = ["key1", "--encryption-config", "if the key is lost"];
+    Run::of(&mut without_keys).code_is(5).stderr_has(&hints);
+    assert_eq!(shop.plane.get(&["-nshop", "svc/web"]), None);
     assert_eq!(shop.plane.get(&["-nshop", "secret/payments"]), None);
 }
 
@@ -35,11 +37,12 @@ fn delete_and_undelete(shop: &mut Shop) {
 
     let run = shop.undelete(&["namespace/shop", "--yes"]).ok();
     assert!(!run.stderr.contains("cluster that was backed up"), "{run}");
-    run.stderr_has(&["the data of volume disk-0 is probably gone"]);
+    run.stderr_has(&["the data of volume disk-0 is probably gone", "of widgets.example.com (1)"]);
     shop.assert_restored();
     assert!(shop.plane.get(&["-ndefault", "configmap/meanwhile"]).is_some());
     let again = shop.undelete(&["namespace/shop"]).ok();
     assert!(again.stdout.contains("Nothing to restore"), "{again}");
+    again.stderr_has(&["`lifeboat inspect deleted` lists earlier deletions"]);
 
     shop.back_up();
     shop.kubectl(&["delete", "crd/widgets.example.com"]).ok();

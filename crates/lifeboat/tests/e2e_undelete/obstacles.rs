@@ -82,12 +82,33 @@ fn rejected_objects_are_reported_and_a_second_run_completes_them() {
     shop.patch(&["pv/disk-1"], r#"{"spec":{"claimRef":{"name":"other","uid":null}}}"#);
     let taken = shop.wait_for("pv/disk-1", |volume| volume["status"]["phase"] == "Available");
     shop.undelete(&["pvc/data-db-1", "-nshop", "--yes"]).code_is(5).stderr_has(&["shop/other"]);
-    assert_eq!(shop.get("pv/disk-1"), taken);
+    shop.undelete(&["sts/db", "-nshop", "--yes"]).code_is(5).stderr_has(&["not linked"]);
+    assert_eq!((shop.get("pv/disk-1"), shop.plane.get(&["-nshop", "sts/db"])), (taken, None));
+
+    // The printed command brings the old claim back, although a later backup has the new one.
+    shop.plane.apply(
+        "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-db-1, namespace: shop}, \
+         spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 9Gi}}}}",
+    );
+    shop.patch(&["pv/disk-1"], r#"{"spec":{"claimRef":{"name":"data-db-1","uid":"gone"}}}"#);
+    let run = shop.undelete(&["pvc/data-db-1", "-nshop", "--yes"]).ok();
+    let command = run.stderr.lines().find_map(|line| line.split_once("flags: lifeboat undelete "));
+    let arguments: Vec<_> = command.unwrap().1.split(' ').chain(["--yes"]).collect();
+    shop.back_up();
+    shop.kubectl(&["delete", "pvc/data-db-1"]).ok();
+    shop.undelete(&arguments).ok();
+    assert_eq!(shop.get("pvc/data-db-1")["spec"]["volumeName"], "disk-1");
 
     shop.patch(&["secret/payments"], r#"{"metadata":{"finalizers":["example.com/hold"]}}"#);
     shop.kubectl(&["delete", "secret/payments", "--wait=false"]).ok();
     let run = shop.undelete(&["secret/payments", "-nshop", "--replace", "--yes"]);
     run.code_is(5).stderr_has(&["Terminating", "--stuck"]);
+
+    // An operator has written a status before an interrupted run could restore the old one.
+    shop.patch(&["widget/parent", "--field-manager=lifeboat-undelete"], r#"{"spec":{"size":4}}"#);
+    shop.patch(&["widget/parent", "--subresource=status"], r#"{"status":{"id":"w-18"}}"#);
+    let run = shop.undelete(&["widget/parent", "-nshop", "--at=latest", "--yes"]);
+    run.stderr_has(&["the status of widgets.example.com shop/parent was not restored"]);
 
     undelete_from_another_cluster(&shop);
 }

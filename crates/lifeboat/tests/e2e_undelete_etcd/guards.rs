@@ -15,7 +15,7 @@ const MARK: &str = "2026-11-22T10:00:00Z";
 /// An object as JSON, which the API server can store too. Its uid is its name.
 fn object(path: &str, kind: &str, mut fields: Value) -> (String, Vec<u8>) {
     let name = path.rsplit('/').next().unwrap();
-    let is_app = ["Deployment", "ReplicaSet"].contains(&kind);
+    let is_app = ["Deployment", "ReplicaSet", "StatefulSet"].contains(&kind);
     fields["apiVersion"] = json!(if is_app { "apps/v1" } else { "v1" });
     fields["kind"] = json!(kind);
     fields["metadata"]["name"] = json!(name);
@@ -119,6 +119,58 @@ fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
 }
 
 #[test]
+fn a_skipped_claim_or_secret_blocks_what_would_recreate_it() {
+    let (cluster, target) = start(&[]);
+    let mut set = owned_by("Deployment", "top");
+    set["spec"] = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+    target.put(claim_and_volume("data-db-0"));
+    target.put([
+        object("statefulsets/shop/db", "StatefulSet", set),
+        object("deployments/shop/top", "Deployment", json!({})),
+        object("deployments/shop/web", "Deployment", json!({})),
+        object("secrets/shop/login", "Secret", marked(owned_by("Deployment", "web"), &["a/b"])),
+        object("deployments/shop/free", "Deployment", json!({})),
+    ]);
+    target.save();
+    delete(&cluster, &["p", "s", "d"]);
+    let other = json!({"metadata": {"uid": "other"}, "spec": {"csi": {"volumeHandle": "other"}}});
+    target.put([object("persistentvolumes/pv-data-db-0", "PersistentVolume", other)]);
+
+    let expected = [
+        ("deployments/shop/top", "blocked"),
+        ("deployments/shop/web", "blocked"),
+        ("persistentvolumeclaims/shop/data-db-0", "volume_replaced"),
+        ("secrets/shop/login", "marked_in_source"),
+        ("statefulsets/shop/db", "blocked"),
+    ];
+    let run = target.raw("namespace/shop --at latest -w json").code_is(5);
+    assert_eq!(
+        skipped(&run),
+        expected.map(|(path, why)| (format!("/registry/{path}"), why.into())).into()
+    );
+    assert_eq!(run.json()["result"]["restored"], 1);
+}
+
+#[test]
+fn gitops_a_pod_that_runs_again_and_a_new_claim_get_warnings() {
+    let (cluster, target) = start(&[]);
+    let labels = json!({"kustomize.toolkit.fluxcd.io/name": "apps"});
+    let pod = json!({"metadata": {"labels": labels}, "spec": {"restartPolicy": "OnFailure"}});
+    target.put(claim_and_volume("data").into_iter().chain([object("pods/shop/once", "Pod", pod)]));
+    target.save();
+    delete(&cluster, &["pods", "persistentvolumeclaims"]);
+    let empty = json!({"metadata": {"uid": "other"}, "spec": {"volumeName": "empty"}});
+    target.put([object("persistentvolumeclaims/shop/data", "PersistentVolumeClaim", empty)]);
+
+    let run = target.raw("namespace/shop").ok();
+    let run = run.stderr_has(&["Kustomization apps", "shop/once had not finished"]);
+    let command = run.stderr.lines().find_map(|line| line.split_once("flags: lifeboat "));
+    delete(&cluster, &["persistentvolumeclaims"]);
+    target.run(&format!("{} --from s.db --yes", command.unwrap().1)).ok();
+    assert!(target.get("/registry/persistentvolumeclaims/shop/data").is_some());
+}
+
+#[test]
 fn a_terminating_namespace_another_cluster_and_another_prefix_are_refused() {
     let (cluster, target) = start(&[]);
     target.put([object("configmaps/shop/a", "ConfigMap", json!({}))]);
@@ -131,7 +183,7 @@ fn a_terminating_namespace_another_cluster_and_another_prefix_are_refused() {
     let (_, other) =
         object("namespaces/kube-system", "Namespace", json!({"metadata": {"uid": "x"}}));
     target.put([("/registry/namespaces/kube-system", other.clone())]);
-    target.raw("cm/a").code_is(5).stderr_has(&["another Kubernetes cluster"]);
+    target.raw("cm/a").code_is(5).stderr_has(&["another Kubernetes cluster", "`lifeboat restore`"]);
     delete(&cluster, &[""]);
     target.put([("/k8s/namespaces/kube-system", other)]);
     target.raw("cm/a").code_is(5).stderr_has(&["under /k8s, but the source under /registry"]);

@@ -49,6 +49,23 @@ fn encrypted_secrets_are_not_written_without_their_keys() {
 }
 
 #[test]
+fn an_empty_value_is_rejected() {
+    for line in ["--selector=", "secrets --selector=", "pv --namespace=", "pv/", "pv --prefix="] {
+        let run = on_fixture("1.37", &format!("undelete {line} --kubeconfig /dev/null --yes"));
+        run.code_is(2).stderr_has(&["is empty"]);
+    }
+}
+
+#[test]
+fn a_selection_that_is_entirely_skipped_fails() {
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("out");
+    let line = format!("undelete events --as-manifests {}", directory.display());
+    on_fixture("1.37", &line).code_is(5).stderr_has(&["everything selected is skipped"]);
+    assert!(!directory.exists());
+}
+
+#[test]
 fn mistakes_are_explained_before_any_cluster_is_contacted() {
     on_fixture("1.37", "undelete --yes").code_is(2).stderr_has(&["nothing is selected"]);
     let run =

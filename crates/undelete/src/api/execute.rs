@@ -22,11 +22,11 @@ use super::{
 use crate::{
     backup::{Backup, Object},
     error::UndeleteError,
+    holds::Holds,
     object::{
-        self, ACCOUNTS, CLAIMS, JOBS, NAMESPACES, SECRETS, SERVICES, UNFINISHED_ANNOTATION,
-        VOLUMES, text,
+        self, ACCOUNTS, JOBS, NAMESPACES, SECRETS, SERVICES, UNFINISHED_ANNOTATION, VOLUMES, text,
     },
-    plan::{Action, ObjectId, Plan, Warning},
+    plan::{Action, ObjectId, Plan, SkipReason, Warning},
     prepare,
 };
 
@@ -36,7 +36,11 @@ const CRD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long all volumes together may take to be bound. The controller retries every 15 seconds.
 const BIND_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The controller completes a reservation by itself, unless the claim is Lost. Writing at the same
+/// time would make it wait for its next retry.
+const CONTROLLER_HEAD_START: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of [`execute`].
 #[derive(Clone, Debug, Default, Serialize)]
@@ -71,7 +75,8 @@ pub async fn execute(
         backup,
         is_other_cluster: plan.is_for_other_cluster(),
         missing: plan.problems().filter_map(|entry| entry.object.clone()).collect(),
-        failed: Vec::new(),
+        failed: HashSet::new(),
+        holds: Holds::default(),
         live: HashMap::new(),
         crd_deadlines: HashMap::new(),
         report: Report::default(),
@@ -87,15 +92,16 @@ pub async fn execute(
         }
     }
     // Volumes may need time. An unfinished namespace shows that its default account is still due.
-    written.sort_by_key(|it| [VOLUMES, NAMESPACES].iter().position(|last| it.id.resource == *last));
-    let bind_deadline = Instant::now() + BIND_TIMEOUT;
-    for it in written {
-        match run.finish(it, bind_deadline).await {
-            Ok(true) => run.report.restored += 1,
-            Ok(false) => {}
-            Err(error) if has_expired(it, &error) => run.report.restored += 1,
-            Err(error) => run.fail(it, error)?,
-        }
+    let (volumes, written): (Vec<_>, Vec<_>) =
+        written.into_iter().partition(|it| it.id.resource == VOLUMES);
+    let (namespaces, others): (Vec<_>, Vec<_>) =
+        written.into_iter().partition(|it| it.id.resource == NAMESPACES);
+    for it in others {
+        run.complete(it).await?;
+    }
+    run.complete_volumes(volumes).await?;
+    for it in namespaces {
+        run.complete(it).await?;
     }
     Ok(run.report)
 }
@@ -107,7 +113,8 @@ struct Run<'a> {
     is_other_cluster: bool,
     /// Objects that failed, or that the plan could not restore.
     missing: HashSet<ObjectId>,
-    failed: Vec<&'a Object>,
+    failed: HashSet<&'a ObjectId>,
+    holds: Holds,
     /// The `apiVersion` and uid of owners and accounts, or `None` if they do not exist.
     live: HashMap<ObjectId, Option<(String, String)>>,
     crd_deadlines: HashMap<&'a str, Instant>,
@@ -118,7 +125,47 @@ impl<'a> Run<'a> {
     fn fail(&mut self, it: &'a Object, error: StepError) -> Result<(), UndeleteError> {
         let cause = hide_secret_values(it, error.into_cause()?);
         self.report.failures.push(ObjectFailure { object: it.id.clone(), cause });
-        self.failed.push(it);
+        self.failed.insert(&it.id);
+        // A controller would take the name with a new, empty object. A Service has no state.
+        if self.missing.contains(&it.id) && it.id.resource != SERVICES {
+            self.holds.add_object(&it.id, &it.value);
+        }
+        Ok(())
+    }
+
+    async fn complete(&mut self, it: &'a Object) -> Result<(), UndeleteError> {
+        match self.finish(it).await {
+            Ok(is_finished) => self.report.restored += usize::from(is_finished),
+            Err(error) if has_expired(it, &error) => self.report.restored += 1,
+            Err(error) => self.fail(it, error)?,
+        }
+        Ok(())
+    }
+
+    /// Waits for all volumes at once, so that a slow one does not use up the time of the others.
+    async fn complete_volumes(
+        &mut self,
+        mut pending: Vec<&'a Object>,
+    ) -> Result<(), UndeleteError> {
+        let started = Instant::now();
+        while !pending.is_empty() {
+            let waited = started.elapsed();
+            for it in std::mem::take(&mut pending) {
+                match volume::settle(self.client, it, waited > CONTROLLER_HEAD_START).await {
+                    Ok(true) => self.complete(it).await?,
+                    Ok(false) if waited <= BIND_TIMEOUT => pending.push(it),
+                    Ok(false) => {
+                        let cause = "not bound to its claim yet, so it keeps reclaim policy \
+                            Retain; check that kube-controller-manager is running";
+                        self.fail(it, StepError::Refused(cause.into()))?;
+                    }
+                    Err(error) => self.fail(it, error)?,
+                }
+            }
+            if !pending.is_empty() {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
         Ok(())
     }
 
@@ -143,34 +190,32 @@ impl<'a> Run<'a> {
                 other => other?,
             }
         }
-        if is_ours && it.is_custom && *action != Action::Replace {
-            status::restore_custom(self.client, it, &path).await?;
+        if is_ours
+            && it.is_custom
+            && *action != Action::Replace
+            && !status::restore_custom(self.client, it, &path).await?
+        {
+            self.report.warnings.push(Warning::StatusDropped { object: it.id.clone() });
         }
         Ok(is_ours)
     }
 
-    /// The failed object without which creating this one is impossible or harmful.
-    fn held_back_by(&self, it: &Object) -> Option<&ObjectId> {
-        let (required, uid) = (self.backup.requirements(it), object::uid(&it.value));
-        let claims = object::claim_prefixes(&it.id, &it.value);
-        let holds_back = |failed: &&&Object| {
-            // The controller would take the name with a new, empty object. A Service has no state.
-            let is_owned = failed.id.resource != SERVICES
-                && object::owners(&failed.value).iter().any(|owner| owner["uid"] == uid);
-            let is_claim = failed.id.resource == CLAIMS
-                && failed.id.namespace == it.id.namespace
-                && claims.iter().any(|prefix| failed.id.name.starts_with(prefix));
-            required.contains(&failed.id)
-                || is_claim
-                || is_owned && self.missing.contains(&failed.id)
-        };
-        self.failed.iter().find(holds_back).map(|failed| &failed.id)
+    /// Fails if writing this object is impossible or harmful without one that has failed.
+    fn check_held_back(
+        &self,
+        it: &Object,
+        required: &[ObjectId],
+        verb: &str,
+    ) -> Result<(), StepError> {
+        let required = required.iter().find(|id| self.failed.contains(id));
+        match required.or_else(|| self.holds.find_for_object(&it.id, &it.value)) {
+            Some(failed) => Err(StepError::Refused(format!("not {verb}, because {failed} failed"))),
+            None => Ok(()),
+        }
     }
 
     async fn create(&mut self, it: &'a Object, path: &str) -> Result<bool, StepError> {
-        if let Some(failed) = self.held_back_by(it) {
-            return Err(StepError::Refused(format!("not created, because {failed} failed")));
-        }
+        self.check_held_back(it, &self.backup.requirements(it), "created")?;
         let body = self.body(it).await?;
         let is_default_account = object::is_default_account(&it.id);
         if is_default_account && self.client.get(path).await?.is_some() {
@@ -213,8 +258,12 @@ impl<'a> Run<'a> {
     }
 
     async fn replace(&mut self, it: &Object, path: &str) -> Result<(), StepError> {
+        self.check_held_back(it, &[], "replaced")?;
         let body = self.body(it).await?;
         let change = |live: &Value| {
+            if object::would_delete_claims(&it.id, &it.value, live) {
+                return Err(StepError::Refused(SkipReason::WouldDeleteClaims.to_string()));
+            }
             let mut body = body.clone();
             for field in ["uid", "ownerReferences", "finalizers"] {
                 body["metadata"][field] = live["metadata"][field].clone();
@@ -276,8 +325,8 @@ impl<'a> Run<'a> {
         Ok(found)
     }
 
-    /// The second pass. Returns false if a volume is not bound in time.
-    async fn finish(&mut self, it: &Object, bind_deadline: Instant) -> Result<bool, StepError> {
+    /// The second pass. Returns false if an owner or a namespace's default account is still due.
+    async fn finish(&mut self, it: &Object) -> Result<bool, StepError> {
         let path = object_path(it.api_version(), &it.id);
         let mut owners = Vec::new();
         for old in object::owners(&it.value) {
@@ -287,22 +336,16 @@ impl<'a> Run<'a> {
                 (new["apiVersion"], new["uid"]) = (version.into(), uid.into());
                 owners.push((text(&old["uid"]), new));
             } else if self.missing.contains(id) {
-                return Err(StepError::Refused(format!("created, but its owner {id} is missing")));
+                // The owner's own failure or skip is reported, with its remedy.
+                let (object, owner) = (it.id.clone(), id.clone());
+                self.report.warnings.push(Warning::OwnerPending { object, owner });
+                return Ok(false);
             }
         }
         finish::link_owners(self.client, &path, &owners).await?;
 
-        if it.id.resource == VOLUMES {
-            match volume::restore_policy(self.client, it, bind_deadline).await? {
-                volume::Binding::Pending => {
-                    self.report.warnings.push(Warning::NotBound { volume: it.id.name.clone() });
-                    return Ok(false);
-                }
-                volume::Binding::Settled => {}
-            }
-        }
         let account = ObjectId::new(ACCOUNTS, Some(&it.id.name), "default");
-        if it.id.resource == NAMESPACES && self.failed.iter().any(|failed| failed.id == account) {
+        if it.id.resource == NAMESPACES && self.failed.contains(&account) {
             return Ok(false);
         }
         finish::restore_managed_fields(self.client, it, &path, &owners).await.map(|()| true)

@@ -34,6 +34,7 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
 }
 
 /// Counts the objects among the keys that are missing, terminating or recreated in the cluster.
+/// Events and controlled Pods are not looked up.
 pub async fn count_lost(
     client: &Client,
     view: &View,
@@ -52,7 +53,7 @@ pub async fn count_lost(
             object::is_terminating(found)
                 || it.unreadable.is_none() && object::uid(found) != object::uid(&it.value)
         }
-        None => !live.errors.contains_key(&it.id),
+        None => !live.errors.contains_key(&it.id) && !object::is_disposable(&it.id, &it.value),
     };
     Ok(backup.objects().iter().filter(is_lost).count())
 }
@@ -90,8 +91,7 @@ async fn read_objects(client: &Client, backup: &mut Backup) -> Result<Live, Unde
         }
     }
 
-    // Events are never restored, and may outnumber all other objects.
-    let objects = backup.objects().iter().filter(|it| it.id.resource != "events");
+    let objects = backup.objects().iter().filter(|it| !object::is_disposable(&it.id, &it.value));
     let objects = objects.map(|it| (&it.id, it.api_version()));
     let related = backup.related.iter().map(|(id, version)| (id, version.as_str()));
     let mut lookups: Vec<(ObjectId, String)> = Vec::new();

@@ -73,14 +73,20 @@ fn job_status(it: &Object, live: &Value, adds_interim: bool) -> Value {
 }
 
 /// Writes a custom resource's status, unless its operator has already written a new one.
+/// Returns false in that case.
 pub(super) async fn restore_custom(
     client: &Client,
     it: &Object,
     path: &str,
-) -> Result<(), StepError> {
+) -> Result<bool, StepError> {
     if !it.value["status"].is_object() {
-        return Ok(());
+        return Ok(true);
     }
+    let has_writer = |live: &Value, is_ours: bool| {
+        list(&live["metadata"]["managedFields"]).iter().any(|entry| {
+            (entry["manager"] == MANAGER) == is_ours && entry["fieldsV1"]["f:status"].is_object()
+        })
+    };
     let change = |live: &Value| {
         let mut status = it.value["status"].clone();
         // The generation restarts at 1. A larger observed one would hide later changes.
@@ -90,15 +96,17 @@ pub(super) async fn restore_custom(
         {
             status["observedGeneration"] = (new - i64::from(observed < old)).into();
         }
-        let is_rewritten = list(&live["metadata"]["managedFields"])
-            .iter()
-            .any(|entry| entry["manager"] != MANAGER && entry["fieldsV1"]["f:status"].is_object());
+        let is_rewritten = has_writer(live, false);
         Ok((!is_rewritten && live["status"] != status).then(|| with_status(live, status)))
     };
     match client.update(Method::PUT, &format!("{path}/status"), change).await {
         // The CRD has no status subresource, so the status was created with the object.
-        Err(error) if error.has_code(404) => Ok(()),
-        other => other.map(drop),
+        Err(error) if error.has_code(404) => Ok(true),
+        other => other.map(|live| {
+            !has_writer(&live, false)
+                || has_writer(&live, true)
+                || live["status"] == it.value["status"]
+        }),
     }
 }
 

@@ -3,24 +3,14 @@
 //! A volume is reserved for its claim by name, under policy Retain. Its own policy is kept in an
 //! annotation until the volume is Bound: provisioners wipe any Released volume with policy Delete.
 
-use std::time::Duration;
-
 use http::Method;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
-use super::{
-    client::{Client, StepError, object_path},
-    execute::POLL_INTERVAL,
-};
+use super::client::{Client, StepError, object_path};
 use crate::{
     backup::Object,
     object::{self, POLICY_ANNOTATION, UNFINISHED_ANNOTATION, text},
 };
-
-/// The controller completes a reservation by itself, unless the claim is Lost. Writing at the same
-/// time would make it wait for its next retry.
-const CONTROLLER_HEAD_START: Duration = Duration::from_secs(3);
 
 /// Records the policy in a volume that is about to be created with policy Retain.
 pub(super) fn prepare(body: &mut Value, it: &Object, keeps_retain: bool) {
@@ -47,6 +37,9 @@ pub(super) async fn reserve(
         if let Some(holder) = holder.as_ref().filter(|holder| **holder != claim) {
             return Err(StepError::Refused(format!("it now belongs to {holder}")));
         }
+        if !object::is_same_volume(&it.value, live) {
+            return Err(StepError::Refused("it now refers to other storage".into()));
+        }
         let (uid, policy) = (text(&live["spec"]["claimRef"]["uid"]), object::reclaim_policy(live));
         let is_bound = live_claim.as_ref().is_some_and(|claim| object::uid(claim) == uid);
         let is_reserved = holder.is_some() && uid.is_empty() && policy == "Retain";
@@ -70,53 +63,37 @@ pub(super) async fn reserve(
     client.update(Method::PATCH, &object_path("v1", &it.id), change).await.map(drop)
 }
 
-/// The result of [`restore_policy`].
-pub(super) enum Binding {
-    /// The volume is bound and has its policy back, or it has no claim to wait for.
-    Settled,
-    /// The deadline passed first.
-    Pending,
-}
-
-/// Waits until the volume and its claim are Bound, then gives the volume its policy back.
-pub(super) async fn restore_policy(
+/// Gives the volume its policy back if it and its claim are Bound. Returns false if they are not
+/// yet. With `may_bind`, completes a reservation that the controller has not completed.
+pub(super) async fn settle(
     client: &Client,
     it: &Object,
-    deadline: Instant,
-) -> Result<Binding, StepError> {
-    let Some(claim_id) = object::claim_of(&it.value) else { return Ok(Binding::Settled) };
-    let (path, started) = (object_path("v1", &it.id), Instant::now());
-    loop {
-        let claim = client.get(&object_path("v1", &claim_id)).await?.filter(|claim| {
-            !object::is_terminating(claim) && claim["spec"]["volumeName"] == it.id.name
-        });
-        let Some(claim) = claim else { return Ok(Binding::Settled) };
-        let is_bound = |volume: &Value| {
-            volume["spec"]["claimRef"]["uid"] == object::uid(&claim)
-                && volume["status"]["phase"] == "Bound"
-                && claim["status"]["phase"] == "Bound"
-        };
-        let change = |volume: &Value| {
-            if is_bound(volume) {
-                return Ok(object::annotation(volume, POLICY_ANNOTATION).map(|policy| {
-                    json!({
-                        "metadata": {"annotations": {POLICY_ANNOTATION: null}},
-                        "spec": {"persistentVolumeReclaimPolicy": policy},
-                    })
-                }));
-            }
-            let is_reserved = object::claim_of(volume).as_ref() == Some(&claim_id)
-                && text(&volume["spec"]["claimRef"]["uid"]).is_empty();
-            let is_due = is_reserved && started.elapsed() > CONTROLLER_HEAD_START;
-            Ok(is_due.then(|| json!({"spec": {"claimRef": {"uid": object::uid(&claim)}}})))
-        };
-        let volume = client.update(Method::PATCH, &path, change).await?;
-        if is_bound(&volume) && object::annotation(&volume, POLICY_ANNOTATION).is_none() {
-            return Ok(Binding::Settled);
+    may_bind: bool,
+) -> Result<bool, StepError> {
+    let Some(claim_id) = object::claim_of(&it.value) else { return Ok(true) };
+    let claim = client.get(&object_path("v1", &claim_id)).await?.filter(|claim| {
+        !object::is_terminating(claim) && claim["spec"]["volumeName"] == it.id.name
+    });
+    let Some(claim) = claim else { return Ok(true) };
+    let is_bound = |volume: &Value| {
+        volume["spec"]["claimRef"]["uid"] == object::uid(&claim)
+            && volume["status"]["phase"] == "Bound"
+            && claim["status"]["phase"] == "Bound"
+    };
+    let change = |volume: &Value| {
+        if is_bound(volume) {
+            return Ok(object::annotation(volume, POLICY_ANNOTATION).map(|policy| {
+                json!({
+                    "metadata": {"annotations": {POLICY_ANNOTATION: null}},
+                    "spec": {"persistentVolumeReclaimPolicy": policy},
+                })
+            }));
         }
-        if Instant::now() > deadline {
-            return Ok(Binding::Pending);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+        let is_reserved = object::claim_of(volume).as_ref() == Some(&claim_id)
+            && text(&volume["spec"]["claimRef"]["uid"]).is_empty();
+        let is_due = is_reserved && may_bind;
+        Ok(is_due.then(|| json!({"spec": {"claimRef": {"uid": object::uid(&claim)}}})))
+    };
+    let volume = client.update(Method::PATCH, &object_path("v1", &it.id), change).await?;
+    Ok(is_bound(&volume) && object::annotation(&volume, POLICY_ANNOTATION).is_none())
 }

@@ -13,12 +13,10 @@ use super::{
     report::{EtcdSkip, Unusable},
 };
 use crate::{
-    collect::key_of,
-    object::{self, list, text},
-    plan::ObjectId,
+    holds::{self, Holds},
+    object::{self, SERVICES},
+    plan::{ObjectId, SkipReason},
 };
-
-pub(super) const SERVICES: &str = "services";
 
 /// A key to create.
 #[derive(Clone)]
@@ -45,7 +43,7 @@ pub(super) struct Links {
     /// Whether this is a volume whose data is destroyed if its claim is missing.
     pub(super) is_wiped_on_release: bool,
     /// The key prefixes of a StatefulSet's claims, which it would otherwise create anew.
-    pub(super) claim_prefixes: Vec<Vec<u8>>,
+    pub(super) claim_prefixes: Vec<Reference>,
     /// A Service's cluster IPs and node ports.
     pub(super) addresses: Vec<String>,
 }
@@ -58,8 +56,6 @@ impl Links {
             let uid = object::annotation(object, "kubernetes.io/service-account.uid");
             Reference::new(catalog, ObjectId::new(object::ACCOUNTS, namespace, name), uid)
         }));
-        let claim_key =
-            |name: String| key_of(catalog, &ObjectId::new(object::CLAIMS, namespace, &name));
         Self {
             uid: object::uid(object).to_owned(),
             required,
@@ -68,10 +64,14 @@ impl Links {
             is_wiped_on_release: is_wiped_on_release(id, object),
             claim_prefixes: object::claim_prefixes(id, object)
                 .into_iter()
-                .filter_map(claim_key)
+                .filter_map(|prefix| Reference::new(catalog, prefix, None))
                 .collect(),
-            addresses: if id.resource == SERVICES { addresses_of(object) } else { Vec::new() },
+            addresses: if id.resource == SERVICES { object::addresses(object) } else { Vec::new() },
         }
+    }
+
+    fn owner_uids(&self) -> impl Iterator<Item = &str> {
+        self.owners.iter().filter_map(|owner| owner.uid.as_deref())
     }
 
     /// The claim without which the volume must not be written.
@@ -84,13 +84,39 @@ pub(super) fn is_wiped_on_release(id: &ObjectId, object: &Value) -> bool {
     id.resource == object::VOLUMES && object["spec"]["persistentVolumeReclaimPolicy"] != "Retain"
 }
 
-fn addresses_of(service: &Value) -> Vec<String> {
-    let spec = &service["spec"];
-    let ips = list(&spec["clusterIPs"]).iter().chain([&spec["clusterIP"]]).map(text);
-    let ips = ips.filter(|ip| !matches!(*ip, "" | "None")).map(|ip| format!("cluster IP {ip}"));
-    let ports = list(&spec["ports"]).iter().map(|port| &port["nodePort"]);
-    let ports = ports.chain([&spec["healthCheckNodePort"]]).filter_map(Value::as_u64);
-    ips.chain(ports.filter(|&port| port != 0).map(|port| format!("node port {port}"))).collect()
+/// Returns why each creation is skipped, if it is. `holds` has the objects that are skipped anyway.
+pub(super) async fn find_skips(
+    live: &LiveObjects,
+    catalog: Option<&Catalog>,
+    creations: &[Creation<'_>],
+    mut holds: Holds,
+) -> Result<Vec<Option<SkipReason>>, LiveError> {
+    let mut skips: Vec<Option<SkipReason>> = vec![None; creations.len()];
+    // Owners are written first, so holding one back changes what follows it. Each round but the
+    // last skips more.
+    loop {
+        let mut checker = Checker::new(live, catalog);
+        for (creation, skip) in creations.iter().zip(&mut skips).filter(|it| it.1.is_none()) {
+            *skip = checker.admit(creation).await?.map(SkipReason::Etcd);
+            if let Some(id) = creation.id.as_ref().filter(|id| holds::has_state(id))
+                && skip.as_ref().is_some_and(SkipReason::is_problem)
+            {
+                holds.add(id, creation.links.owner_uids());
+            }
+        }
+        let mut is_settled = true;
+        for (creation, skip) in creations.iter().zip(&mut skips).filter(|it| it.1.is_none()) {
+            let (Some(id), links) = (&creation.id, &creation.links) else { continue };
+            let prefixes = links.claim_prefixes.iter().map(|prefix| &prefix.id);
+            if let Some(requires) = holds.find(id, &links.uid, prefixes).cloned() {
+                (*skip, is_settled) = (Some(SkipReason::Blocked { requires }), false);
+                holds.add(id, links.owner_uids());
+            }
+        }
+        if is_settled {
+            return Ok(skips);
+        }
+    }
 }
 
 /// Checks creations in the order of writing. It reads each live fact once.
@@ -194,7 +220,7 @@ impl<'a> Checker<'a> {
             if let (Some(found), Ok(service)) = (catalog.locate(&live.key), self.live.decode(&live))
             {
                 holders.extend(
-                    addresses_of(&service).into_iter().map(|address| (address, found.into())),
+                    object::addresses(&service).into_iter().map(|address| (address, found.into())),
                 );
             }
         })

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::report::Unusable;
 use crate::{
-    collect::key_of,
+    collect::{find_owner, key_of},
     object::{self, text},
     plan::ObjectId,
 };
@@ -121,10 +121,7 @@ impl Reference {
     /// collector then keeps the object.
     pub(crate) fn owners(catalog: &Catalog, id: &ObjectId, object: &Value) -> Vec<Self> {
         let resolve = |owner: &Value| {
-            let group = text(&owner["apiVersion"]).rsplit_once('/').map_or("", |(group, _)| group);
-            let resource = catalog.find_kind(group, text(&owner["kind"]))?;
-            let namespace = id.namespace.as_deref().filter(|_| resource.namespaced);
-            let owner_id = ObjectId::new(&resource.name(), namespace, text(&owner["name"]));
+            let (owner_id, _) = find_owner(catalog, id, owner)?;
             Self::new(catalog, owner_id, Some(text(&owner["uid"])))
         };
         object::owners(object).iter().map(resolve).collect::<Option<_>>().unwrap_or_default()

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::check::{Creation, SERVICES};
-use crate::object::{ACCOUNTS, CLAIMS, CRDS, NAMESPACES, SECRETS, VOLUMES};
+use super::check::Creation;
+use crate::object::{ACCOUNTS, CLAIMS, CRDS, NAMESPACES, SECRETS, SERVICES, VOLUMES};
 
 /// Controllers fill a new namespace at once, so its own accounts and ConfigMaps follow it closely.
 const FIRST: [&str; 8] =
@@ -28,7 +28,7 @@ pub(super) fn sort(mut creations: Vec<Creation<'_>>) -> Vec<Creation<'_>> {
                 dependents[parent].push(at);
             }
         }
-        for prefix in &links.claim_prefixes {
+        for prefix in links.claim_prefixes.iter().map(|prefix| &prefix.key) {
             let following = by_key.range::<&[u8], _>(&prefix[..]..);
             let claims = following.take_while(|(key, _)| key.starts_with(prefix));
             // A claim that the StatefulSet owns must not precede it, and is in its group anyway.

@@ -74,7 +74,13 @@ impl Explain for EtcdError {
             Self::Incomplete { .. } | Self::Contended { .. } => {
                 advise!("run the same command again; it continues with what is left")
             }
-            Self::OtherCluster { .. } | Self::OtherPrefix { .. } => advise!(
+            Self::OtherCluster { .. } => advise!(
+                "connect to the cluster that was backed up" => Endpoints,
+                "copy the objects through the API server by omitting `--raw`",
+                "if all keys were deleted and the API server has recreated kube-system, restore the \
+                 whole cluster with `lifeboat recover` or `lifeboat restore`",
+            ),
+            Self::OtherPrefix { .. } => advise!(
                 "connect to the cluster that was backed up" => Endpoints,
                 "copy the objects through the API server by omitting `--raw`",
             ),
@@ -89,6 +95,7 @@ impl Explain for EtcdError {
             Self::Undecryptable { .. } => advise!(
                 "pass the API server's current configuration, with any retired keys added after \
                  the current ones" => EncryptionConfig,
+                "if the key is lost, select only the readable kinds, as in `deployments -n NAME`",
             ),
             Self::UnknownEncryption { .. } => {
                 advise!("pass the API server's current configuration" => EncryptionConfig)

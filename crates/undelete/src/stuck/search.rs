@@ -8,7 +8,7 @@ use kube_objects::Catalog;
 use serde_json::Value;
 
 use crate::{
-    collect::key_of,
+    collect::{content_prefixes, key_of},
     object::{self, CLAIMS, CRDS, NAMESPACES, list, text},
     plan::ObjectId,
     raw::live::{LiveObjects, Reference, for_each_key},
@@ -113,13 +113,8 @@ impl<'a> Search<'a> {
             }
             self.unmarked.push((live.key.clone(), id.clone()));
         }
-        let catalog = self.catalog;
-        let contents = catalog.resources().filter_map(|resource| match id.resource.as_str() {
-            NAMESPACES if resource.namespaced => Some(catalog.key_prefix(resource, Some(&id.name))),
-            CRDS if resource.name() == id.name => Some(catalog.key_prefix(resource, None)),
-            _ => None,
-        });
-        self.pending.extend(contents.map(|prefix| KeyRange::prefix(&prefix)));
+        let contents = content_prefixes(self.catalog, &id);
+        self.pending.extend(contents.iter().map(|prefix| KeyRange::prefix(prefix)));
         self.add(live.key.clone(), id, &object);
     }
 
