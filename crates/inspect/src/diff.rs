@@ -132,7 +132,8 @@ impl Comparison {
         if (filter.key.is_some() || filter.name.is_some()) && !comparison.has_match()? {
             let place = filter.namespace.map(|name| format!(" in namespace {name}"));
             let target = selection.target.clone().unwrap_or_default();
-            return Err(InspectError::OnNeitherSide(target + &place.unwrap_or_default()));
+            let name = format!("{}{}", target.display(), place.unwrap_or_default());
+            return Err(InspectError::OnNeitherSide(name));
         }
         let (filter, sides) = (&comparison.old.filter, [&comparison.old, &comparison.new]);
         let is_requested = filter.key.is_some()

@@ -3,15 +3,15 @@
 use crate::{InspectError, View};
 use etcd_schema::KeyValue;
 use kube_objects::{Catalog, LabelSelector, Resource};
-use std::sync::Arc;
+use std::{ffi::OsString, sync::Arc};
 
 /// The user's choice of keys or objects. All parts must match; the default selects everything.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// `KIND`, `KIND/NAME` or an etcd key.
-    pub target: Option<String>,
+    pub target: Option<OsString>,
     /// A prefix of etcd keys.
-    pub prefix: Option<String>,
+    pub prefix: Option<OsString>,
     /// A namespace.
     pub namespace: Option<String>,
     /// A label selector.
@@ -38,11 +38,16 @@ pub struct Filter {
 }
 
 impl Selection {
+    /// The target, if it is UTF-8. Any other target is an etcd key.
+    pub fn target_text(&self) -> Option<&str> {
+        self.target.as_ref()?.to_str()
+    }
+
     /// Looks up the target. It is an etcd key if it starts with `/`, if that key exists, or if the
     /// view has no Kubernetes objects.
     pub fn resolve(&self, view: &View) -> Result<Filter, InspectError> {
         let mut filter = Filter {
-            prefix: self.prefix.clone().unwrap_or_default().into_bytes(),
+            prefix: self.prefix.clone().unwrap_or_default().into_encoded_bytes(),
             namespace: self.namespace.clone(),
             labels: self.labels.clone(),
             ..Filter::default()
@@ -52,7 +57,7 @@ impl Selection {
                 || view.keys().get(target.as_bytes()).is_some()
                 || matches!(view.catalog(), Err(InspectError::NotKubernetes))
         };
-        match self.target.as_deref() {
+        match self.target_text() {
             Some(key) if is_key(key) => filter.key = Some(key.into()),
             Some(target) => {
                 let (kind, name) = target.split_once('/').unzip();
@@ -61,7 +66,7 @@ impl Selection {
                 filter.namespace.take_if(|_| !resource.namespaced);
                 filter.resource = Some(resource.clone());
             }
-            None => {}
+            None => filter.key = self.target.clone().map(OsString::into_encoded_bytes),
         }
         if filter.resource.is_some() || filter.namespace.is_some() || filter.labels.is_some() {
             let catalog = view.catalog()?;

@@ -17,7 +17,7 @@ use etcd_schema::KeyValue;
 use jiff::Timestamp;
 use scope::Scope;
 use source::{KeyView, Notice, Notices, Past, PastPoint, Period};
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 use tracker::Tracker;
 use units::Revision;
 
@@ -311,6 +311,11 @@ impl Timeline {
 }
 
 impl Occurrence {
+    /// Orders the changes of one timeline, oldest first, also across a restore.
+    pub fn position(&self) -> impl Ord + use<> {
+        (Reverse(self.step), self.before.revision)
+    }
+
     /// Returns the time, if it was recorded.
     pub fn recorded_time(&self) -> Option<Timestamp> {
         self.written.latest.filter(|_| self.written.earliest == self.written.latest)

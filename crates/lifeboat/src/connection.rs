@@ -170,6 +170,24 @@ impl ConnectionArgs {
         !self.endpoints.is_empty() || self.discovery_srv.is_some()
     }
 
+    /// Returns the first flag that was given and sets how to connect, rather than where.
+    pub(crate) fn find_option_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--user", &self.user),
+            ("--password", &self.password),
+            ("--cacert", &self.cacert),
+            ("--cert", &self.cert),
+            ("--key", &self.key),
+            ("--insecure-transport", &self.insecure_transport),
+            ("--insecure-skip-tls-verify", &self.insecure_skip_tls_verify),
+            ("--dial-timeout", &self.dial_timeout),
+            ("--command-timeout", &self.command_timeout),
+            ("--keepalive-time", &self.keepalive_time),
+            ("--keepalive-timeout", &self.keepalive_timeout),
+        ];
+        flags.into_iter().find_map(|(flag, value)| value.is_some().then_some(flag))
+    }
+
     /// The endpoints that were given, those that DNS names, or etcd's usual one.
     pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         ConnectionSettings::of_process(self).endpoints()

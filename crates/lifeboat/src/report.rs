@@ -79,7 +79,8 @@ impl Failure {
 
     /// Tells it as a warning, where others are still to be done.
     pub(crate) fn warn(&self) {
-        for line in self.render().lines() {
+        let text = self.render();
+        for line in text.strip_prefix("error: ").unwrap_or(&text).lines() {
             stderr_line!("warning: {line}");
         }
     }

@@ -59,7 +59,7 @@ pub(crate) struct SourceArgs {
     /// The directory is not modified. If a base is needed, the repository is searched for a backup
     /// to replay the WAL on.
     #[arg(id = "member_dir", long = "from-data-dir", value_name = "DIR", conflicts_with = "source", help_heading = HEADING)]
-    data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
 
     /// WAL directory of that member [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", requires = "member_dir", help_heading = HEADING)]

@@ -16,7 +16,10 @@ use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{Selection, View};
 use kube_objects::LabelSelector;
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 use undelete::{Backup, Live, Plan, SourcePoint, Target};
 
 const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, \
@@ -32,11 +35,15 @@ const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, 
 /// Example:
 ///   lifeboat undelete namespace/shop --dry-run --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_arg("at", |at| at.help(AT_HELP)))]
+#[command(verbatim_doc_comment, mut_arg("at", |at| at.help(AT_HELP).long_help(None)))]
 #[cfg_attr(not(feature = "operator"), allow(dead_code, reason = "flags of the API client"))]
 pub(crate) struct UndeleteArgs {
     #[command(flatten)]
     selection: SelectionArgs,
+
+    /// Select every etcd key; only with --raw
+    #[arg(long, requires = "raw", conflicts_with_all = ["target", "prefix", "namespace", "selector", "stuck", "as_manifests", "kubeconfig", "context"])]
+    all_keys: bool,
 
     /// Also overwrite existing objects, except claims, volumes, CRDs, Jobs and Pods
     #[arg(long)]
@@ -55,7 +62,7 @@ pub(crate) struct UndeleteArgs {
     as_manifests: Option<PathBuf>,
 
     /// Create the missing keys directly in etcd: for plain keys, or without an API server
-    #[arg(long, conflicts_with_all = ["replace", "stuck", "kubeconfig", "context"])]
+    #[arg(long, conflicts_with_all = ["stuck", "kubeconfig", "context"])]
     raw: bool,
 
     /// Cancel a deletion that hangs in Terminating, directly in etcd; needs no backup
@@ -80,6 +87,12 @@ impl UndeleteArgs {
         self.check_selection(&selection)?;
         match &self.as_manifests {
             Some(directory) => self.write_manifests(context, &selection, directory),
+            None if self.raw && self.replace => Err(Failure::new(
+                Exit::Usage,
+                "--raw never overwrites a key, so it cannot be used with --replace",
+                "to revert a plain key, find its point with `lifeboat inspect versions KEY`, then \
+                 run `lifeboat inspect get KEY --at POINT | etcdctl put KEY`",
+            )),
             None if self.raw => self.write_to_etcd(context, &selection),
             None if self.stuck => self.cancel_in_etcd(context, &selection),
             None => self.write_through_api(context, &selection),
@@ -89,18 +102,19 @@ impl UndeleteArgs {
     /// An empty value is usually an unset variable, and can select far more than was meant.
     fn check_selection(&self, selection: &Selection) -> Result<(), Failure> {
         let Selection { target, prefix, namespace, labels } = selection;
-        let is_empty = |text: &Option<String>| text.as_ref().map(String::is_empty);
+        let is_empty = |text: &Option<OsString>| text.as_ref().map(|text| text.is_empty());
         // A plain etcd key may end with a slash.
-        let lacks_name = |text: &String| !self.raw && !text.starts_with('/') && text.ends_with('/');
+        let lacks_name = |text: &str| !self.raw && !text.starts_with('/') && text.ends_with('/');
         let parts = [
             ("the target", is_empty(target)),
-            ("the name in KIND/NAME", target.as_ref().map(lacks_name)),
+            ("the name in KIND/NAME", selection.target_text().map(lacks_name)),
             ("--prefix", is_empty(prefix)),
-            ("--namespace", is_empty(namespace)),
+            ("--namespace", namespace.as_ref().map(String::is_empty)),
             ("--selector", labels.as_ref().map(LabelSelector::is_empty)),
         ];
         let message = match parts.iter().find(|(_, is_empty)| *is_empty == Some(true)) {
             Some((name, _)) => format!("nothing is selected: {name} is empty"),
+            None if self.all_keys => return Ok(()),
             None if parts.iter().all(|(_, given)| given.is_none()) => "nothing is selected".into(),
             None => return Ok(()),
         };

@@ -605,6 +605,7 @@ fn a_restore_plan_lists_the_net_changes_in_history() {
     scene.put_object("/registry/minions/kept", "Node", json!({}));
     wait_for_capture();
     drop(capture);
+    scene.run("diff --repo repo --against live LIVE").stderr_has(&["--at time:1h"]);
 
     let at = format!("--repo repo --at revision:{point}");
     let plan = scene.plan(&at);

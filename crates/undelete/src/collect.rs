@@ -57,7 +57,8 @@ pub fn collect<'v>(view: &'v View, selection: &Selection) -> Result<Collected<'v
         }
     }
     if collector.items.is_empty() {
-        return Err(UndeleteError::NothingSelected { revision: view.revision() });
+        let is_key = filter.key.is_some();
+        return Err(UndeleteError::NothingSelected { revision: view.revision(), is_key });
     }
     let mut warnings = Vec::new();
     if collector.items.values().any(|item| item.id.is_some()) {

@@ -15,6 +15,8 @@ pub enum UndeleteError {
     NothingSelected {
         /// The revision that was searched.
         revision: Revision,
+        /// Whether the target is an etcd key.
+        is_key: bool,
     },
     /// Only plain etcd keys are selected, which no API server can write.
     #[error("the selection contains only plain etcd keys, not Kubernetes objects")]
@@ -78,6 +80,10 @@ impl Explain for UndeleteError {
     fn advice(&self) -> Advice {
         match self {
             Self::Inspect(error) => error.advice(),
+            Self::NothingSelected { is_key: true, .. } => advise!(
+                "select all keys that start with it with `--prefix`",
+                "find the key and the time of the deletion with `lifeboat inspect deleted`"
+            ),
             Self::NothingSelected { .. } => {
                 advise!(
                     "find the name and the time of the deletion with `lifeboat inspect deleted`"

@@ -22,6 +22,9 @@ use std::{collections::HashSet, fmt};
 /// How many backups are read in search of a deletion.
 const MAX_BACKUPS: usize = 30;
 
+/// How many more periods are read, at most, to warn of an earlier deletion. A gap ends them too.
+const EXTRA_PERIODS_MAX: usize = 2;
+
 /// History that ends within this time stands in for a cluster that is not consulted.
 const HISTORY_LAG_MAX: SignedDuration = SignedDuration::from_mins(2);
 
@@ -47,8 +50,8 @@ pub struct ChosenView {
 pub enum Reason {
     /// It is the last known state before this deletion started.
     BeforeDeletion(Box<Occurrence>),
-    /// The deletion happened after the latest state.
-    DeletedAfterLatest,
+    /// The cluster has lost this many keys of the latest state.
+    DeletedAfterLatest(usize),
     /// The latest state has the selected keys, and the cluster was not consulted.
     LatestHasKeys,
     /// No deletion was found, so it is the latest state.
@@ -64,9 +67,11 @@ impl fmt::Display for Reason {
             Self::BeforeDeletion(start) => {
                 write!(f, "the last state before the deletion started ({})", start.describe_time())
             }
-            Self::DeletedAfterLatest => {
-                f.write_str("the latest stored state; the deletion happened after it")
-            }
+            Self::DeletedAfterLatest(count) => write!(
+                f,
+                "the latest stored state; {count} of the selected keys were deleted or recreated \
+                 after it"
+            ),
             Self::LatestHasKeys => f.write_str("the latest stored state that has the selection"),
             Self::NoDeletionFound => f.write_str("the latest stored state; no deletion was found"),
         }
@@ -78,7 +83,8 @@ impl fmt::Display for Reason {
 /// `count_lost` is given keys of the latest state, and returns how many of them the cluster no
 /// longer has **as the same object**: they are missing, terminating, or have been recreated (with
 /// another uid, or another create revision in etcd). Counting the recreated ones is what makes a
-/// repeated undelete choose the same state. It returns `None` if the cluster is not consulted.
+/// repeated undelete choose the same state. A key that is given without a value and revisions is
+/// lost only if it is missing or terminating. It returns `None` if the cluster is not consulted.
 pub async fn choose_view<E: From<InspectError>>(
     inspector: &Inspector,
     selection: &Selection,
@@ -117,6 +123,24 @@ pub async fn choose_view<E: From<InspectError>>(
         for warning in search.list_warnings(chosen) {
             inspector.options.notices.emit(Notice::Doubt(warning));
         }
+        for earlier in search.list_earlier(chosen) {
+            let gone = earlier.0.iter().filter(|it| !it.is_recreated);
+            // The objects of a deleted CRD cannot be looked up.
+            let (known, unknown): (Vec<_>, Vec<_>) =
+                gone.partition(|it| it.object.is_some() == latest.locate(&it.key).is_some());
+            let keys: Vec<_> =
+                known.iter().map(|it| KeyValue { key: &it.key, ..KeyValue::default() }).collect();
+            let missing = count_lost(&latest, &keys).await?.unwrap_or(keys.len()) + unknown.len();
+            if missing > 0 {
+                inspector.options.notices.emit(Notice::Doubt(format!(
+                    "an earlier deletion is not undone (keys: {missing}, {}); to undo it, pass \
+                     --at {}",
+                    earlier.start().describe_time(),
+                    earlier.start().before.at
+                )));
+                break;
+            }
+        }
         return Ok(search.open(inspector, chosen).await?);
     }
 }
@@ -136,6 +160,7 @@ impl Search {
     /// Returns the index of the deletion to undo, or `None` for the latest state.
     async fn run(&mut self) -> Result<Option<usize>, InspectError> {
         let replaced_since = self.find_replacement_time();
+        let (mut extra_periods, mut gaps) = (0, 0);
         while self.timeline.read_previous().await? {
             self.groups = group_deletions(self.timeline.deletions());
             let is_incomplete = match self.choose() {
@@ -145,11 +170,34 @@ impl Search {
             let reached = self.timeline.coverage().written.latest;
             let may_be_replaced = self.find_container_deletion().is_none()
                 && replaced_since.is_some_and(|since| reached.is_none_or(|it| it > since));
-            if !is_incomplete && !may_be_replaced {
+            if is_incomplete || may_be_replaced {
+                continue;
+            }
+            // One lost or recreated key must not hide the deletion that the user is looking for.
+            let gaps_before = std::mem::replace(&mut gaps, self.timeline.coverage().gaps);
+            let has_crossed_gap = extra_periods > 0 && gaps > gaps_before;
+            if has_crossed_gap || extra_periods == EXTRA_PERIODS_MAX || !self.may_hide_deletion() {
                 break;
             }
+            extra_periods += 1;
         }
         Ok(self.choose())
+    }
+
+    /// Returns true if older periods may have a deletion that is worth a warning.
+    fn may_hide_deletion(&self) -> bool {
+        let chosen = self.choose();
+        let is_all = match self.timeline.container() {
+            Some(_) => chosen.is_some() && chosen == self.find_container_deletion(),
+            None => self.timeline.is_named(),
+        };
+        !is_all && self.list_earlier(chosen).next().is_none()
+    }
+
+    /// The deletions before the chosen one whose keys are not all back in the latest state.
+    fn list_earlier(&self, chosen: Option<usize>) -> impl Iterator<Item = &DeletionGroup> {
+        let earlier = self.groups.iter().skip(chosen.map_or(0, |at| at + 1));
+        earlier.filter(|group| group.0.iter().any(|it| !it.is_recreated))
     }
 
     fn choose(&self) -> Option<usize> {
@@ -235,16 +283,6 @@ impl Search {
                     .to_owned(),
             );
         }
-        let next = chosen.map_or(0, |at| at + 1);
-        let count_missing = |it: &DeletionGroup| it.0.iter().filter(|it| !it.is_recreated).count();
-        if let Some(earlier) = self.groups.get(next).filter(|it| count_missing(it) > 0) {
-            warnings.push(format!(
-                "an earlier deletion is not undone (keys: {}, {}); to undo it, pass --at {}",
-                count_missing(earlier),
-                earlier.start().describe_time(),
-                earlier.start().before.at
-            ));
-        }
         warnings
     }
 
@@ -257,7 +295,7 @@ impl Search {
         let Some(start) = chosen.map(|at| self.groups[at].start()) else {
             let reason = match (self.pending, self.is_consulted) {
                 (0, _) => Reason::NoDeletionFound,
-                (_, true) => Reason::DeletedAfterLatest,
+                (count, true) => Reason::DeletedAfterLatest(count),
                 (_, false) => Reason::LatestHasKeys,
             };
             let at = latest.point().map_or(RestorePoint::Latest, |it| it.chosen.to_fixed_point());

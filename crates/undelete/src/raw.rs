@@ -442,8 +442,8 @@ pub async fn count_lost_keys(
     };
     let (mut kept, mut modified) = (0, Vec::new());
     live::for_each_key(etcd.read_range(KeyRange::between(first, last)).keys_only(), |live| {
-        let same =
-            stored.get(&live.key[..]).filter(|kv| kv.create_revision == live.create_revision);
+        let same = stored.get(&live.key[..]);
+        let same = same.filter(|kv| [0, live.create_revision].contains(&kv.create_revision));
         match same {
             Some(kv) if kv.mod_revision != live.mod_revision && view.locate(kv.key).is_some() => {
                 modified.push(kv.key);

@@ -322,13 +322,13 @@ async fn read_catalog(live: &LiveObjects, etcd_prefix: Option<&str>) -> Result<C
 fn resolve(selection: &Selection, catalog: &Arc<Catalog>) -> Result<Filter, InspectError> {
     let everything = || [catalog.prefix(), b"/"].concat();
     let mut filter = Filter {
-        prefix: selection.prefix.clone().map_or_else(everything, String::into_bytes),
+        prefix: selection.prefix.clone().map_or_else(everything, |it| it.into_encoded_bytes()),
         namespace: selection.namespace.clone(),
         labels: selection.labels.clone(),
         catalog: Some(Arc::clone(catalog)),
         ..Filter::default()
     };
-    match selection.target.as_deref() {
+    match selection.target_text() {
         Some(key) if key.starts_with('/') => filter.key = Some(key.into()),
         Some(target) => {
             let (kind, name) = target.split_once('/').unzip();
@@ -337,7 +337,7 @@ fn resolve(selection: &Selection, catalog: &Arc<Catalog>) -> Result<Filter, Insp
             filter.namespace.take_if(|_| !resource.namespaced);
             filter.resource = Some(resource.clone());
         }
-        None => {}
+        None => filter.key = selection.target.clone().map(|it| it.into_encoded_bytes()),
     }
     Ok(filter)
 }

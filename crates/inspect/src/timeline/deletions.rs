@@ -5,7 +5,7 @@
 
 use super::{ChangeKind, KeyChange, ObjectName, Occurrence, Timeline};
 use jiff::SignedDuration;
-use std::{cmp::Reverse, collections::HashMap};
+use std::collections::HashMap;
 
 /// A longer pause separates two operations.
 const PAUSE_MAX: SignedDuration = SignedDuration::from_secs(10);
@@ -34,6 +34,7 @@ pub struct Deletion {
     pub is_routine: bool,
     /// The earliest revision at which it can be taken without losing a user's write.
     written_at: i64,
+    create_revision: i64,
 }
 
 /// Deletions that belong to one operation, oldest first. Never empty.
@@ -75,7 +76,7 @@ impl Timeline {
             deletion.is_recreated =
                 deletion.end.is_some() && self.view().keys().get(&deletion.key).is_some();
         }
-        deletions.sort_by_key(|it| (Reverse(it.start.step), it.start.before.revision));
+        deletions.sort_by_key(|it| it.start.position());
         deletions
     }
 
@@ -115,7 +116,13 @@ impl Deletion {
             is_recreated: false,
             is_routine: old.is_routine,
             written_at: if parent.is_some() { 0 } else { written_at },
+            create_revision: old.create_revision,
         }
+    }
+
+    /// Returns true if the state before another change has the deleted key.
+    pub fn is_undone_before(&self, other: &Occurrence) -> bool {
+        self.start.position() >= other.position() && self.create_revision <= other.before.revision.0
     }
 
     /// Returns true if the state before `self` also has the keys of a group that follows it, and no

@@ -218,7 +218,7 @@ fn may_name_deleted_kind(
         Err(_) => false,
         // If all Kubernetes objects were deleted, `namespace/shop` is taken for a plain key.
         Ok(_) => {
-            view.catalogs().is_empty() && selection.target.as_deref().is_some_and(is_built_in_kind)
+            view.catalogs().is_empty() && selection.target_text().is_some_and(is_built_in_kind)
         }
     }
 }

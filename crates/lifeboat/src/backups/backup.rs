@@ -199,6 +199,9 @@ impl BackupArgs {
                 "omit --endpoints, --recipient, --level and --bandwidth-limit, or pass --repo URL without --config (LIFEBOAT_CONFIG)",
             ));
         }
+        if let Some(flag) = context.connection.find_option_flag() {
+            stderr_line!("warning: {flag} is ignored: the config file sets how to connect");
+        }
         for name in &self.clusters {
             find_configured_cluster(config, name)?;
         }

@@ -9,7 +9,10 @@ use crate::{
 use history::RestorePoint;
 use inspect::{Inspector, Selection, View};
 use kube_objects::LabelSelector;
-use std::path::PathBuf;
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 /// A source, a point, and what is needed to read its objects.
 #[derive(Debug, clap::Args)]
@@ -35,7 +38,7 @@ pub(crate) struct ViewArgs {
 pub(crate) struct SelectionArgs {
     /// KIND or KIND/NAME as in kubectl, or an etcd key
     #[arg(value_name = "TARGET")]
-    target: Option<String>,
+    target: Option<OsString>,
 
     /// Only objects in this namespace [default: all namespaces]
     #[arg(short, long, value_name = "NAME")]
@@ -47,7 +50,7 @@ pub(crate) struct SelectionArgs {
 
     /// Only etcd keys with this prefix
     #[arg(long, value_name = "PREFIX")]
-    prefix: Option<String>,
+    prefix: Option<OsString>,
 }
 
 impl SelectionArgs {
@@ -67,8 +70,21 @@ impl ViewArgs {
         self.source_args.at.as_ref().map(|at| &at.point)
     }
 
-    /// The value of `--from`. A URL loses its credentials and its query.
+    /// Suggests `--from` if the target is the name of a file.
+    pub(crate) fn hint_at_file(&self, selection: &Selection) {
+        let has_source = self.from.is_some() || self.source_args.names_data_dir();
+        if let Some(file) =
+            selection.target_text().filter(|it| Path::new(it).is_file() && !has_source)
+        {
+            info_line!("note: {file} is taken as TARGET; to read that file, pass --from {file}");
+        }
+    }
+
+    /// The value of `--from` or `--from-data-dir`. A URL loses its credentials and its query.
     pub(crate) fn source_name(&self) -> String {
+        if let Some(directory) = &self.source_args.data_dir {
+            return format!("data directory {}", directory.display());
+        }
         let from = self.from.as_deref().unwrap_or("the repository");
         let Some((scheme, rest)) = from.split_once("://") else { return from.to_owned() };
         let rest = rest.split(['?', '#']).next().unwrap_or_default();

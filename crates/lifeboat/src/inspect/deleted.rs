@@ -2,23 +2,27 @@
 
 use super::{
     args::{SelectionArgs, ViewArgs},
+    command_line::{quote_bytes, repeat_flags},
     past::{OccurrenceJson, PastArgs, report_coverage, revision_cell},
     render::KeyJson,
 };
 use crate::{
+    connection::ConnectionArgs,
     context::CommandContext,
     control_characters::escape_bytes,
     output::{self, Format, escape_to_one_line},
     report::Failure,
 };
-use clap::Args;
 use history::RestorePoint;
 use inspect::{Deletion, DeletionGroup, Follow, ObjectName, group_deletions};
 use jiff::SignedDuration;
 use recover::quote;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_hours(24);
+
+/// The most rows that are printed for one group, except in JSON.
+const ROWS_MAX: usize = 50;
 
 /// List what was deleted and when, grouped by namespace
 ///
@@ -54,11 +58,13 @@ struct DeletionJson<'a> {
     routine: bool,
     /// The last state before the deletion of its group started.
     point: &'a RestorePoint,
-    undelete: String,
+    undelete: &'a str,
+    /// How many keys of later deletions that command restores too.
+    also_restores: usize,
 }
 
 /// What a deletion is listed under.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Heading {
     Namespace(String),
     ClusterScoped,
@@ -70,12 +76,33 @@ struct UndeleteFlags {
     source: String,
     /// Narrows a whole namespace to the selection.
     selection: String,
+    /// For the modes that write directly to etcd.
+    connection: String,
+    /// The source flags that matter to `--stuck`, which reads no backup.
+    live_cluster: String,
+}
+
+/// What an `undelete` command selects.
+enum Target<'a> {
+    Key(&'a [u8]),
+    /// An empty prefix is all keys.
+    Prefix(&'a [u8]),
+    Object(&'a ObjectName),
+    Namespace(&'a str),
+    Resource(&'a str),
+}
+
+/// A command that undeletes a group, or a part of it.
+struct Undelete {
+    line: String,
+    also_restores: usize,
 }
 
 impl DeletedArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let selection = self.selection.to_selection();
-        let kind = selection.target.as_ref().filter(|target| !target.contains('/'));
+        self.past.view.hint_at_file(&selection);
+        let kind = selection.target_text().filter(|target| !target.contains('/'));
         let follow =
             if self.all || kind.is_some() { Follow::AllDeletions } else { Follow::Deletions };
         let timeline = context.block_on(async {
@@ -84,37 +111,49 @@ impl DeletedArgs {
             Ok(timeline)
         })?;
         let mut by_heading = BTreeMap::<_, Vec<_>>::new();
-        for deletion in timeline.deletions() {
+        let deletions = timeline.deletions();
+        for deletion in &deletions {
             let heading = match deletion.object.as_ref().map(ObjectName::group_name) {
                 Some(Some(namespace)) => Heading::Namespace(namespace.to_owned()),
                 Some(None) => Heading::ClusterScoped,
                 None => Heading::PlainKeys,
             };
-            by_heading.entry(heading).or_default().push(deletion);
+            by_heading.entry(heading).or_default().push(deletion.clone());
         }
         if by_heading.is_empty() {
             info_line!("no deletions found");
         }
+        let is_live = ["repo", "config", "cluster", "etcd-prefix", "encryption-config"];
         let flags = UndeleteFlags {
-            source: repeat_flags::<ViewArgs>("at"),
+            source: repeat_flags::<ViewArgs>(|flag| flag != "at"),
             selection: kind.map(|kind| format!(" {}", quote(kind))).unwrap_or_default()
-                + &repeat_flags::<SelectionArgs>("namespace"),
+                + &repeat_flags::<SelectionArgs>(|flag| flag != "namespace"),
+            connection: repeat_flags::<ConnectionArgs>(|_| true),
+            live_cluster: repeat_flags::<ViewArgs>(|flag| is_live.contains(&flag)),
         };
+        let mut groups = Vec::new();
         for (heading, deletions) in by_heading {
-            for group in group_deletions(deletions) {
-                if context.format == Format::Json {
-                    print_json(&group, &flags)?;
-                } else {
-                    print_text(&heading, &group, &flags)?;
-                }
-                if !group.is_start_known() {
-                    stderr_line!(
-                        "warning: {} was already being deleted at the point {}; search further back \
-                         or use an older backup",
-                        escape_bytes(&group.0[0].key),
-                        group.start().before.at
-                    );
-                }
+            groups.extend(group_deletions(deletions).into_iter().map(|it| (heading.clone(), it)));
+        }
+        // A terminal shows the end of the text, and a script reads the first line.
+        groups.sort_by_key(|(_, group)| group.start().position());
+        if context.format == Format::Json {
+            groups.reverse();
+        }
+        for (heading, group) in &groups {
+            let commands = list_commands(group, &deletions, &flags);
+            if context.format == Format::Json {
+                print_json(group, &commands)?;
+            } else {
+                print_text(heading, group, &commands, &flags)?;
+            }
+            if !group.is_start_known() {
+                stderr_line!(
+                    "warning: {} was already being deleted at the point {}; search further back or \
+                     use an older backup",
+                    escape_bytes(&group.0[0].key),
+                    group.start().before.at
+                );
             }
         }
         let coverage = timeline.coverage();
@@ -129,8 +168,7 @@ impl DeletedArgs {
     }
 }
 
-fn print_json(group: &DeletionGroup, flags: &UndeleteFlags) -> Result<(), Failure> {
-    let commands = list_commands(group, flags);
+fn print_json(group: &DeletionGroup, commands: &BTreeMap<&str, Undelete>) -> Result<(), Failure> {
     output::print_lines(group.0.iter().map(|deletion| {
         let command = commands.get(resource_of(deletion)).or(commands.values().next());
         Ok(output::to_json_line(&DeletionJson {
@@ -140,7 +178,8 @@ fn print_json(group: &DeletionGroup, flags: &UndeleteFlags) -> Result<(), Failur
             recreated: deletion.is_recreated,
             routine: deletion.is_routine,
             point: &group.start().before.at,
-            undelete: command.cloned().unwrap_or_default(),
+            undelete: command.map_or("", |it| &it.line),
+            also_restores: command.map_or(0, |it| it.also_restores),
         }))
     }))
 }
@@ -148,6 +187,7 @@ fn print_json(group: &DeletionGroup, flags: &UndeleteFlags) -> Result<(), Failur
 fn print_text(
     heading: &Heading,
     group: &DeletionGroup,
+    commands: &BTreeMap<&str, Undelete>,
     flags: &UndeleteFlags,
 ) -> Result<(), Failure> {
     let heading = match heading {
@@ -156,7 +196,24 @@ fn print_text(
         Heading::PlainKeys => "etcd keys".to_owned(),
     };
     let (count, time) = (group.0.len(), group.start().describe_time());
-    output::print_result(&format!("{heading}: {count} deleted, {time}\n"))?;
+    let mut lines = vec![format!("{heading}: {count} deleted, {time}")];
+    // Undelete leaves an object alone as long as it exists.
+    if let Some(stuck) = group.0.iter().find(|deletion| deletion.end.is_none()) {
+        let target = Target::of(&[stuck], flags).to_arguments(flags);
+        let UndeleteFlags { live_cluster, connection, .. } = flags;
+        lines.push("  If it is still terminating, first run:".to_owned());
+        lines.push(format!("    lifeboat undelete {target} --stuck{live_cluster}{connection}"));
+    }
+    lines.push("  To undelete:".to_owned());
+    for Undelete { line, also_restores } in commands.values() {
+        lines.push(format!("    {line}"));
+        if *also_restores > 0 {
+            lines.push(format!(
+                "  This also restores keys that were deleted later: {also_restores}"
+            ));
+        }
+    }
+    output::print_lines(lines.iter().map(|line| Ok(format!("{}\n", escape_to_one_line(line)))))?;
     let to_row = |deletion: &Deletion| {
         let name = deletion.object.as_ref().map_or_else(
             || escape_bytes(&deletion.key),
@@ -170,17 +227,12 @@ fn print_text(
         let when = deletion.end.as_ref().unwrap_or(&deletion.start);
         Ok(vec![format!("  {name}"), state.to_owned(), revision_cell(when), when.describe_time()])
     };
-    output::print_columns(&["  NAME", "STATE", "REVISION", "TIME"], group.0.iter().map(to_row))?;
-    let commands = list_commands(group, flags).into_values();
-    let commands: String = commands.map(|it| format!("  {}\n", escape_to_one_line(&it))).collect();
-    output::print_result(&format!("  To undelete:\n{commands}"))?;
-    // Undelete leaves an object alone as long as it exists.
-    if let Some(stuck) = group.0.iter().find(|deletion| deletion.end.is_none()) {
-        let command = format!("lifeboat undelete {} --stuck", describe_target(&[stuck], flags));
-        let command = escape_to_one_line(&command);
-        output::print_result(&format!("  If it is still terminating, first run:\n  {command}\n"))?;
-    }
-    output::print_result("\n")
+    let rows = group.0.iter().take(ROWS_MAX).map(to_row);
+    output::print_columns(&["  NAME", "STATE", "REVISION", "TIME"], rows)?;
+    output::print_result(&match count.saturating_sub(ROWS_MAX) {
+        0 => "\n".to_owned(),
+        more => format!("  and {more} more; -w json lists all\n\n"),
+    })
 }
 
 fn resource_of(deletion: &Deletion) -> &str {
@@ -188,75 +240,97 @@ fn resource_of(deletion: &Deletion) -> &str {
 }
 
 /// Returns the commands that undelete a group: one, or for cluster-scoped objects one per resource.
-fn list_commands<'g>(group: &'g DeletionGroup, flags: &UndeleteFlags) -> BTreeMap<&'g str, String> {
+fn list_commands<'g>(
+    group: &'g DeletionGroup,
+    all: &[Deletion],
+    flags: &UndeleteFlags,
+) -> BTreeMap<&'g str, Undelete> {
     let is_cluster_scoped = group.0[0].object.as_ref().is_some_and(|it| it.group_name().is_none());
     let mut parts = BTreeMap::<_, Vec<_>>::new();
     for deletion in &group.0 {
         let part = if is_cluster_scoped { resource_of(deletion) } else { "" };
         parts.entry(part).or_default().push(deletion);
     }
-    let at = quote(&group.start().before.at.to_string());
-    let to_command = |(part, deletions): (_, Vec<_>)| {
-        let target = describe_target(&deletions, flags);
-        (part, format!("lifeboat undelete {target} --at {at}{}", flags.source))
+    let start = group.start();
+    let at = quote(&start.before.at.to_string());
+    let own: BTreeSet<_> = group.0.iter().map(|it| &it.key).collect();
+    let to_command = |(part, deletions): (_, Vec<&Deletion>)| {
+        let target = Target::of(&deletions, flags);
+        let connection = if deletions[0].object.is_none() { flags.connection.as_str() } else { "" };
+        let (arguments, source) = (target.to_arguments(flags), &flags.source);
+        let line = format!("lifeboat undelete {arguments} --at {at}{source}{connection}");
+        let candidates = if target.is_single() { &[] } else { all };
+        let others = candidates.iter().filter(|it| {
+            it.is_undone_before(start)
+                && !it.is_recreated
+                && target.includes(it)
+                && !own.contains(&it.key)
+        });
+        let also_restores = others.map(|it| &it.key).collect::<BTreeSet<_>>().len();
+        (part, Undelete { line, also_restores })
     };
     parts.into_iter().map(to_command).collect()
 }
 
-fn describe_target(deletions: &[&Deletion], flags: &UndeleteFlags) -> String {
-    let name = |object: &ObjectName| {
-        let resource = if object.resource == "namespaces" { "namespace" } else { &object.resource };
-        let namespace = object.namespace.as_ref().map(|it| format!(" --namespace {}", quote(it)));
-        quote(&format!("{resource}/{}", object.name)) + &namespace.unwrap_or_default()
-    };
-    let first = deletions[0];
-    let Some(object) = &first.object else {
-        let common = deletions.iter().fold(&first.key[..], |common, it| {
-            &common[..common.iter().zip(&it.key).take_while(|(a, b)| a == b).count()]
-        });
-        let text = common.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let text = text.split(char::is_control).next().unwrap_or_default();
-        let is_key = deletions.len() == 1 && text.as_bytes() == common && !text.starts_with('-');
-        return format!("{}{} --raw", if is_key { "" } else { "--prefix=" }, quote(text));
-    };
-    let mut objects = deletions.iter().filter_map(|deletion| deletion.object.as_ref());
-    let parent = first.parent.as_ref().filter(|_| {
-        flags.selection.is_empty() && deletions.iter().all(|it| it.parent == first.parent)
-    });
-    let namespace = objects.find(|it| it.namespace.is_none() && it.group_name().is_some());
-    match (namespace, deletions.len(), parent, &object.namespace) {
-        (Some(namespace), ..) => name(namespace),
-        (None, 1, ..) => name(object),
-        (None, _, Some(parent), _) => name(parent),
-        (None, _, None, Some(it)) => {
-            format!("{} --namespace {}", flags.selection, quote(it)).trim_start().to_owned()
-        }
-        (None, _, None, None) => quote(&object.resource),
-    }
-}
-
-/// Returns the flags of `A` that this command was given, except one, each after a space.
-fn repeat_flags<A: Args>(except: &str) -> String {
-    let command = A::augment_args(clap::Command::new("flags"));
-    let mut words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-    let mut repeated = String::new();
-    while let Some(word) = words.next() {
-        let given = command.get_arguments().find_map(|flag| {
-            let long = flag.get_long()?;
-            let rest = word.strip_prefix("--").and_then(|word| word.strip_prefix(long));
-            let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with('='));
-            let rest = rest.or_else(|| word.strip_prefix('-')?.strip_prefix(flag.get_short()?))?;
-            Some((long, flag.get_action().takes_values(), rest))
-        });
-        let Some((long, has_value, rest)) = given else { continue };
-        let value = match rest {
-            "" if has_value => words.next(),
-            rest => has_value.then(|| rest.strip_prefix('=').unwrap_or(rest).to_owned()),
+impl<'a> Target<'a> {
+    /// Chooses the narrowest target that has all the keys.
+    fn of(deletions: &[&'a Deletion], flags: &UndeleteFlags) -> Self {
+        let first = deletions[0];
+        let Some(object) = &first.object else {
+            // An argument cannot contain a NUL byte.
+            let common = deletions.iter().fold(&first.key[..], |common, it| {
+                let pairs = common.iter().zip(&it.key);
+                &common[..pairs.take_while(|(a, b)| a == b && **a != 0).count()]
+            });
+            let is_key = deletions.len() == 1 && common == first.key && !common.starts_with(b"-");
+            return if is_key { Self::Key(common) } else { Self::Prefix(common) };
         };
-        if long != except {
-            repeated += &format!(" --{long}");
-            repeated.extend(value.map(|value| format!(" {}", quote(&value))));
+        let mut objects = deletions.iter().filter_map(|deletion| deletion.object.as_ref());
+        let parent = first.parent.as_ref().filter(|_| {
+            flags.selection.is_empty() && deletions.iter().all(|it| it.parent == first.parent)
+        });
+        let namespace = objects.find(|it| it.namespace.is_none() && it.group_name().is_some());
+        match (namespace, deletions.len(), parent, &object.namespace) {
+            (Some(namespace), ..) => Self::Object(namespace),
+            (None, 1, ..) => Self::Object(object),
+            (None, _, Some(parent), _) => Self::Object(parent),
+            (None, _, None, Some(namespace)) => Self::Namespace(namespace),
+            (None, _, None, None) => Self::Resource(&object.resource),
         }
     }
-    repeated
+
+    fn to_arguments(&self, flags: &UndeleteFlags) -> String {
+        match self {
+            Self::Key(key) => format!("{} --raw", quote_bytes(key)),
+            Self::Prefix([]) => "--all-keys --raw".to_owned(),
+            Self::Prefix(prefix) => format!("--prefix={} --raw", quote_bytes(prefix)),
+            Self::Object(ObjectName { resource, namespace, name }) => {
+                let resource = if resource == "namespaces" { "namespace" } else { resource };
+                let namespace = namespace.as_ref().map(|it| format!(" --namespace {}", quote(it)));
+                quote(&format!("{resource}/{name}")) + &namespace.unwrap_or_default()
+            }
+            Self::Namespace(name) => {
+                format!("{} --namespace {}", flags.selection, quote(name)).trim_start().to_owned()
+            }
+            Self::Resource(resource) => quote(resource),
+        }
+    }
+
+    fn is_single(&self) -> bool {
+        matches!(self, Self::Key(_)) || matches!(self, Self::Object(it) if !it.is_container())
+    }
+
+    fn includes(&self, deletion: &Deletion) -> bool {
+        let namespace = deletion.object.as_ref().and_then(ObjectName::group_name);
+        match *self {
+            Self::Key(key) => deletion.key == key,
+            Self::Prefix(prefix) => deletion.key.starts_with(prefix),
+            Self::Object(container) if container.resource == "namespaces" => {
+                namespace == Some(container.name.as_str())
+            }
+            Self::Object(crd) => crd.is_container() && resource_of(deletion) == crd.name,
+            Self::Namespace(name) => namespace == Some(name),
+            Self::Resource(resource) => resource_of(deletion) == resource,
+        }
+    }
 }

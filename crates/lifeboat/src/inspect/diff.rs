@@ -65,7 +65,7 @@ enum AgainstArg {
 }
 
 impl FromStr for AgainstArg {
-    type Err = units::InvalidPoint;
+    type Err = String;
 
     /// Any word is a valid backup name, but only a word that starts with a revision can match one.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -75,9 +75,14 @@ impl FromStr for AgainstArg {
             && !text.contains(['/', '.']);
         match text.parse() {
             _ if text == "live" => Ok(Self::Live),
+            Ok(RestorePoint::Backup(_)) if !is_name && !is_path && !text.contains(['/', '.']) => {
+                Err("no such file; expected `live`, a point such as latest, revision:N or time:1h, \
+                     or a snapshot"
+                    .to_owned())
+            }
             Ok(RestorePoint::Backup(_)) if !is_name => Ok(Self::Snapshot(text.to_owned())),
             Err(_) if is_path || text.contains("://") => Ok(Self::Snapshot(text.to_owned())),
-            point => point.map(Self::Point),
+            point => point.map(Self::Point).map_err(|error: units::InvalidPoint| error.to_string()),
         }
     }
 }
@@ -89,6 +94,13 @@ impl DiffArgs {
             Against::Live(live) => format!(" of {}", live.endpoint()),
             Against::Point(_) => String::new(),
         };
+        let is_from_history = view.point().is_some_and(|point| point.chosen.replay.is_some());
+        if matches!(against, Against::Live(_)) && is_from_history && self.view.at().is_none() {
+            info_line!(
+                "note: the latest point is from history, so it already includes recent changes; \
+                 pass an earlier one, such as --at time:1h, or run `lifeboat inspect deleted`"
+            );
+        }
         let selection = self.selection.to_selection();
         let options = DiffOptions { show_routine: self.all, show_secrets: self.show_secrets };
         let comparison = Comparison::new(view, against, &selection, options)?;

@@ -40,8 +40,10 @@ struct ListedJson<'a> {
 
 impl ListArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let selection = self.selection.to_selection();
+        self.view.hint_at_file(&selection);
         let view = self.view.open(context)?;
-        let filter = self.selection.to_selection().resolve(&view)?.with_key_as_prefix();
+        let filter = selection.resolve(&view)?.with_key_as_prefix();
         let mut keys = view.select(&filter).map(|kv| kv.map_err(Failure::from)).peekable();
         if keys.peek().is_none() {
             info_line!("nothing matches at revision {}", view.revision());

@@ -19,7 +19,7 @@ pub(super) struct PastArgs {
     max_backups: usize,
 
     #[command(flatten)]
-    view: ViewArgs,
+    pub(super) view: ViewArgs,
 }
 
 /// The JSON fields that date a change. Embed it with `#[serde(flatten)]`.

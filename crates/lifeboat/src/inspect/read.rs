@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     context::CommandContext,
+    control_characters::escape_bytes,
     output::{self, Format},
     report::{Exit, Failure},
 };
@@ -14,6 +15,7 @@ use etcd_schema::KeyValue;
 use inspect::{InspectError, ObjectError, Selection, Shown, View};
 use kube_objects::to_yaml;
 use serde_json::Value;
+use std::ffi::OsString;
 
 /// Print one Kubernetes object, or the value of one key
 ///
@@ -28,7 +30,7 @@ use serde_json::Value;
 pub(crate) struct GetArgs {
     /// KIND/NAME as in kubectl, or an etcd key
     #[arg(value_name = "TARGET")]
-    target: String,
+    target: OsString,
 
     /// The name, if TARGET is only a kind
     #[arg(value_name = "NAME")]
@@ -58,7 +60,7 @@ pub(crate) struct GetArgs {
 pub(crate) struct DumpArgs {
     /// Only etcd keys with this prefix
     #[arg(value_name = "PREFIX")]
-    prefix: Option<String>,
+    prefix: Option<OsString>,
 
     /// Print Secret values instead of masking them
     #[arg(long)]
@@ -133,13 +135,11 @@ impl GetArgs {
     }
 
     fn find_one<'a>(&self, view: &'a View) -> Result<KeyValue<'a>, Failure> {
-        let target = match &self.name {
-            Some(name) => format!("{}/{name}", self.target),
-            None => self.target.clone(),
-        };
+        let mut given = self.target.clone();
+        given.extend(self.name.iter().map(|name| OsString::from(format!("/{name}"))));
+        let target = escape_bytes(given.as_encoded_bytes());
         let (namespace, revision) = (self.namespace.clone(), view.revision());
-        let selection =
-            Selection { target: Some(target.clone()), namespace, ..Selection::default() };
+        let selection = Selection { target: Some(given), namespace, ..Selection::default() };
         let filter = selection.resolve(view)?;
         if filter.resource.is_some() && filter.name.is_none() {
             let help = format!("pass KIND/NAME; `lifeboat inspect ls {target}` lists the names");

@@ -12,6 +12,7 @@ use crate::{
 };
 use history::RestorePoint;
 use inspect::{ChangeKind, Follow, KeyChange, Selection};
+use std::ffi::OsString;
 
 /// List every version of one object or key, oldest first
 ///
@@ -25,7 +26,7 @@ use inspect::{ChangeKind, Follow, KeyChange, Selection};
 pub(crate) struct VersionsArgs {
     /// KIND/NAME as in kubectl, or an etcd key
     #[arg(value_name = "TARGET")]
-    target: String,
+    target: OsString,
 
     /// Namespace of the object [default: all namespaces]
     #[arg(short, long, value_name = "NAME")]
@@ -55,7 +56,7 @@ impl VersionsArgs {
         let timeline = context.block_on(async {
             let mut timeline = self.past.open(&selection, Follow::Versions, None).await?;
             if !timeline.is_named() {
-                let message = format!("{} is a kind, not one object", self.target);
+                let message = format!("{} is a kind, not one object", self.target.display());
                 return Err(Failure::new(Exit::Usage, message, "specify KIND/NAME or an etcd key"));
             }
             timeline.read_all().await?;
@@ -66,7 +67,8 @@ impl VersionsArgs {
         if versions.is_empty() {
             report_coverage(&coverage);
             let help = "check the name with `lifeboat inspect ls` or `lifeboat inspect deleted`";
-            return Err(Failure::new(Exit::Failed, format!("{} not found", self.target), help));
+            let message = format!("{} not found", escape_bytes(self.target.as_encoded_bytes()));
+            return Err(Failure::new(Exit::Failed, message, help));
         }
         if context.format == Format::Json {
             output::print_lines(versions.iter().map(|change| Ok(to_json_line(change))))?;

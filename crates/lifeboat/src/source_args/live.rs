@@ -6,7 +6,7 @@ use crate::{
         connect_as_configured, find_configured_cluster, load_settings, require_cluster_name,
     },
     context::CommandContext,
-    report::Failure,
+    report::{Exit, Failure},
 };
 use etcd_live::{Connector, Endpoint};
 use inspect::View;
@@ -24,7 +24,18 @@ impl SourceArgs {
         {
             let of_point = view.and_then(View::point).map(|point| &point.access.cluster);
             let name = require_cluster_name(of_point.or(self.cluster.as_ref()), Some(&config))?;
-            return connect_as_configured(find_configured_cluster(&config, &name)?);
+            let cluster = find_configured_cluster(&config, &name)?;
+            if let Some(flag) = connection.find_option_flag() {
+                return Err(Failure::new(
+                    Exit::Usage,
+                    format!("{flag} cannot be combined with cluster {name} of the config file"),
+                    format!(
+                        "omit {flag}, or also pass --endpoints {} to connect with flags only",
+                        cluster.endpoints.join(",")
+                    ),
+                ));
+            }
+            return connect_as_configured(cluster);
         }
         Ok((Connector::new(connection.connect_options()?)?, connection.endpoints()?))
     }

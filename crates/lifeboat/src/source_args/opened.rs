@@ -93,6 +93,15 @@ impl OpenedSource {
         etcd_prefix: Option<String>,
     ) -> Result<Inspector, Failure> {
         let Self { location, identities, spool_dir, keyring, .. } = self;
+        let identities = match &location {
+            // A file that was passed must be readable, even if this point does not need it.
+            Location::Repository(.., args)
+                if identities.is_empty() && !args.identities.is_empty() =>
+            {
+                args.read()?
+            }
+            _ => identities,
+        };
         let (source, configured) = location.open(Watcher::none).await?;
         let identities =
             LazyLock::new(move || match configured.filter(|_| identities.is_empty()) {

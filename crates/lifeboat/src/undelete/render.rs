@@ -9,6 +9,7 @@ use crate::{
     output::{Format, align_columns, escape_to_one_line, print_result, to_json_line},
     report::{Exit, Failure},
 };
+use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Serialize;
 use serde_json::json;
 use undelete::{Action, Entry, Plan, SkipReason, Target, Warning};
@@ -145,6 +146,11 @@ fn render_json(plan: &Plan, result: Option<&impl Serialize>) -> String {
     let mut document = json!(plan);
     for (number, warning) in plan.warnings.iter().enumerate() {
         document["warnings"][number]["message"] = warning.to_string().into();
+    }
+    for (number, entry) in plan.entries.iter().enumerate() {
+        if str::from_utf8(&entry.key).is_err() {
+            document["entries"][number]["key_base64"] = BASE64_STANDARD.encode(&entry.key).into();
+        }
     }
     document["dry_run"] = result.is_none().into();
     document["result"] = json!(result);

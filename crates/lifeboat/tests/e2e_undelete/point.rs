@@ -74,3 +74,28 @@ fn the_state_before_the_latest_deletion_is_chosen_with_encryption_at_rest() {
     ];
     assert_eq!(check_latest(), expected);
 }
+
+#[test]
+fn an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again() {
+    let (plane, directory) = (ControlPlane::start(), tempfile::tempdir().unwrap());
+    let lifeboat = |line: &str| {
+        let mut command =
+            Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
+        command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
+        Run::of(command.args(["--repo", "repo", "--cluster", "test"])).ok()
+    };
+    let kubectl = |line: &str| plane.kubectl(&line.split(' ').collect::<Vec<_>>()).ok();
+    kubectl("create namespace shop");
+    kubectl("create configmap settings -nshop");
+    kubectl("create configmap hook -nshop");
+    kubectl("delete configmap settings -nshop");
+    lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
+    kubectl("delete configmap hook -nshop");
+    kubectl("create configmap hook -nshop");
+
+    let warning = "an earlier deletion is not undone (keys: 1";
+    lifeboat("undelete -n shop --dry-run").stderr_has(&[warning]);
+    kubectl("create configmap settings -nshop");
+    let stderr = lifeboat("undelete -n shop --dry-run").stderr;
+    assert!(!stderr.contains(warning), "{stderr}");
+}

@@ -5,6 +5,7 @@
 mod control_plane;
 mod guards;
 mod plain;
+mod search;
 
 use std::collections::BTreeMap;
 

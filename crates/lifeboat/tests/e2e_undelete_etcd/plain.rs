@@ -67,6 +67,7 @@ fn a_key_returns_only_with_its_lease() {
         .stderr_has(&["attached to it again", "has ended"]);
     assert_eq!(Vec::from_iter(skipped(&run)), [("lock/revoked".into(), "lease_gone".into())]);
     assert_eq!(format!("{:016x}", target.get("lock/alive").unwrap().lease), alive);
+    target.raw("lock/revoked").code_is(5).stderr_has(&["lease", "inspect get"]);
     assert_eq!(target.get("lock/revoked"), None);
 }
 
@@ -108,7 +109,13 @@ fn the_config_file_supplies_the_connection_and_the_repository() {
     cluster.put("a", "1");
     target.run("backup").ok();
     cluster.etcdctl(["del", "a"]);
+    for command in ["undelete --raw --yes a", "undelete --stuck pvc/data", "diff --against live"] {
+        let run = target.run(&format!("{command} --user ro:hunter2")).code_is(2);
+        assert!(!run.stderr_has(&["--user cannot", "--endpoints"]).stderr.contains("hunter2"));
+    }
+    assert_eq!(target.get("a"), None);
     target.run("undelete --raw --yes a").ok();
+    target.run("backup --user ro:hunter2").ok().stderr_has(&["--user is ignored"]);
     assert_eq!(target.get("a").unwrap().value, b"1");
     target.stuck("pvc/data").code_is(2).stderr_has(&["stores no Kubernetes cluster"]);
 }

@@ -51,3 +51,32 @@ fn a_terminating_object_is_listed_with_the_command_that_cancels_its_deletion() {
         assert!(text.contains(&format!("{command} {flags}\n")), "{text}");
     }
 }
+
+#[test]
+fn the_stuck_command_repeats_the_flags_of_the_live_cluster_without_passwords() {
+    let keys = "--encryption-config 1.34-encrypted/encryption.yaml";
+    let line = format!(
+        "--user root:hunter2 inspect deleted cm/held -n dikibo --etcd-prefix=/registry {keys} \
+         --password hunter2 --ca-file ca.pem --insecure-transport=false \
+         --endpoints https://me:hunter2@127.0.0.1:1"
+    );
+    let text = on_fixture("1.34", &line).ok().stdout;
+    let expected = format!(
+        "--stuck --etcd-prefix /registry {keys} --endpoints https://127.0.0.1:1 --cacert ca.pem \
+         --user root --insecure-transport=false\n"
+    );
+    assert!(text.contains(&expected) && !text.contains("hunter2"), "{text}");
+}
+
+#[test]
+fn common_mistakes_get_a_hint() {
+    lifeboat("inspect ls 1.34/snapshot.db.zst").stderr_has(&["--from 1.34/snapshot.db.zst"]);
+    lifeboat("diff --against lvie").code_is(2).stderr_has(&["`live`", "revision:N"]);
+    lifeboat("undelete --all-keys").code_is(2).stderr_has(&["--raw"]);
+    lifeboat("undelete --all-keys --stuck").code_is(2);
+    lifeboat("undelete --raw --replace /a").code_is(2).stderr_has(&["etcdctl put KEY"]);
+    let help = lifeboat("undelete --help").ok().stdout;
+    assert!(help.contains("before the deletion]") && !help.contains("latest]"), "{help}");
+    let dump = on_fixture("1.34-encrypted", "inspect dump /registry/secrets/ -w json").ok();
+    assert!(!dump.stderr_has(&["warning: cannot read"]).stderr.contains("error:"));
+}

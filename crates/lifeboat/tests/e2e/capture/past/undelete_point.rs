@@ -21,7 +21,8 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
     let count_lost = async |_: &View, keys: &[KeyValue<'_>]| {
         let is_lost = |kv: &&KeyValue<'_>| {
             let live = cluster.etcdctl(["get", str::from_utf8(kv.key).unwrap(), "-w", "json"]);
-            live.json()["kvs"][0]["create_revision"] != kv.create_revision
+            let created = live.json()["kvs"][0]["create_revision"].as_i64();
+            created.is_none_or(|created| ![0, created].contains(&kv.create_revision))
         };
         Ok::<_, InspectError>(is_consulted.then(|| keys.iter().filter(is_lost).count()))
     };

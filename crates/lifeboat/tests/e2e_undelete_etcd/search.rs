@@ -1,0 +1,114 @@
+//! Finding a deletion of plain keys, and running the command that `inspect deleted` prints.
+
+use std::{path::Path, process::Command};
+
+use serde_json::Value;
+use testbed::{Cluster, Run};
+
+use crate::Target;
+
+const REPOSITORY: &str = "--repo repo --cluster prod";
+
+fn back_up(cluster: &Cluster, target: &Target) {
+    cluster.etcdctl(["compact", "--physical", &cluster.revision().to_string()]);
+    target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
+}
+
+fn bash(target: &Target, line: &str) -> Run {
+    let directory = Path::new(env!("CARGO_BIN_EXE_lifeboat")).parent().unwrap();
+    let mut bash = Command::new("/bin/bash");
+    bash.args(["-c", line]).env_clear().env("PATH", directory).current_dir(&target.directory);
+    Run::of(&mut bash)
+}
+
+/// Saves a snapshot, and lists its deletions.
+fn list_deleted(target: &Target) -> Vec<Value> {
+    target.save();
+    let listed = target.run("inspect deleted --from s.db -w json").ok().stdout;
+    listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn a_recreated_key_does_not_hide_an_earlier_deletion() {
+    let (cluster, target) = Target::start(&[]);
+    for key in ["/app/state", "/app/data/1", "/app/data/2"] {
+        cluster.put(key, "value");
+    }
+    back_up(&cluster, &target);
+    cluster.etcdctl(["del", "--prefix", "/app/data/"]);
+    cluster.put("other", "value");
+    back_up(&cluster, &target);
+    cluster.etcdctl(["del", "/app/state"]);
+    cluster.put("/app/state", "new");
+
+    let undelete = |flags: &str| target.run(&format!("undelete --raw --yes {REPOSITORY} {flags}"));
+    let warning = "an earlier deletion is not undone (keys: 2";
+    undelete("--prefix /app/").ok().stderr_has(&[warning]);
+    // The same once the recreation is stored.
+    target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
+    let stderr = undelete("--prefix /app/").ok().stderr_has(&[warning]).stderr;
+    let at = stderr.split("to undo it, pass ").nth(1).unwrap().lines().next().unwrap();
+    assert!(undelete(&format!("--prefix /app/ {at}")).ok().stdout.contains("Restored 2 of 2"));
+    let stderr = undelete("--prefix /app/").ok().stderr;
+    assert!(!stderr.contains("an earlier deletion"), "{stderr}");
+
+    undelete("/app/data/").code_is(1).stderr_has(&["--prefix"]);
+    let run = undelete("--prefix /app/ --identity missing.key").stderr_has(&["missing.key"]);
+    assert!(run.code != Some(0) && run.stdout.is_empty(), "{run}");
+}
+
+#[test]
+fn the_printed_command_undoes_the_deletion_of_everything() {
+    let (mut cluster, target) = Target::start(&[]);
+    cluster.transact(&(0..60).map(|n| format!("put /app/{n} v")).collect::<Vec<_>>());
+    cluster.put("other", "value");
+    let expected = target.values("");
+    cluster.etcdctl(["del", "", "--prefix"]);
+
+    let rows = list_deleted(&target);
+    let command = rows[0]["undelete"].as_str().unwrap();
+    let text = target.run("inspect deleted --from s.db").ok().stdout;
+    assert!(text.lines().nth(2).unwrap().ends_with(command), "{text}");
+    assert!(rows.len() == 61 && text.contains("and 11 more"), "{text}");
+    bash(&target, &format!("{command} --yes")).ok();
+    assert!(target.values("") == expected);
+
+    let (_other, other) = Target::start(&[]);
+    cluster.stop_all();
+    let directory = cluster.members()[0].data_dir().display().to_string();
+    let plan = other.run(&format!("undelete --raw other --dry-run --from-data-dir {directory}"));
+    assert!(plan.ok().stdout.contains(&format!("From: data directory {directory}")));
+}
+
+#[test]
+fn binary_keys_can_be_named_and_a_wider_command_is_pointed_out() {
+    let (cluster, target) = Target::start(&[]);
+    let keys = [&b"a/1"[..], b"a/2", b"a/later", b"b/\xff'\n", b"c/\xfe\x001", b"c/\xfe\x002"];
+    target.put(keys.map(|key| (key, b"value".to_vec())));
+    let expected = target.values("");
+    cluster.etcdctl(["del", "a/1", "a/3"]);
+    // A write to a key separates its deletion from the previous one.
+    for (key, prefix) in [(keys[2], "a/"), (keys[3], "b/"), (keys[4], "c/")] {
+        target.put([(key, b"value".to_vec())]);
+        cluster.etcdctl(["del", "--prefix", prefix]);
+    }
+
+    let rows = list_deleted(&target);
+    let wider: Vec<_> = rows.iter().map(|row| row["also_restores"].as_u64().unwrap()).collect();
+    assert_eq!(wider, [0, 0, 0, 0, 1, 1]);
+    let text = target.run("inspect deleted --from s.db").ok().stdout;
+    let positions = ["deleted later: 1", r"$'b/\xff\x27\x0a' --raw", r"--prefix=$'c/\xfe'"];
+    assert!(positions.map(|words| text.find(words).expect(&text)).is_sorted(), "{text}");
+    let undelete = |row: usize| {
+        let command = rows[row]["undelete"].as_str().unwrap();
+        bash(&target, &format!("{command} --yes -w json")).ok().json()
+    };
+    assert_eq!(undelete(2)["entries"][0]["key_base64"], rows[2]["key_base64"].as_str().unwrap());
+    assert_eq!([0, 5].map(|row| undelete(row)["result"]["restored"].clone()), [2, 3]);
+    assert!(target.values("") == expected);
+    for command in ["get", "versions", "ls", "dump"] {
+        let line =
+            format!(r"lifeboat inspect {command} $'b/\xff\x27\n' --at revision:7 --from s.db");
+        assert_ne!(bash(&target, &line).ok().stdout, "");
+    }
+}
