@@ -248,7 +248,7 @@ fn kubernetes_objects(corpus: &Corpus) {
         "StatefulSet",
     ];
     for (fixture, kinds) in [("1.20", &old_kinds[..]), ("1.34-cbor", &["Boat"])] {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/kubernetes");
+        let root = Path::new("../fixtures/kubernetes");
         let file = fs::File::open(root.join(fixture).join("snapshot.db.zst")).expect("it exists");
         let file = zstd::decode_all(file).expect("the fixture is intact");
         let db = bolt::Db::open(&file).expect("the fixture is intact");

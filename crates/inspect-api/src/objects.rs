@@ -107,7 +107,7 @@ impl Reader {
         explain(self.view.metadata(kv))
     }
 
-    /// What the key tells of an object that cannot be read.
+    /// A placeholder for an object that cannot be read, built from its key.
     pub(crate) fn stub(&mut self, kv: &KeyValue<'_>, found: ObjectRef<'_>, reason: &str) -> Value {
         self.warn(Topic::Unreadable, || {
             let (resource, name) = (found.resource.name(), found.name);

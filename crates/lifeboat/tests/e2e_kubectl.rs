@@ -30,7 +30,7 @@ fn kubectl(kubeconfig: &Path, line: &str) -> Run {
 
 fn helm(kubeconfig: &Path, arguments: &[&str]) -> Run {
     let mut command = Command::new("/usr/bin/python3");
-    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/helm.py")).arg(kubeconfig);
+    command.arg("../../tools/helm.py").arg(kubeconfig);
     command.env("KUBECACHEDIR", kubeconfig.with_extension("cache"));
     Run::of(command.args(arguments).env("PYTHONPATH", from_environment("LIFEBOAT_HELM"))).ok()
 }

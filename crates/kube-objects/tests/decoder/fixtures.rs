@@ -20,7 +20,7 @@ pub(crate) struct Stored {
 }
 
 fn read_file(fixture: &str, name: &str) -> Vec<u8> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures/kubernetes");
+    let directory = Path::new("../../fixtures/kubernetes");
     let file = std::fs::File::open(directory.join(fixture).join(name)).expect("a fixture");
     zstd::decode_all(file).expect("a zstd file")
 }

@@ -42,7 +42,7 @@ pub(super) struct Links {
     pub(super) claim: Option<Reference>,
     /// Whether this is a volume whose data is destroyed if its claim is missing.
     pub(super) is_wiped_on_release: bool,
-    /// The key prefixes of a StatefulSet's claims, which it would otherwise create anew.
+    /// The key prefixes of a StatefulSet's claims, which it would otherwise recreate empty.
     pub(super) claim_prefixes: Vec<Reference>,
     /// A Service's cluster IPs and node ports.
     pub(super) addresses: Vec<String>,
