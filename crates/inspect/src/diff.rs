@@ -12,11 +12,12 @@ pub use fields::FieldChange;
 pub use live::LiveCluster;
 pub use values::Detail;
 
-use crate::{Filter, InspectError, Selection, View};
+use crate::{Filter, InspectError, Selection, View, keyring::LaterKeys};
 use etcd_live::LiveKey;
 use etcd_schema::KeyValue;
 use serde::Serialize;
-use std::{cmp::Ordering, iter::Peekable};
+use std::{cell::RefCell, cmp::Ordering, iter::Peekable};
+use tokio::runtime::Handle;
 use units::Revision;
 use values::{Outcome, ValueReader};
 
@@ -91,6 +92,7 @@ pub struct Comparison {
     live: Option<Box<LiveCluster>>,
     options: DiffOptions,
     hides_routine_keys: bool,
+    later_keys: RefCell<LaterKeys>,
 }
 
 #[derive(Debug)]
@@ -123,7 +125,8 @@ impl Comparison {
             resolved.filter(|filter| !is_mistaken(filter)).ok_or(error)
         })?;
         let (old, new) = (Side::new(old, &filter)?, Side::new(new, &filter)?);
-        let mut comparison = Self { old, new, live, options, hides_routine_keys: false };
+        let later_keys = RefCell::default();
+        let mut comparison = Self { old, new, live, options, hides_routine_keys: false, later_keys };
         if filter.key.is_some() && !comparison.has_match()? {
             for side in [&mut comparison.old, &mut comparison.new] {
                 side.filter = side.filter.clone().with_key_as_prefix();
@@ -141,6 +144,13 @@ impl Comparison {
             || sides.iter().any(|side| routine::is_routine_key(&side.view, &filter.prefix));
         comparison.hides_routine_keys = !options.show_routine && !is_requested;
         Ok(comparison)
+    }
+
+    /// Also uses the encryption keys that the point's repository includes for the values of a live
+    /// cluster or a file. Another thread must drive `runtime`, in which the repository was opened.
+    pub fn search_included_keys(&mut self, runtime: Handle) {
+        let has_own_keys = self.live.is_none() && self.new.view.point().is_some();
+        self.later_keys.get_mut().runtime = (!has_own_keys).then_some(runtime);
     }
 
     fn selects(&self, key: &[u8]) -> bool {
@@ -195,7 +205,12 @@ impl Comparison {
         if old.map(|kv| kv.value) == new.map(|kv| kv.value) || !self.selects(key) {
             return None;
         }
-        let reader = ValueReader { views: sides.map(|side| &side.view), options: self.options };
+        let mut later_keys = self.later_keys.borrow_mut();
+        if let Some(kv) = new.filter(|_| old.is_some() || self.old.filter.labels.is_some()) {
+            later_keys.add_for(kv, &self.old.view);
+        }
+        let views = sides.map(|side| &side.view);
+        let reader = ValueReader { views, later_keys: &later_keys.keyring, options: self.options };
         if let Some(selector) = &self.old.filter.labels {
             let matches = [old, new].map(|kv| kv.map(|kv| reader.has_labels(kv, selector)));
             if !matches.contains(&Some(Some(true))) {

@@ -2,9 +2,14 @@
 
 use crate::{InspectError, Inspector, View};
 use backup::include::find_included_keys;
-use kube_encryption::{KeySamples, Keyring};
+use etcd_schema::KeyValue;
+use kube_encryption::{KeyName, KeySamples, Keyring};
 use source::{KeyView, Notice, Notices, RepositoryPoint};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::runtime::Handle;
+
+/// Bounds the searches of [`LaterKeys`], each of which can download several files.
+const SEARCHES_MAX: usize = 16;
 
 /// Returns the keys that the user has specified, or else those that the backups include. Included
 /// files are downloaded only if a value is encrypted. A failure is a warning: names need no key.
@@ -39,6 +44,35 @@ impl OlderKeys {
             let found = find_keys(point, &samples, notices).await;
             view.add_keys(&found);
             self.should_search = !samples.need_more_than(view.keyring());
+        }
+    }
+}
+
+/// Finds keys for values that are not in the repository, such as a live cluster's. It searches on
+/// demand, because sampling those values first would read the cluster twice.
+#[derive(Debug, Default)]
+pub(crate) struct LaterKeys {
+    /// The runtime that the repository was opened in. Without one, nothing is searched.
+    pub(crate) runtime: Option<Handle>,
+    pub(crate) keyring: Keyring,
+    /// The key names for which a search has failed.
+    missing: BTreeSet<KeyName>,
+    searches: usize,
+}
+
+impl LaterKeys {
+    /// Blocks while it searches the view's repository, if no known key decrypts the value.
+    pub(crate) fn add_for(&mut self, kv: KeyValue<'_>, view: &View) {
+        let Some((runtime, point)) = self.runtime.as_ref().zip(view.point()) else { return };
+        let name = KeyName::of(kv.value).filter(|name| !self.missing.contains(name));
+        let Some(name) = name.filter(|_| self.searches < SEARCHES_MAX) else { return };
+        let samples = KeySamples::from_iter([(kv.key, kv.value)]);
+        if samples.need_more_than(view.keyring()) && samples.need_more_than(&self.keyring) {
+            self.searches += 1;
+            self.keyring.add_keys(&runtime.block_on(find_keys(point, &samples, &view.notices)));
+            if samples.need_more_than(&self.keyring) {
+                self.missing.insert(name);
+            }
         }
     }
 }

@@ -293,6 +293,46 @@ fn a_value_that_was_only_re_encrypted_or_re_encoded_is_not_modified() {
 }
 
 #[test]
+fn keys_that_a_later_backup_includes_decrypt_the_live_cluster_and_a_file() {
+    let scene = Scene::kubernetes();
+    let (config, repository) = (scene.0.folder().join("keys.yaml"), "--repo repo --cluster prod");
+    let rotate = |name: &str, secret: &str, value: &str| {
+        let provider = json!({"aesgcm": {"keys": [{"name": name, "secret": secret}]}});
+        let text = json!({
+            "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": [provider]}],
+        });
+        fs::write(&config, text.to_string()).unwrap();
+        let keyring = Keyring::load(&config).unwrap();
+        for (name, value) in [("same", "MQ=="), ("changed", value)] {
+            let key = format!("/registry/secrets/shop/{name}");
+            let plain = make_object(&key, "Secret", json!({"data": {"a": value}}));
+            let sealed = keyring.encrypt("", "secrets", key.as_bytes(), plain.as_bytes());
+            scene.put(&key, sealed.unwrap());
+        }
+    };
+    let back_up = || {
+        let include = format!("--include {} --include-unencrypted", config.display());
+        scene.run(&format!("backup --unencrypted {include} {repository} LIVE"));
+    };
+    rotate("k1", "MDEyMzQ1Njc4OWFiY2RlZg==", "MQ==");
+    back_up();
+    fs::copy(&config, scene.0.folder().join("old.yaml")).unwrap();
+    let at = scene.0.revision();
+    let diff = |flags: &str| scene.run(&format!("diff --at revision:{at} {repository} {flags}"));
+    rotate("k2", "ZmVkY2JhOTg3NjU0MzIxMA==", "Mg==");
+    diff("--against live LIVE").stderr_has(&["2 not compared"]);
+
+    back_up();
+    scene.save("new.db");
+    for flags in ["--against live LIVE", "--against new.db", "--against latest"] {
+        let run = diff(flags).stderr_has(&["1 modified; 1 only re-encrypted"]);
+        assert_eq!(run.stdout, "modified  secrets/changed -n shop\n");
+    }
+    diff("--against live LIVE --encryption-config old.yaml").stderr_has(&["2 not compared"]);
+}
+
+#[test]
 fn a_kind_needs_its_crd_on_only_one_side() {
     let scene = Scene::kubernetes();
     let define = |plural: &str, kind: &str| {

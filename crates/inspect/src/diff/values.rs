@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{ObjectError, View};
 use etcd_schema::KeyValue;
-use kube_encryption::DecryptError;
+use kube_encryption::{DecryptError, Keyring};
 use kube_objects::{LabelSelector, MASK, convert_to_stable, decode, decode_metadata};
 use serde_json::Value;
-use std::borrow::Cow;
+use std::{borrow::Cow, ptr};
 
 /// What is known about a modification.
 #[derive(Debug)]
@@ -35,6 +35,7 @@ pub(super) enum Outcome {
 
 pub(super) struct ValueReader<'a> {
     pub(super) views: [&'a View; 2],
+    pub(super) later_keys: &'a Keyring,
     pub(super) options: DiffOptions,
 }
 
@@ -42,9 +43,9 @@ impl ValueReader<'_> {
     /// Tries the keys of both sides, because a file or a live cluster brings none of its own.
     fn decrypt<'v>(&self, kv: KeyValue<'v>) -> Result<Cow<'v, [u8]>, DecryptError> {
         let [first, second] = self.views.map(View::keyring);
-        first.decrypt(kv.key, kv.value).or_else(|error| match std::ptr::eq(first, second) {
-            true => Err(error),
-            false => second.decrypt(kv.key, kv.value).map_err(|_| error),
+        first.decrypt(kv.key, kv.value).or_else(|error| {
+            let mut others = [second, self.later_keys].into_iter().filter(|it| !ptr::eq(*it, first));
+            others.find_map(|keyring| keyring.decrypt(kv.key, kv.value).ok()).ok_or(error)
         })
     }
 

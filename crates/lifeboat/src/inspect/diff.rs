@@ -89,7 +89,26 @@ impl FromStr for AgainstArg {
 
 impl DiffArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (view, against) = self.open_sides(context)?;
+        context.block_on(async {
+            let (view, other) = self.open_views().await?;
+            let live = || self.view.source_args.live_cluster(context, Some(&view));
+            let live = other.is_none().then(live).transpose()?;
+            let format = context.format;
+            // Comparing blocks, and this runtime must keep running to download encryption keys.
+            let compare = tokio::task::spawn_blocking(move || {
+                let against = match live {
+                    Some((connector, endpoints)) => {
+                        Against::Live(Box::new(LiveCluster::open(&connector, &endpoints)?))
+                    }
+                    None => Against::Point(other.expect("the other side is live or a view")),
+                };
+                self.compare(view, against, format)
+            });
+            compare.await.expect("comparing does not panic")
+        })
+    }
+
+    fn compare(&self, view: View, against: Against, format: Format) -> Result<(), Failure> {
         let place = match &against {
             Against::Live(live) => format!(" of {}", live.endpoint()),
             Against::Point(_) => String::new(),
@@ -103,7 +122,10 @@ impl DiffArgs {
         }
         let selection = self.selection.to_selection();
         let options = DiffOptions { show_routine: self.all, show_secrets: self.show_secrets };
-        let comparison = Comparison::new(view, against, &selection, options)?;
+        let mut comparison = Comparison::new(view, against, &selection, options)?;
+        if self.view.source_args.encryption_config.is_none() {
+            comparison.search_included_keys(Handle::current());
+        }
         let (old, new) = comparison.revisions();
         info_line!("changes from revision {old} to revision {new}{place}");
 
@@ -111,7 +133,7 @@ impl DiffArgs {
         let mut first_error = None;
         output::print_lines(differences.by_ref().map(|difference| {
             let difference = difference?;
-            let text = match context.format {
+            let text = match format {
                 Format::Json => {
                     output::to_json_line(&DifferenceJson::new(&difference, self.fields))
                 }
@@ -128,9 +150,9 @@ impl DiffArgs {
         Ok(())
     }
 
-    fn open_sides(&self, context: &CommandContext) -> Result<(View, Against), Failure> {
+    /// Opens the point, and the other side unless that is the live cluster.
+    async fn open_views(&self) -> Result<(View, Option<View>), Failure> {
         let at = self.view.at().cloned().unwrap_or(RestorePoint::Latest);
-        let (view, other) = context.block_on(async {
             let inspector = self.view.inspector().await?;
             let other = match &self.against {
                 AgainstArg::Live => None,
@@ -150,19 +172,9 @@ impl DiffArgs {
                 Some(other) => Some(other.await.expect("opening a view does not panic")),
                 None => None,
             };
-            Ok((view.expect("opening a view does not panic")?, other.transpose()?))
-        })?;
+        let (view, other) = (view.expect("opening a view does not panic")?, other.transpose()?);
         [&view].into_iter().chain(&other).for_each(report_view);
-        let against = match other {
-            Some(other) => Against::Point(other),
-            None => Against::Live(Box::new(self.open_live(context, &view)?)),
-        };
-        Ok((view, against))
-    }
-
-    fn open_live(&self, context: &CommandContext, view: &View) -> Result<LiveCluster, Failure> {
-        let (connector, endpoints) = self.view.source_args.live_cluster(context, Some(view))?;
-        Ok(LiveCluster::open(&connector, &endpoints)?)
+        Ok((view, other))
     }
 }
 
