@@ -126,7 +126,8 @@ impl Comparison {
         })?;
         let (old, new) = (Side::new(old, &filter)?, Side::new(new, &filter)?);
         let later_keys = RefCell::default();
-        let mut comparison = Self { old, new, live, options, hides_routine_keys: false, later_keys };
+        let mut comparison =
+            Self { old, new, live, options, hides_routine_keys: false, later_keys };
         if filter.key.is_some() && !comparison.has_match()? {
             for side in [&mut comparison.old, &mut comparison.new] {
                 side.filter = side.filter.clone().with_key_as_prefix();

@@ -1,7 +1,7 @@
 //! `lifeboat inspect`: the keys and Kubernetes objects of a point.
 
 pub(crate) mod args;
-mod command_line;
+pub(crate) mod command_line;
 mod deleted;
 mod diff;
 mod kubeconfig;

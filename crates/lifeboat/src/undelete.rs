@@ -8,7 +8,11 @@ mod render;
 use crate::{
     confirm::confirm,
     context::CommandContext,
-    inspect::args::{SelectionArgs, ViewArgs, report_view},
+    inspect::{
+        args::{SelectionArgs, ViewArgs, report_view},
+        command_line::quote_bytes,
+    },
+    interrupt::Interrupt,
     report::{Exit, Failure},
 };
 use data_dir::HistoryPoint;
@@ -20,7 +24,7 @@ use std::{
     ffi::OsString,
     path::{Path, PathBuf},
 };
-use undelete::{Backup, Live, Plan, SourcePoint, Target};
+use undelete::{Backup, Live, Plan, Reason, SourcePoint, Target};
 
 const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, \
     before:KEY@REVISION or a backup name [default: before the deletion]";
@@ -151,9 +155,9 @@ impl UndeleteArgs {
         }
         // New files change nothing that exists, so there is no prompt.
         let files = undelete::write_manifests(&backup, &plan, directory)?;
+        let path = quote_bytes(directory.as_os_str().as_encoded_bytes());
         let text = format!(
-            "Wrote {files} files to {}. Create the objects with `kubectl create -f DIR`.\n",
-            directory.display()
+            "Wrote {files} files to {path}. Create the objects with:\n  kubectl create -f {path}\n"
         );
         render::print_outcome(context, &plan, &serde_json::json!({"files": files}), &text)?;
         render::check_problems(&plan)
@@ -170,24 +174,26 @@ impl UndeleteArgs {
 
     /// Opens the source without consulting a cluster.
     fn open_view(&self, context: &CommandContext, selection: &Selection) -> Result<View, Failure> {
-        context.block_on(self.choose_view(selection, async |_: &View, _: &[KeyValue<'_>]| Ok(None)))
+        let count_lost = async |_: &View, _: &[KeyValue<'_>]| Ok(None);
+        Ok(context.block_on(self.choose_view(selection, count_lost))?.0)
     }
 
     /// Opens the source at `--at`, or else before the deletion. See [`undelete::choose_view`].
+    /// Also returns the point, if it was chosen because a stored deletion follows it.
     async fn choose_view(
         &self,
         selection: &Selection,
         count_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<usize>, Failure>,
-    ) -> Result<View, Failure> {
+    ) -> Result<(View, Option<RestorePoint>), Failure> {
         let inspector = self.view.inspector().await?;
         if let Some(at) = self.view.at() {
             let view = inspector.view(at).await?;
             report_view(&view);
-            return Ok(view);
+            return Ok((view, None));
         }
         let chosen = undelete::choose_view(&inspector, selection, count_lost).await?;
         info_line!("using --at {}: {}", chosen.at, chosen.reason);
-        Ok(chosen.view)
+        Ok((chosen.view, matches!(chosen.reason, Reason::BeforeDeletion(_)).then_some(chosen.at)))
     }
 
     fn describe_source(&self, view: &View) -> SourcePoint {
@@ -212,6 +218,11 @@ impl UndeleteArgs {
             info_line!(
                 "note: `lifeboat inspect deleted` lists earlier deletions, each with its --at"
             );
+            if self.replace {
+                info_line!(
+                    "note: to revert a change, find its --at with `lifeboat inspect versions`"
+                );
+            }
         }
         if !self.dry_run {
             render::check_selection_is_written(plan)?;
@@ -226,5 +237,21 @@ impl UndeleteArgs {
             confirm()?;
         }
         Ok(is_real)
+    }
+}
+
+/// Carries out a plan, unless a signal comes first. Every write is atomic, so it can stop anywhere.
+async fn write_until_interrupted<T, E: Into<Failure>>(
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    let interrupt = Interrupt::watch()?;
+    tokio::select! {
+        biased;
+        done = work => done.map_err(Into::into),
+        () = interrupt.wait() => Err(Failure::new(
+            Exit::Interrupted,
+            "interrupted; the plan may be only partly applied",
+            "repeat the command, which continues this run",
+        )),
     }
 }

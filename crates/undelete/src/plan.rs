@@ -7,7 +7,10 @@ use kube_objects::ObjectRef;
 use serde::{Serialize, Serializer};
 use units::Revision;
 
-use crate::raw::report::{EtcdSkip, EtcdWarning};
+use crate::{
+    raw::report::{EtcdSkip, EtcdWarning},
+    warnings::quote,
+};
 
 /// What an undelete would do.
 #[derive(Clone, Debug, Serialize)]
@@ -26,6 +29,17 @@ impl Plan {
     /// The number of entries that write something.
     pub fn changes(&self) -> usize {
         self.entries.iter().filter(|entry| entry.action.writes()).count()
+    }
+
+    /// Whether it writes something, but only over existing objects.
+    pub fn only_replaces(&self) -> bool {
+        let replaced = self.entries.iter().filter(|entry| entry.action == Action::Replace).count();
+        replaced > 0 && replaced == self.changes()
+    }
+
+    /// Whether it was made from a stored point. Cancelling deletions reads only the live cluster.
+    pub fn reads_backup(&self) -> bool {
+        !self.source.at.is_empty()
     }
 
     /// Whether the target is known not to be the cluster that was backed up.
@@ -280,6 +294,11 @@ pub enum Warning {
          was deleted. Undelete restores the object, not the data; check the storage system"
     )]
     DataProbablyGone { volume: String },
+    #[error(
+        "volume {volume} has reclaim policy {policy}: if its claim was deleted, its data may be \
+         gone. The files restore the object, not the data; check the storage system"
+    )]
+    DataMayBeGone { volume: String, policy: String },
     #[error("volume {volume} gets reclaim policy Retain instead of {policy}, to protect its data")]
     VolumeRetained { volume: String, policy: String },
     #[error("{claim} will stay Pending: its volume {volume} is not in the backup")]
@@ -291,11 +310,12 @@ pub enum Warning {
     )]
     ClaimUsesOtherVolume { claim: ObjectId, volume: String, command: String },
     #[error(
-        "if a volume still exists as Released, its claim stays Pending until you run: kubectl \
-         patch pv NAME -p '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\",\
-         \"claimRef\":{{\"uid\":null,\"resourceVersion\":null}}}}}}'"
+        "if volume {volume} still exists as Released, its claim stays Pending until you run: \
+         kubectl patch pv {} -p '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\",\
+         \"claimRef\":{{\"uid\":null,\"resourceVersion\":null}}}}}}'",
+        quote(.volume)
     )]
-    ManualRebind,
+    ManualRebind { volume: String },
     #[error("{object} had not finished at this point, and will run again from the start")]
     RunsAgain { object: ObjectId },
     #[error("{object} is restored without the reference to its owner {owner}, which is gone")]

@@ -12,8 +12,8 @@
 use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{
-    DeletionGroup, Follow, InspectError, Inspector, Occurrence, Selection, Stop, Timeline,
-    TimelineOptions, View, group_deletions,
+    Deletion, DeletionGroup, Follow, InspectError, Inspector, Occurrence, Selection, Stop,
+    Timeline, TimelineOptions, View, group_deletions,
 };
 use jiff::{SignedDuration, Timestamp};
 use source::Notice;
@@ -123,8 +123,11 @@ pub async fn choose_view<E: From<InspectError>>(
         for warning in search.list_warnings(chosen) {
             inspector.options.notices.emit(Notice::Doubt(warning));
         }
+        let opened = search.open(inspector, chosen).await?;
         for earlier in search.list_earlier(chosen) {
-            let gone = earlier.0.iter().filter(|it| !it.is_recreated);
+            let is_stored =
+                |key| [&opened.view, &latest].iter().any(|it| it.keys().get(key).is_some());
+            let gone = earlier.0.iter().filter(|it| !is_stored(&it.key));
             // The objects of a deleted CRD cannot be looked up.
             let (known, unknown): (Vec<_>, Vec<_>) =
                 gone.partition(|it| it.object.is_some() == latest.locate(&it.key).is_some());
@@ -141,7 +144,7 @@ pub async fn choose_view<E: From<InspectError>>(
                 break;
             }
         }
-        return Ok(search.open(inspector, chosen).await?);
+        return Ok(opened);
     }
 }
 
@@ -194,10 +197,12 @@ impl Search {
         !is_all && self.list_earlier(chosen).next().is_none()
     }
 
-    /// The deletions before the chosen one whose keys are not all back in the latest state.
+    /// The deletions before the chosen one whose keys did not all exist again afterwards.
     fn list_earlier(&self, chosen: Option<usize>) -> impl Iterator<Item = &DeletionGroup> {
-        let earlier = self.groups.iter().skip(chosen.map_or(0, |at| at + 1));
-        earlier.filter(|group| group.0.iter().any(|it| !it.is_recreated))
+        let (undone, earlier) = self.groups.split_at(chosen.map_or(0, |at| at + 1));
+        let again: HashSet<_> = undone.iter().flat_map(|it| &it.0).map(|it| &it.key).collect();
+        let is_gone = move |it: &Deletion| !it.is_recreated && !again.contains(&it.key);
+        earlier.iter().filter(move |group| group.0.iter().any(&is_gone))
     }
 
     fn choose(&self) -> Option<usize> {

@@ -183,18 +183,19 @@ impl StuckUndelete {
         let unmarked =
             |(key, id)| Entry { key, object: Some(id), action: Action::Exists, is_selected: true };
         plan.entries.extend(search.unmarked.into_iter().map(unmarked));
-        let mut count = 0;
+        let count = search.unreadable.len();
+        plan.warnings.extend((count > 0).then(|| EtcdWarning::Unchecked { count }.into()));
+        // A repeated run finds the namespace or CRD unmarked, and must still list its contents.
+        let containers = plan.entries.iter().map(|entry| entry.key.clone()).collect();
         for (key, cause) in search.unreadable {
-            // What is left in a Terminating namespace or CRD is almost certainly marked.
-            if self.is_inside(&key, &freed) {
+            // The others were only read in search of dependents.
+            let is_selected = self.filter.matches_key(&key);
+            if is_selected || self.is_inside(&key, &containers) {
                 let object = self.catalog.locate(&key).map(ObjectId::from);
                 let action = Action::Skip(SkipReason::Unreadable { cause });
-                plan.entries.push(Entry { key, object, action, is_selected: false });
-            } else {
-                count += 1;
+                plan.entries.push(Entry { key, object, action, is_selected });
             }
         }
-        plan.warnings.extend((count > 0).then(|| EtcdWarning::Unchecked { count }.into()));
         Ok((plan, cancellations))
     }
 

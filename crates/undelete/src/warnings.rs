@@ -55,7 +55,8 @@ pub(crate) fn of(planner: &Planner<'_>, source: &SourcePoint) -> Vec<Warning> {
         let linked = count(&|it| {
             !object::owners(&it.value).is_empty() || it.is_custom && it.value["status"].is_object()
         });
-        warnings.extend(count(&|it| it.id.resource == VOLUMES).map(|_| Warning::ManualRebind));
+        let volumes = written.iter().filter(|it| it.id.resource == VOLUMES);
+        warnings.extend(volumes.map(|it| Warning::ManualRebind { volume: it.id.name.clone() }));
         warnings.extend(linked.map(|count| Warning::LinksOmitted { count }));
         warnings.extend(secrets.map(|count| Warning::SecretsInFiles { count }));
     }
@@ -81,18 +82,19 @@ pub(crate) fn about_claim(
     flags: &str,
 ) -> Option<Warning> {
     let (claim, volume) = (object::claim_of(volume)?, text(&volume["metadata"]["name"]));
-    // Kubernetes validates both as DNS names. Anything else must not become part of a command.
-    let word = |name: &str| {
-        let is_safe = name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
-        if is_safe { name.to_owned() } else { "NAME".to_owned() }
-    };
-    let (name, namespace) = (word(&claim.name), word(claim.namespace.as_deref()?));
+    let (name, namespace) = (quote(&claim.name), quote(claim.namespace.as_deref()?));
     let command = format!("lifeboat undelete pvc/{name} -n {namespace} --at {}{flags}", source.at);
     (live_claim["spec"]["volumeName"] != volume).then(|| Warning::ClaimUsesOtherVolume {
         claim,
         volume: volume.to_owned(),
         command,
     })
+}
+
+/// Quotes a name for the shell. Those that Kubernetes has validated need no quotes.
+pub(crate) fn quote(name: &str) -> String {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
 fn about_volume(
@@ -113,7 +115,9 @@ fn about_volume(
     if policy == "Retain" {
         return;
     }
-    if uses_volume != Some(true) && !is_other_cluster {
+    if planner.is_for_files {
+        warnings.push(Warning::DataMayBeGone { volume: volume(), policy: policy.to_owned() });
+    } else if uses_volume != Some(true) && !is_other_cluster {
         warnings.push(Warning::DataProbablyGone { volume: volume() });
     }
     let gets_claim = claim.is_some_and(|claim| planner.action(&claim) == Some(&Action::Create));

@@ -44,7 +44,8 @@ impl ValueReader<'_> {
     fn decrypt<'v>(&self, kv: KeyValue<'v>) -> Result<Cow<'v, [u8]>, DecryptError> {
         let [first, second] = self.views.map(View::keyring);
         first.decrypt(kv.key, kv.value).or_else(|error| {
-            let mut others = [second, self.later_keys].into_iter().filter(|it| !ptr::eq(*it, first));
+            let mut others =
+                [second, self.later_keys].into_iter().filter(|it| !ptr::eq(*it, first));
             others.find_map(|keyring| keyring.decrypt(kv.key, kv.value).ok()).ok_or(error)
         })
     }

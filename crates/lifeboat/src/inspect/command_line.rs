@@ -4,7 +4,7 @@ use crate::{cli::Cli, cobra_arguments::rewrite_arguments};
 use clap::{Args, parser::ValueSource};
 
 /// Quotes a word. Control characters and bytes that are not UTF-8 are written as `$'\xNN'`.
-pub(super) fn quote_bytes(word: &[u8]) -> String {
+pub(crate) fn quote_bytes(word: &[u8]) -> String {
     if let Some(text) = str::from_utf8(word).ok().filter(|text| !text.contains(char::is_control)) {
         return recover::quote(text);
     }

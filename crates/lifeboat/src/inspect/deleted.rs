@@ -96,6 +96,8 @@ enum Target<'a> {
 struct Undelete {
     line: String,
     also_restores: usize,
+    /// False if all of its keys exist again.
+    is_needed: bool,
 }
 
 impl DeletedArgs {
@@ -164,6 +166,14 @@ impl DeletedArgs {
             );
         }
         report_coverage(coverage);
+        if self.past.view.at().is_none() {
+            let time = timeline.until().map(|time| format!(", {time:.0}")).unwrap_or_default();
+            info_line!(
+                "note: deletions after the latest stored state (revision {}{time}) are not listed; \
+                 `lifeboat diff --against live` shows those",
+                timeline.view().revision()
+            );
+        }
         Ok(())
     }
 }
@@ -196,7 +206,11 @@ fn print_text(
         Heading::PlainKeys => "etcd keys".to_owned(),
     };
     let (count, time) = (group.0.len(), group.start().describe_time());
-    let mut lines = vec![format!("{heading}: {count} deleted, {time}")];
+    let totals = ["deleted", "terminating", "recreated"].into_iter().filter_map(|state| {
+        let count = group.0.iter().filter(|it| state_of(it) == state).count();
+        (count > 0).then(|| format!("{count} {state}, "))
+    });
+    let mut lines = vec![format!("{heading}: {}{time}", totals.collect::<String>())];
     // Undelete leaves an object alone as long as it exists.
     if let Some(stuck) = group.0.iter().find(|deletion| deletion.end.is_none()) {
         let target = Target::of(&[stuck], flags).to_arguments(flags);
@@ -204,8 +218,11 @@ fn print_text(
         lines.push("  If it is still terminating, first run:".to_owned());
         lines.push(format!("    lifeboat undelete {target} --stuck{live_cluster}{connection}"));
     }
-    lines.push("  To undelete:".to_owned());
-    for Undelete { line, also_restores } in commands.values() {
+    // A command for keys that exist again would invite restoring stale data.
+    let needed: Vec<_> = commands.values().filter(|command| command.is_needed).collect();
+    let label = if needed.is_empty() { "All of these exist again." } else { "To undelete:" };
+    lines.push(format!("  {label}"));
+    for Undelete { line, also_restores, .. } in needed {
         lines.push(format!("    {line}"));
         if *also_restores > 0 {
             lines.push(format!(
@@ -219,11 +236,7 @@ fn print_text(
             || escape_bytes(&deletion.key),
             |it| escape_to_one_line(&format!("{}/{}", it.resource, it.name)).into_owned(),
         );
-        let state = match (&deletion.end, deletion.is_recreated) {
-            (None, _) => "terminating",
-            (Some(_), true) => "recreated",
-            (Some(_), false) => "deleted",
-        };
+        let state = state_of(deletion);
         let when = deletion.end.as_ref().unwrap_or(&deletion.start);
         Ok(vec![format!("  {name}"), state.to_owned(), revision_cell(when), when.describe_time()])
     };
@@ -233,6 +246,14 @@ fn print_text(
         0 => "\n".to_owned(),
         more => format!("  and {more} more; -w json lists all\n\n"),
     })
+}
+
+fn state_of(deletion: &Deletion) -> &'static str {
+    match (&deletion.end, deletion.is_recreated) {
+        (None, _) => "terminating",
+        (Some(_), true) => "recreated",
+        (Some(_), false) => "deleted",
+    }
 }
 
 fn resource_of(deletion: &Deletion) -> &str {
@@ -267,7 +288,8 @@ fn list_commands<'g>(
                 && !own.contains(&it.key)
         });
         let also_restores = others.map(|it| &it.key).collect::<BTreeSet<_>>().len();
-        (part, Undelete { line, also_restores })
+        let is_needed = deletions.iter().any(|it| !it.is_recreated);
+        (part, Undelete { line, also_restores, is_needed })
     };
     parts.into_iter().map(to_command).collect()
 }

@@ -153,25 +153,25 @@ impl DiffArgs {
     /// Opens the point, and the other side unless that is the live cluster.
     async fn open_views(&self) -> Result<(View, Option<View>), Failure> {
         let at = self.view.at().cloned().unwrap_or(RestorePoint::Latest);
-            let inspector = self.view.inspector().await?;
-            let other = match &self.against {
-                AgainstArg::Live => None,
-                AgainstArg::Point(point) => Some((inspector.clone(), point.clone())),
-                AgainstArg::Snapshot(location) => {
-                    let other = self.view.source_args.inspect_external(&inspector, location)?;
-                    Some((other, RestorePoint::Latest))
-                }
-            };
-            // Two progress bars would overwrite each other.
-            let other = other.map(|(other, at)| {
-                spawn_view(Inspector { watch: Arc::new(|_| Watcher::none()), ..other }, at)
-            });
-            // Both are awaited before a failure is returned, because they use this runtime.
-            let view = spawn_view(inspector, at).await;
-            let other = match other {
-                Some(other) => Some(other.await.expect("opening a view does not panic")),
-                None => None,
-            };
+        let inspector = self.view.inspector().await?;
+        let other = match &self.against {
+            AgainstArg::Live => None,
+            AgainstArg::Point(point) => Some((inspector.clone(), point.clone())),
+            AgainstArg::Snapshot(location) => {
+                let other = self.view.source_args.inspect_external(&inspector, location)?;
+                Some((other, RestorePoint::Latest))
+            }
+        };
+        // Two progress bars would overwrite each other.
+        let other = other.map(|(other, at)| {
+            spawn_view(Inspector { watch: Arc::new(|_| Watcher::none()), ..other }, at)
+        });
+        // Both are awaited before a failure is returned, because they use this runtime.
+        let view = spawn_view(inspector, at).await;
+        let other = match other {
+            Some(other) => Some(other.await.expect("opening a view does not panic")),
+            None => None,
+        };
         let (view, other) = (view.expect("opening a view does not panic")?, other.transpose()?);
         [&view].into_iter().chain(&other).for_each(report_view);
         Ok((view, other))

@@ -1,12 +1,13 @@
 //! The default mode: through the API server.
 
-use super::{UndeleteArgs, render};
+use super::{UndeleteArgs, render, write_until_interrupted};
 use crate::{
     context::CommandContext,
     output::escape_to_one_line,
     report::{Exit, Failure},
 };
 use etcd_schema::KeyValue;
+use history::RestorePoint;
 use inspect::{Selection, View};
 use tokio::sync::OnceCell;
 use undelete::{
@@ -31,12 +32,21 @@ impl UndeleteArgs {
             Ok(Some(count_lost(connect().await?, view, keys).await?))
         };
         context.block_on(async {
-            let view = self.choose_view(selection, count).await?;
+            let (view, before_deletion) = self.choose_view(selection, count).await?;
             let (mut backup, source) = self.read_backup(&view, selection)?;
             let client = connect().await?;
             let live = read_live(client, &mut backup).await?;
             let plan = undelete::plan(&backup, &live, self.replace, source, client.target());
             backup.check_decrypted(&plan)?;
+            if let Some(at) = before_deletion.filter(|_| plan.only_replaces()) {
+                render::print_plan(context, &plan, self.dry_run)?;
+                let refusal = refuse_old_state(&at);
+                if self.dry_run {
+                    refusal.warn();
+                    return Ok(());
+                }
+                return Err(refusal);
+            }
             if !self.approve(context, &plan)? {
                 return Ok(());
             }
@@ -48,7 +58,7 @@ impl UndeleteArgs {
                     "if this is the right cluster, name it with --context NAME; nothing was changed",
                 ));
             }
-            let report = execute(client, &backup, &plan).await?;
+            let report = write_until_interrupted(execute(client, &backup, &plan)).await?;
             render::print_warnings(&report.warnings);
             for failure in &report.failures {
                 let line = format!("{}: {}", failure.object, failure.cause);
@@ -67,4 +77,18 @@ impl UndeleteArgs {
             ))
         })
     }
+}
+
+/// Nothing is missing, so the deletion was undone, and the state before it may be of any age.
+fn refuse_old_state(at: &RestorePoint) -> Failure {
+    Failure::new(
+        Exit::Refused,
+        "refusing to overwrite objects with their state before a deletion that is already undone; \
+         nothing was changed",
+        format!(
+            "to confirm this state, pass --at {}; to choose another, find its --at with `lifeboat \
+             inspect versions`, or pass --at latest",
+            recover::quote(&at.to_string())
+        ),
+    )
 }

@@ -1,6 +1,6 @@
 //! `--raw` and `--stuck`: directly in etcd.
 
-use super::{UndeleteArgs, render};
+use super::{UndeleteArgs, render, write_until_interrupted};
 use crate::{context::CommandContext, report::Failure, source_args::print_notices};
 use etcd_live::Connection;
 use etcd_schema::KeyValue;
@@ -26,7 +26,7 @@ impl UndeleteArgs {
             let count_lost = async |view: &View, keys: &[KeyValue<'_>]| {
                 Ok(Some(undelete::count_lost_keys(&connect(view).await?, view, keys).await?))
             };
-            let mut view = self.choose_view(selection, count_lost).await?;
+            let (mut view, _) = self.choose_view(selection, count_lost).await?;
             if keyring.is_some() {
                 view = view.with_included_keys(&print_notices()).await?;
             }
@@ -38,7 +38,7 @@ impl UndeleteArgs {
                 return Ok(());
             }
             let planned = raw.plan().clone();
-            let done = raw.execute().await?;
+            let done = write_until_interrupted(raw.execute()).await?;
             let text = render::describe_restored(done.changes(), &planned, "keys");
             report(context, &planned, &done, "restored", &text)
         })
@@ -58,7 +58,7 @@ impl UndeleteArgs {
                 return Ok(());
             }
             let planned = stuck.plan().clone();
-            let done = stuck.execute().await?;
+            let done = write_until_interrupted(stuck.execute()).await?;
             let text = match done.changes() {
                 0 => "No deletion was cancelled.\n".to_owned(),
                 1 => "Cancelled the deletion of 1 object.\n".to_owned(),

@@ -86,9 +86,10 @@ pub(super) fn check_problems(plan: &Plan) -> Result<(), Failure> {
     };
     let exit = if plan.problems().all(is_for_safety) { Exit::Refused } else { Exit::Failed };
     let [_, name, reason] = describe(first);
+    let verb = if plan.reads_backup() { "restore" } else { "cancel the deletion of" };
     let message = match plan.problems().count() {
-        1 => format!("cannot restore {name}: {reason}"),
-        count => format!("cannot restore {count} objects; the first is {name}: {reason}"),
+        1 => format!("cannot {verb} {name}: {reason}"),
+        count => format!("cannot {verb} {count} objects; the first is {name}: {reason}"),
     };
     Err(Failure::new(exit, message, hints(plan).join("\nhelp: ")))
 }
@@ -101,6 +102,10 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
         let hint = match reason {
             SkipReason::Terminating => {
                 "cancel a deletion that hangs with --stuck, or repeat the command when it has ended"
+            }
+            SkipReason::Unreadable { .. } if !plan.reads_backup() => {
+                "for encrypted objects, repeat the command with --encryption-config FILE, the API \
+                 server's current configuration"
             }
             SkipReason::Unreadable { .. } => {
                 "for encrypted objects pass --encryption-config FILE; for damaged ones choose \

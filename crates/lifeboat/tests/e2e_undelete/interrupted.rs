@@ -58,6 +58,14 @@ fn a_run_that_is_killed_after_each_write_still_finishes() {
 
     let kubeconfig = format!("--kubeconfig={}", kubeconfig.display());
     let arguments = ["namespace/shop", "--yes", "--context=proxy", &kubeconfig];
+    let mut run = shop.command(&arguments);
+    let run = run.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    until("the second write", || (writes.load(SeqCst) > 1).then_some(()), String::new);
+    Run::of(Command::new("kill").args(["-TERM", &run.id().to_string()])).ok();
+    let ended = run.wait_with_output().unwrap();
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(130) && stderr.contains("continues this run"), "{stderr}");
+
     let kills = (0..200).position(|_| {
         writes.store(0, SeqCst);
         let mut run = Killed::spawn(&mut shop.command(&arguments));

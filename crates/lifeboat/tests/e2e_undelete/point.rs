@@ -99,3 +99,35 @@ fn an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again() {
     let stderr = lifeboat("undelete -n shop --dry-run").stderr;
     assert!(!stderr.contains(warning), "{stderr}");
 }
+
+#[test]
+fn replace_needs_at_for_the_state_before_a_deletion_that_was_undone() {
+    let (plane, directory) = (ControlPlane::start(), tempfile::tempdir().unwrap());
+    let lifeboat = |line: &str| {
+        let mut command =
+            Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
+        command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
+        Run::of(command.args(["--repo", "repo", "--cluster", "test"]))
+    };
+    let back_up =
+        || lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
+    let replace = |flags: &str| lifeboat(&format!("undelete cm/app -ndefault --replace {flags}"));
+    let kubectl = |line: &str| plane.kubectl(&line.split(' ').collect::<Vec<_>>()).ok();
+    let value = || kubectl("get cm/app -ojsonpath={.data.a}").stdout;
+    kubectl("create configmap app --from-literal=a=old");
+    back_up().ok();
+    replace("--yes").ok().stderr_has(&["inspect versions"]);
+    kubectl(r#"patch cm/app -p {"data":{"a":"wrong"}}"#);
+    replace("--yes").ok();
+    assert_eq!(value(), "old");
+
+    kubectl("delete cm/app");
+    kubectl("create configmap app --from-literal=a=new");
+    back_up().ok();
+    replace("--dry-run").ok().stderr_has(&["already undone"]);
+    let refusal = replace("--yes").code_is(5).stderr_has(&["inspect versions"]).stderr;
+    assert_eq!(value(), "new");
+    let at = refusal.split("this state, pass ").nth(1).unwrap().split(';').next().unwrap();
+    replace(&format!("--yes {at}")).ok();
+    assert_eq!(value(), "old");
+}

@@ -350,3 +350,19 @@ fn stuck_follows_a_foreground_deletion_and_leaves_running_pods_alone() {
     target.stuck("cm/absent").code_is(1).stderr_has(&["no live object"]);
     assert!(target.stuck("deploy/web").ok().stdout.contains("No deletion was cancelled"));
 }
+
+#[test]
+fn stuck_lists_unreadable_objects_in_its_plan_and_asks_for_their_keys() {
+    let (_cluster, target) = start(&[]);
+    target.put([
+        object("namespaces/shop", "Namespace", marked(json!({}), &[])),
+        ("/registry/secrets/shop/login".into(), b"k8s:enc:aesgcm:v1:k1:0123456789".repeat(2)),
+    ]);
+    let plan = target.stuck("namespace/shop --dry-run").ok().stderr_has(&["--encryption-config"]);
+    assert!(plan.stdout.contains("skip    secrets shop/login"), "{plan}");
+    // After the first run, the namespace is no longer marked.
+    for selection in ["namespace/shop", "namespace/shop", "secrets", "secret/login"] {
+        let run = target.stuck(selection).code_is(1).stderr_has(&["login", "--encryption-config"]);
+        assert!(!run.stderr.contains("--at"), "{run}");
+    }
+}

@@ -112,3 +112,26 @@ fn binary_keys_can_be_named_and_a_wider_command_is_pointed_out() {
         assert_ne!(bash(&target, &line).ok().stdout, "");
     }
 }
+
+#[test]
+fn a_deletion_that_was_undone_is_neither_reported_nor_offered() {
+    let (cluster, target) = Target::start(&[]);
+    let keys = ["/app/1", "/app/2"];
+    let create = |value: &str| target.put(keys.map(|key| (key, value.into())));
+    create("old");
+    cluster.etcdctl(["del", "--prefix", "/app/"]);
+    create("new");
+    target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
+    let list = |flags: &str| target.run(&format!("inspect deleted {REPOSITORY}{flags}")).ok();
+    let text = list("").stderr_has(&["(revision 6, 20", "diff --against live"]).stdout;
+    assert!(text.contains("keys: 2 recreated, ") && text.contains("exist again"), "{text}");
+    assert!(!text.contains("undelete"), "{text}");
+    assert!(!list(" --at revision:6").stderr.contains("--against live"));
+
+    cluster.etcdctl(["del", "--prefix", "/app/"]);
+    target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
+    for selection in ["--prefix /app/", "/app/1"] {
+        let run = target.run(&format!("undelete --raw --dry-run {selection} {REPOSITORY}")).ok();
+        assert!(run.stdout.contains("revision 6") && !run.stderr.contains("not undone"), "{run}");
+    }
+}

@@ -46,6 +46,7 @@ fn a_chain_has_the_revisions_that_its_first_snapshot_has_not_compacted() {
 #[test]
 fn a_terminating_object_is_listed_with_the_command_that_cancels_its_deletion() {
     let text = on_fixture("1.34", "inspect deleted cm/held -n dikibo").ok().stdout;
+    assert!(text.starts_with("namespace dikibo: 1 terminating, "), "{text}");
     let command = "lifeboat undelete configmaps/held --namespace dikibo";
     for flags in ["--at revision:455 --from 1.34/snapshot.db.zst", "--stuck"] {
         assert!(text.contains(&format!("{command} {flags}\n")), "{text}");

@@ -74,3 +74,15 @@ fn mistakes_are_explained_before_any_cluster_is_contacted() {
     let run = on_fixture("1.37", "undelete namespace/absent --kubeconfig /dev/null --at latest");
     run.code_is(1).stderr_has(&["nothing matches"]);
 }
+
+#[test]
+fn manifests_come_with_complete_commands_and_no_claims_about_the_cluster() {
+    let parent = tempfile::tempdir().unwrap();
+    let directory = format!("{}/a;b", parent.path().display());
+    let run = on_fixture("1.37", &format!("undelete pv --at latest --as-manifests {directory}"));
+    let run = run.ok();
+    assert!(run.stdout.ends_with(&format!("kubectl create -f '{directory}'\n")), "{run}");
+    let volume = run.stdout.split("create  persistentvolumes ").nth(1).unwrap().lines().next();
+    assert!(run.stderr.contains(&format!("kubectl patch pv {} -p", volume.unwrap())), "{run}");
+    assert!(!run.stderr.contains("probably gone"), "{run}");
+}
