@@ -233,7 +233,8 @@ fn segments(corpus: &Corpus, sealed: &codec::Encoding) {
     }
 }
 
-/// The last stored version of one object for each encoding, and for each kind with its own handling.
+/// The last stored version of one object for each encoding, and for each kind with its own
+/// handling.
 fn kubernetes_objects(corpus: &Corpus) {
     let old_kinds = [
         "CustomResourceDefinition",

@@ -3,8 +3,8 @@
 //! A generated decoder would copy each value; on a database of gigabytes that is the whole cost of
 //! reading it.
 //!
-//! [`Fields::read_field`] reads any valid field and reports why it cannot. The other methods are for
-//! messages that have no fixed-width fields, such as those in the WAL, and treat one as damage.
+//! [`Fields::read_field`] reads any valid field and reports why it cannot. The other methods are
+//! for messages that have no fixed-width fields, such as those in the WAL, and treat one as damage.
 
 /// Why bytes are not a protobuf message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +54,8 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Passes each field to `take`; `None` if the bytes are not a message, or `take` rejects a field.
+    /// Passes each field to `take`; `None` if the bytes are not a message, or `take` rejects a
+    /// field.
     #[inline]
     pub fn read_all(mut self, mut take: impl FnMut(u64, Value<'a>) -> Option<()>) -> Option<()> {
         while !self.0.is_empty() {

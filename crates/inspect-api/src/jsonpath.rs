@@ -14,7 +14,8 @@ enum Step {
     /// Counts from the end if it is negative.
     Index(isize),
     All,
-    /// The elements in which the path exists, and equals (or differs from) the text if one is given.
+    /// The elements in which the path exists, and equals (or differs from) the text if one is
+    /// given.
     Filter(JsonPath, Option<(bool, String)>),
 }
 

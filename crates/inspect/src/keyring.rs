@@ -78,8 +78,8 @@ impl LaterKeys {
 }
 
 impl View {
-    /// Adds the keys that the backups include, if the view's keys do not decrypt all values. This is
-    /// for a view that was opened with a live cluster's configuration, which lacks retired keys.
+    /// Adds the keys that the backups include, if the view's keys do not decrypt all values. This
+    /// is for a view that was opened with a live cluster's configuration, which lacks retired keys.
     pub async fn with_included_keys(mut self, notices: &Notices) -> Result<Self, InspectError> {
         let keys = self.keys().clone();
         OlderKeys { should_search: true }.add_to(&mut self, &keys, notices).await;

@@ -112,8 +112,8 @@ impl Keyring {
 
     /// The value that an API server with this configuration would store under an etcd key.
     ///
-    /// `group` is empty for the core group. If no rule matches the resource, as in an empty keyring,
-    /// or if its first provider is `identity`, the value stays plain.
+    /// `group` is empty for the core group. If no rule matches the resource, as in an empty
+    /// keyring, or if its first provider is `identity`, the value stays plain.
     pub fn encrypt(
         &self,
         group: &str,

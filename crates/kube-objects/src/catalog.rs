@@ -1,6 +1,7 @@
 //! Maps etcd keys to Kubernetes resources and back.
 //!
-//! A key is `PREFIX/PATH/[NAMESPACE/]NAME`. Only keys are needed, so encrypted objects are found too.
+//! A key is `PREFIX/PATH/[NAMESPACE/]NAME`. Only keys are needed, so encrypted objects are found
+//! too.
 
 use std::collections::HashMap;
 
@@ -218,7 +219,8 @@ impl Catalog {
     }
 }
 
-/// The group, the plural and whether it is namespaced, if a relative key is like a custom resource's.
+/// The group, the plural and whether it is namespaced, if a relative key is like a custom
+/// resource's.
 pub(crate) fn split_custom(relative: &str) -> Option<(&str, &str, bool)> {
     let parts: Vec<&str> = relative.splitn(5, '/').collect();
     let (group, plural, namespaced) = match parts[..] {

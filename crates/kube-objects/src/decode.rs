@@ -57,7 +57,8 @@ impl fmt::Display for Encoding {
     }
 }
 
-/// Decodes an object in its stored version, or returns `None` if `value` is not a Kubernetes object.
+/// Decodes an object in its stored version, or returns `None` if `value` is not a Kubernetes
+/// object.
 ///
 /// The result has no `metadata.resourceVersion`, which is the mod revision of the key. Secrets are
 /// not masked.

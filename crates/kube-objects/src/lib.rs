@@ -1,7 +1,7 @@
 //! Decodes the Kubernetes objects that are stored in etcd.
 //!
-//! [`decode`] turns a protobuf, JSON or CBOR value into the JSON that the API server returns for the
-//! stored version. See `docs/internals/kubernetes-objects.md`.
+//! [`decode`] turns a protobuf, JSON or CBOR value into the JSON that the API server returns for
+//! the stored version. See `docs/internals/kubernetes-objects.md`.
 //!
 //! **Invariant:** any input is safe. Nesting is limited, memory use is linear in the size of the
 //! value, and no error contains bytes of the value. The crate does no I/O.

@@ -15,7 +15,8 @@ pub(crate) const OBJECT: u8 = 2;
 /// The field of an object that holds its metadata.
 pub(crate) const METADATA: u8 = 1;
 const MANAGED_FIELDS: u64 = 17;
-/// No message in the table contains itself. This limit keeps a future one from overflowing the stack.
+/// No message in the table contains itself. This limit keeps a future one from overflowing the
+/// stack.
 pub(crate) const DEPTH_MAX: usize = 64;
 
 /// A `runtime.Unknown` message: the type of an object, and the object.

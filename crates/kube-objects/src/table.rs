@@ -2,7 +2,8 @@
 //!
 //! A message is a line `NAME [APIVERSION]`, followed by one indented line for each field:
 //! `NUMBER JSON-NAME TYPE [omitzero] [null]`. The JSON name `-` marks an inlined field. A type
-//! starts with `[]` for a list, with `{}` for a map, and with `.` for a message of the same package.
+//! starts with `[]` for a list, with `{}` for a map, and with `.` for a message of the same
+//! package.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

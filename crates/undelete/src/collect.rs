@@ -22,7 +22,8 @@ pub enum Role {
     /// or the volume of a collected claim.
     Belongs,
     /// A collected object needs it: its namespace, its CRD, a token's account, a StatefulSet's
-    /// claim. It is created if it is missing, but never replaced, and its contents are not collected.
+    /// claim. It is created if it is missing, but never replaced, and its contents are not
+    /// collected.
     Needed,
 }
 

@@ -88,7 +88,8 @@ fn objects_equal_the_responses_of_the_server_that_stored_them() {
     for (fixture, count) in SAME_SERVER.into_iter().zip([589, 656, 326, 204, 204, 685]) {
         let (compared, mut differences) = compare_with_server(fixture);
         if fixture == "1.20" {
-            // The stored bytes are the same in releases that show these nulls and those that do not.
+            // The stored bytes are the same in releases that show these nulls and those that do
+            // not.
             differences.retain(|difference| {
                 !difference.ends_with(".metadata.creationTimestamp: only the server has null")
                     && difference != "IngressClass.spec.parameters.scope: only we have null"

@@ -1,7 +1,8 @@
 //! Encrypts values as the live API server would, or refuses if that cannot be known.
 //!
 //! One value that the API server cannot read makes every list of its resource fail. etcd does not
-//! store the server's configuration, so the evidence is each resource's most recently written value.
+//! store the server's configuration, so the evidence is each resource's most recently written
+//! value.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
