@@ -47,7 +47,7 @@ fn the_api_server_reads_values_of_every_provider() {
         let value = keyring.encrypt("", plural, key.as_bytes(), plain.as_bytes()).unwrap();
         assert!(KeyName::of(&value).is_some());
         fs::write(&value_file, value).unwrap();
-        let mut put = Command::new(from_environment("LIFEBOAT_ANY_ETCD").join("etcdctl"));
+        let mut put = Command::new(from_environment("LIFEBOAT_ETCD_3_5").join("etcdctl"));
         put.args(["--endpoints", &api.etcd_endpoint().unwrap(), "put", &key]);
         assert!(put.stdin(fs::File::open(&value_file).unwrap()).output().unwrap().status.success());
 
