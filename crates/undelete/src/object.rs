@@ -11,6 +11,7 @@ pub(crate) const EVENTS: [&str; 2] = ["events", "events.events.k8s.io"];
 pub(crate) const JOBS: &str = "jobs.batch";
 pub(crate) const NAMESPACES: &str = "namespaces";
 pub(crate) const PODS: &str = "pods";
+pub(crate) const REPLICA_SETS: &str = "replicasets.apps";
 pub(crate) const SECRETS: &str = "secrets";
 pub(crate) const SERVICES: &str = "services";
 pub(crate) const STATEFUL_SETS: &str = "statefulsets.apps";

@@ -289,7 +289,7 @@ pub(crate) fn is_replaceable(it: &Object) -> bool {
 
 /// Replacing the workload is enough: its controller then scales and renumbers these.
 pub(crate) fn is_rollout_history(it: &Object) -> bool {
-    ["replicasets.apps", "controllerrevisions.apps"].contains(&it.id.resource.as_str())
+    [object::REPLICA_SETS, "controllerrevisions.apps"].contains(&it.id.resource.as_str())
         && !object::owners(&it.value).is_empty()
 }
 

@@ -4,6 +4,7 @@
 //! **Invariant:** the checks that an API server or a controller would make come before each write.
 
 mod check;
+mod collector;
 pub(crate) mod encryption;
 pub(crate) mod live;
 mod order;
@@ -101,7 +102,10 @@ impl<'v> RawUndelete<'v> {
             let (key, object) = (item.kv.key.to_vec(), item.id.clone());
             others.push(Entry { key, object, action, is_selected: false });
         }
-        undelete.admit(order::sort(missing), holds, sealer.as_ref()).await?;
+        let missing = order::sort(missing);
+        let skips = collector::skip_pods(view, &items, &missing);
+        let skips = find_skips(&undelete.live, catalog, &missing, skips, holds).await?;
+        undelete.admit(missing, skips, sealer.as_ref())?;
         undelete.plan.entries.extend(others);
         for entry in &mut undelete.plan.entries {
             let found = items.binary_search_by_key(&&entry.key[..], |item| item.kv.key);
@@ -302,13 +306,12 @@ impl<'v> RawUndelete<'v> {
     }
 
     /// Adds the entries of the missing keys, and keeps those that are safe to create.
-    async fn admit(
+    fn admit(
         &mut self,
         missing: Vec<Creation<'v>>,
-        holds: Holds,
+        skips: Vec<Option<SkipReason>>,
         sealer: Option<&Sealer>,
     ) -> Result<(), EtcdError> {
-        let skips = find_skips(&self.live, self.catalog, &missing, holds).await?;
         let (mut attached, mut expired) = (0, 0);
         for (mut creation, skip) in missing.into_iter().zip(skips) {
             let (key, object) = (creation.stored.key.to_vec(), creation.id.clone());
@@ -380,13 +383,10 @@ impl<'v> RawUndelete<'v> {
                 _ => None,
             });
         }
-        let any = |has: fn(&Links) -> bool| self.creations.iter().any(|it| has(&it.links));
-        if any(|links| !links.addresses.is_empty()) {
+        if self.creations.iter().any(|it| !it.links.addresses.is_empty()) {
             warnings.push(EtcdWarning::AddressesUnreserved.into());
         }
-        if any(|links| !links.owners.is_empty()) {
-            warnings.push(EtcdWarning::CollectorRemembers.into());
-        }
+        warnings.extend(collector::find_warning(&self.creations).map(Warning::from));
         self.plan.warnings.extend(warnings);
         Ok(())
     }

@@ -15,8 +15,7 @@ const MARK: &str = "2026-11-22T10:00:00Z";
 /// An object as JSON, which the API server can store too. Its uid is its name.
 fn object(path: &str, kind: &str, mut fields: Value) -> (String, Vec<u8>) {
     let name = path.rsplit('/').next().unwrap();
-    let is_app = ["Deployment", "ReplicaSet", "StatefulSet"].contains(&kind);
-    fields["apiVersion"] = json!(if is_app { "apps/v1" } else { "v1" });
+    fields["apiVersion"] = json!(api_version(kind));
     fields["kind"] = json!(kind);
     fields["metadata"]["name"] = json!(name);
     if fields["metadata"]["uid"].is_null() {
@@ -25,8 +24,17 @@ fn object(path: &str, kind: &str, mut fields: Value) -> (String, Vec<u8>) {
     (format!("/registry/{path}"), fields.to_string().into_bytes())
 }
 
+fn api_version(kind: &str) -> &'static str {
+    match kind {
+        "Deployment" | "ReplicaSet" | "StatefulSet" => "apps/v1",
+        "CronJob" | "Job" => "batch/v1",
+        _ => "v1",
+    }
+}
+
 fn owned_by(kind: &str, name: &str) -> Value {
-    let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": name});
+    let mut owner = json!({"kind": kind, "name": name, "uid": name, "controller": true});
+    owner["apiVersion"] = json!(api_version(kind));
     json!({"metadata": {"ownerReferences": [owner]}})
 }
 
@@ -71,10 +79,12 @@ fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
     target.put([
         object("deployments/shop/web", "Deployment", json!({})),
         object("replicasets/shop/web-1", "ReplicaSet", owned_by("Deployment", "web")),
-        object("pods/shop/web-1-a", "Pod", owned_by("ReplicaSet", "web-1")),
+        object("configmaps/shop/web-1-a", "ConfigMap", owned_by("ReplicaSet", "web-1")),
         object("deployments/shop/api", "Deployment", json!({})),
         object("replicasets/shop/api-1", "ReplicaSet", owned_by("Deployment", "api")),
-        object("pods/shop/api-1-a", "Pod", owned_by("ReplicaSet", "api-1")),
+        object("configmaps/shop/api-1-a", "ConfigMap", owned_by("ReplicaSet", "api-1")),
+        object("statefulsets/shop/db", "StatefulSet", json!({})),
+        object("pods/shop/db-0", "Pod", owned_by("StatefulSet", "db")),
         object("configmaps/shop/marked", "ConfigMap", marked(json!({}), &["example.com/x"])),
         object("cronjobs/shop/nightly", "CronJob", json!({})),
         service("services/specs/shop/free", 30001, "10.0.0.1"),
@@ -82,7 +92,7 @@ fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
         service("services/specs/shop/port", 30003, "10.0.0.3"),
     ]);
     target.save();
-    delete(&cluster, &["namespaces/shop", "p", "deployments", "replicasets", "c", "services"]);
+    delete(&cluster, &["namespaces/shop", "p", "deployments", "replicasets", "c", "s"]);
 
     // Selected alone, a volume has no claim to protect it.
     let run = target.raw("pv/pv-kept -w json").code_is(5);
@@ -99,7 +109,7 @@ fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
     let expected = [
         ("configmaps/shop/marked", "marked_in_source"),
         ("persistentvolumes/pv-recreated", "would_be_wiped"),
-        ("pods/shop/api-1-a", "owner_unusable"),
+        ("configmaps/shop/api-1-a", "owner_unusable"),
         ("replicasets/shop/api-1", "owner_unusable"),
         ("services/specs/shop/ip", "address_taken"),
         ("services/specs/shop/port", "address_taken"),
@@ -114,8 +124,84 @@ fn unsafe_objects_are_skipped_and_the_rest_is_written_in_order() {
     let created = |path| created(path).unwrap();
     assert!(created("namespaces/shop") <= created("persistentvolumeclaims/shop/kept"));
     assert_eq!(created("persistentvolumeclaims/shop/kept"), created("persistentvolumes/pv-kept"));
-    assert!(created("services/specs/shop/free") < created("pods/shop/web-1-a"));
-    assert_eq!(created("deployments/shop/web"), created("pods/shop/web-1-a"));
+    assert!(created("services/specs/shop/free") < created("pods/shop/db-0"));
+    assert_eq!(created("statefulsets/shop/db"), created("pods/shop/db-0"));
+    assert_eq!(created("deployments/shop/web"), created("configmaps/shop/web-1-a"));
+}
+
+#[test]
+fn pods_that_would_expose_their_owner_to_the_garbage_collector_are_skipped() {
+    let (cluster, target) = start(&[]);
+    let mut done = owned_by("CronJob", "nightly");
+    done["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
+    target.put([
+        object("deployments/shop/web", "Deployment", json!({})),
+        object("replicasets/shop/web-1", "ReplicaSet", owned_by("Deployment", "web")),
+        object("pods/shop/web-1-a", "Pod", owned_by("ReplicaSet", "web-1")),
+        object("configmaps/shop/of-pod", "ConfigMap", owned_by("Pod", "web-1-a")),
+        object("replicasets/shop/bare", "ReplicaSet", json!({})),
+        object("pods/shop/bare-a", "Pod", owned_by("ReplicaSet", "bare")),
+        object("cronjobs/shop/nightly", "CronJob", json!({})),
+        object("jobs/shop/done", "Job", done),
+        object("pods/shop/done-a", "Pod", owned_by("Job", "done")),
+    ]);
+    target.save();
+    let original = target.values("");
+    delete(&cluster, &["namespaces/shop", "c", "d", "j", "p", "r"]);
+
+    let managed = ["configmaps/shop/of-pod", "pods/shop/done-a", "pods/shop/web-1-a"];
+    let managed = managed.map(|path| (format!("/registry/{path}"), "managed".into())).into();
+    let run = target.raw("namespace/shop -w json").ok();
+    let run = run.stderr_has(&["restart kube-controller-manager afterwards"]);
+    assert!(!run.stderr.contains("BEFORE"), "{run}");
+    assert_eq!(skipped(&run), managed);
+    // The Job has its status, so it does not run again.
+    let mut expected = original.clone();
+    expected.retain(|key, _| !managed.contains_key(str::from_utf8(key).unwrap()));
+    assert!(target.values("") == expected);
+
+    let again = target.raw("namespace/shop -w json").ok();
+    assert_eq!(again.json()["result"]["restored"], 0);
+    // Selected without their owners, they are written.
+    target.raw("pods -n shop").ok();
+    assert!(target.values("") == original);
+}
+
+#[test]
+fn other_chains_of_owners_are_written_with_a_warning_to_restart_first() {
+    let (cluster, target) = start(&[]);
+    let mut succeeded = owned_by("Job", "running");
+    succeeded["status"] = json!({"phase": "Succeeded"});
+    let claim = |name: &str, owner| {
+        object(&format!("persistentvolumeclaims/shop/{name}"), "PersistentVolumeClaim", owner)
+    };
+    target.put([
+        // It stands for a custom resource.
+        object("configmaps/shop/top", "ConfigMap", json!({})),
+        object("statefulsets/shop/db", "StatefulSet", owned_by("ConfigMap", "top")),
+        claim("data-db-0", owned_by("StatefulSet", "db")),
+        object("cronjobs/shop/nightly", "CronJob", json!({})),
+        object("jobs/shop/running", "Job", owned_by("CronJob", "nightly")),
+        object("pods/shop/running-a", "Pod", succeeded),
+        object("deployments/shop/web", "Deployment", json!({})),
+        object("replicasets/shop/web-1", "ReplicaSet", owned_by("Deployment", "web")),
+        object("pods/shop/web-1-a", "Pod", owned_by("ReplicaSet", "web-1")),
+        claim("scratch", owned_by("Pod", "web-1-a")),
+    ]);
+    target.save();
+    let original = target.values("");
+    delete(&cluster, &["c", "d", "j", "p", "r", "s"]);
+
+    for (selection, at_risk) in [
+        ("cm/top", "(1, such as statefulsets.apps shop/db)"),
+        ("cronjob/nightly", "(1, such as jobs.batch shop/running)"),
+        ("deploy/web", "(2, such as replicasets.apps shop/web-1)"),
+    ] {
+        let plan = target.raw(&format!("{selection} --dry-run")).ok();
+        plan.stderr_has(&["restart kube-controller-manager BEFORE you confirm", at_risk]);
+    }
+    target.raw("namespace/shop").ok();
+    assert!(target.values("") == original);
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl Links {
         }
     }
 
-    fn owner_uids(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn owner_uids(&self) -> impl Iterator<Item = &str> {
         self.owners.iter().filter_map(|owner| owner.uid.as_deref())
     }
 
@@ -84,14 +84,15 @@ pub(super) fn is_wiped_on_release(id: &ObjectId, object: &Value) -> bool {
     id.resource == object::VOLUMES && object["spec"]["persistentVolumeReclaimPolicy"] != "Retain"
 }
 
-/// Returns why each creation is skipped, if it is. `holds` has the objects that are skipped anyway.
+/// Completes `skips`, which has why each creation is skipped, if it is. `holds` has the other
+/// objects that are skipped.
 pub(super) async fn find_skips(
     live: &LiveObjects,
     catalog: Option<&Catalog>,
     creations: &[Creation<'_>],
+    mut skips: Vec<Option<SkipReason>>,
     mut holds: Holds,
 ) -> Result<Vec<Option<SkipReason>>, LiveError> {
-    let mut skips: Vec<Option<SkipReason>> = vec![None; creations.len()];
     // Owners are written first, so holding one back changes what follows it. Each round but the
     // last skips more.
     loop {

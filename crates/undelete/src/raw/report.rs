@@ -205,6 +205,12 @@ pub enum EtcdWarning {
     )]
     CollectorRemembers,
     #[error(
+        "restart kube-controller-manager BEFORE you confirm: its garbage collector remembers the \
+         restored uids as deleted, and can immediately delete the objects that have both an owner \
+         and dependents ({count}, such as {first}), with everything that they own"
+    )]
+    CollectorMayDelete { first: ObjectId, count: usize },
+    #[error(
         "the API server has not reserved the restored cluster IPs and node ports, and can assign \
          them to new Services until its next periodic repair or restart"
     )]
