@@ -37,11 +37,22 @@ metadata: {name: talkative}
 spec: {policyName: talkative, validationActions: [Deny]}
 "#;
 
-/// Waits until the API server has noticed that the policy exists, or that it is gone.
-fn wait_for_policy(shop: &Shop, exists: bool) {
-    let probe = ["-ndefault", "create", "secret", "generic", "payments", "--dry-run=server"];
-    let is_denied = || shop.plane.kubectl(&probe).stderr.contains("talkative");
-    testbed::until("the policy's change", || (is_denied() == exists).then_some(()), String::new);
+const CLAIM: &str = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: probe}, \
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+
+/// Waits until the API server has noticed that the policy and the webhook exist, or are gone.
+fn wait_for_admission(shop: &Shop, exists: bool) {
+    let claim = shop.directory.path().join("claim.yaml");
+    std::fs::write(&claim, CLAIM).unwrap();
+    for (name, object) in [
+        ("talkative", ["secret", "generic", "payments"]),
+        ("dead.example.com", ["--validate=false", "-f", claim.to_str().unwrap()]),
+    ] {
+        let probe = [&["-ndefault", "create"], &object[..], &["--dry-run=server"]].concat();
+        let is_denied = || shop.plane.kubectl(&probe).stderr.contains(name);
+        let what = format!("the change of {name}");
+        testbed::until(&what, || (is_denied() == exists).then_some(()), String::new);
+    }
 }
 
 #[test]
@@ -52,7 +63,7 @@ fn rejected_objects_are_reported_and_a_second_run_completes_them() {
     for obstacle in [SQUATTER, &dead_webhook(&port), TALKATIVE_POLICY] {
         shop.plane.apply(obstacle);
     }
-    wait_for_policy(&shop, true);
+    wait_for_admission(&shop, true);
 
     shop.undelete(&["namespace/shop", "--yes"]).code_is(1).stderr_has(&[
         "its node port 30080 now belongs to services default/squatter",
@@ -73,12 +84,15 @@ fn rejected_objects_are_reported_and_a_second_run_completes_them() {
         "validatingadmissionpolicy/talkative",
     ];
     shop.plane.kubectl(&[&["-ndefault", "delete"], &obstacles[..]].concat()).ok();
-    wait_for_policy(&shop, false);
+    wait_for_admission(&shop, false);
     shop.undelete(&["namespace/shop", "--yes"]).ok();
     shop.assert_restored();
 
     // A volume that another claim has taken is left alone.
-    shop.kubectl(&["delete", "sts/db", "pvc/data-db-1"]).ok();
+    shop.kubectl(&["delete", "sts/db"]).ok();
+    // Until then, its controller may create the claim again, and its revision is not missing.
+    shop.wait_for("controllerrevisions", |all| items(all).is_empty());
+    shop.kubectl(&["delete", "pvc/data-db-1"]).ok();
     shop.patch(&["pv/disk-1"], r#"{"spec":{"claimRef":{"name":"other","uid":null}}}"#);
     let taken = shop.wait_for("pv/disk-1", |volume| volume["status"]["phase"] == "Available");
     shop.undelete(&["pvc/data-db-1", "-nshop", "--yes"]).code_is(5).stderr_has(&["shop/other"]);

@@ -131,7 +131,11 @@ impl Shop {
         self.wait_for("pvc", |claims| {
             items(claims).iter().filter(|claim| claim["status"]["phase"] == "Bound").count() == 3
         });
-        self.wait_for("deploy/web", |web| web["status"]["updatedReplicas"] == 2);
+        // Until the controller has seen a new template, the status describes the old one.
+        self.wait_for("deploy/web", |web| {
+            web["status"]["observedGeneration"] == web["metadata"]["generation"]
+                && web["status"]["updatedReplicas"] == 2
+        });
         self.wait_for("sts/db", |db| db["status"]["updatedReplicas"] == 3);
         self.wait_for("secret/robot-token", |token| token["data"]["token"].is_string());
     }

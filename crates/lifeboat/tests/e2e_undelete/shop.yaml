@@ -28,10 +28,15 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: "odd: name? é#", namespace: shop}
 ---
+# Its address is in the part of the range that other Services are not assigned at random.
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30080}]}
+spec:
+  type: NodePort
+  clusterIP: 10.0.0.10
+  selector: {app: web}
+  ports: [{port: 80, nodePort: 30080}]
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -1,7 +1,7 @@
 //! With a real API server and controller manager. Each control plane serves several scenarios.
 
 use serde_json::{Value, json};
-use testbed::ControlPlane;
+use testbed::{ControlPlane, until};
 
 use crate::Target;
 
@@ -68,7 +68,7 @@ impl Scenario {
         let keys = plane
             .encryption_config()
             .map(|file| format!(" --encryption-config={}", file.display()));
-        let scenario = Self { plane, target, keys: keys.unwrap_or_default() };
+        let mut scenario = Self { plane, target, keys: keys.unwrap_or_default() };
         scenario.plane.apply(CRD);
         scenario.plane.wait_for(&["widgets"], |_| true);
         scenario.plane.apply(SHOP);
@@ -103,6 +103,29 @@ impl Scenario {
         }
     }
 
+    /// Returns when the garbage collector has processed the deletions so far. Otherwise it could
+    /// apply one of them to the restored objects, which have the same uids.
+    fn wait_for_garbage_collector(&self) {
+        // It watches each resource separately, and deletes these because their owner is missing.
+        for kind in ["Deployment", "ReplicaSet"] {
+            let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": "gone", "uid": kind});
+            let labels = json!({"app": kind});
+            let pod = json!({"containers": [{"name": "a", "image": "a"}]});
+            let orphan = json!({
+                "apiVersion": "apps/v1",
+                "kind": kind,
+                "metadata": {"name": "orphan", "namespace": "default", "ownerReferences": [owner]},
+                "spec": {
+                    "replicas": 0,
+                    "selector": {"matchLabels": labels},
+                    "template": {"metadata": {"labels": labels}, "spec": pod},
+                },
+            });
+            self.plane.apply(&orphan.to_string());
+        }
+        self.plane.wait_for(&["deploy,rs", "-n", "default"], |all| all["items"][0].is_null());
+    }
+
     /// Read from etcd through the API server, so there is nothing to wait for.
     #[track_caller]
     fn assert_unmarked(&self, objects: &[&str]) {
@@ -121,6 +144,7 @@ impl Scenario {
         self.target.save();
         self.kubectl("delete namespace shop");
         self.wait_for("pv/disk", |it| it["status"]["phase"] == "Released");
+        self.wait_for_garbage_collector();
 
         if !self.keys.is_empty() {
             self.target.raw("namespace/shop").code_is(5).stderr_has(&["--encryption-config"]);
@@ -156,15 +180,26 @@ impl Scenario {
         self.assert_unmarked(&["crd/widgets.example.com", "widget/one"]);
         let crd = self.wait_for("crd/widgets.example.com", |_| true);
         assert!(crd["metadata"]["finalizers"].is_null(), "{crd}");
-        self.plane.apply(
-            "{apiVersion: example.com/v1, kind: Widget, metadata: {name: two, namespace: shop}}",
-        );
+        // The API server rejects new objects until its cache has the changed CRD.
+        let two =
+            "{apiVersion: example.com/v1, kind: Widget, metadata: {name: two, namespace: shop}}";
+        self.target.write_file("two.yaml", &format!("---\n{two}"));
+        let file = self.target.directory.path().join("two.yaml");
+        let create =
+            || self.plane.kubectl(&["create", "--validate=false", "-f", file.to_str().unwrap()]);
+        until("a new Widget", || (create().code == Some(0)).then_some(()), || create().to_string());
     }
 
-    fn stuck_namespace_becomes_active(&self) {
+    fn stuck_namespace_becomes_active(&mut self) {
         self.set_finalizers("pvc/data", &["example.com/hold"]);
         self.kubectl("delete namespace shop --wait=false");
         self.wait_for("namespace/shop", |it| it["status"]["conditions"].is_array());
+        for held in ["pvc/data", "widget/one"] {
+            self.wait_for(held, |it| it["metadata"]["deletionTimestamp"].is_string());
+        }
+        // The namespace controller repeats its pass every few seconds, and finishes one that it has
+        // started. On a loaded machine, that can take longer than `--stuck` waits for it.
+        self.plane.stop_controllers();
         let run = self.target.stuck(&format!("wd/one -n shop{}", self.keys));
         run.code_is(5).stderr_has(&["namespaces shop is Terminating", "--stuck namespace/"]);
 
@@ -176,6 +211,8 @@ impl Scenario {
 
         // What the namespace controller had already deleted comes back from the backup.
         self.target.raw(&format!("namespace/shop{}", self.keys)).ok();
+        self.plane.start_controllers();
+        self.wait_for("pods", |pods| pods["items"][0].is_object());
         self.wait_for("secret/login", |it| it["data"]["a"] == "Yg==");
         self.wait_for("deploy/web", |_| true);
         self.wait_until_bound();
