@@ -5,11 +5,13 @@ mod hashes;
 mod history;
 mod http;
 mod keys;
+mod maintenance;
 mod membership;
 mod transaction;
 
 pub use hashes::FULL_HASH_BYTES_MAX;
 pub use history::AuthFingerprint;
+pub use http::Metrics;
 pub use keys::{KeyPages, KeyRange, LiveKey};
 pub use transaction::Transaction;
 

@@ -54,7 +54,7 @@ pub use choice::{Candidate, Choice, Flaw, LAG_ENTRIES_MAX, PassedOver, Reason, W
 pub use cluster::members_of;
 pub use connection::{
     AuthFingerprint, Connection, Connector, FULL_HASH_BYTES_MAX, Health, KeyPages, KeyRange,
-    LiveKey, Transaction,
+    LiveKey, Metrics, Transaction,
 };
 pub use dial::DialError;
 pub use discovery::{DiscoveryError, SrvDiscovery};

@@ -37,6 +37,9 @@ calls! {
     MemberPromoteRequest => MemberPromoteResponse, "/etcdserverpb.Cluster/MemberPromote";
     MemberListRequest => MemberListResponse, "/etcdserverpb.Cluster/MemberList";
     AlarmRequest => AlarmResponse, "/etcdserverpb.Maintenance/Alarm";
+    AlarmChangeRequest => AlarmResponse, "/etcdserverpb.Maintenance/Alarm";
+    CompactionRequest => EmptyResponse, "/etcdserverpb.KV/Compact";
+    DefragmentRequest => EmptyResponse, "/etcdserverpb.Maintenance/Defragment";
     HashKvRequest => HashKvResponse, "/etcdserverpb.Maintenance/HashKV";
     StatusRequest => StatusResponse, "/etcdserverpb.Maintenance/Status";
 }
@@ -317,6 +320,36 @@ pub enum AlarmType {
 /// Asks for all alarms: `GET` is the action of a request that names none.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlarmRequest {}
+
+/// An `AlarmRequest` that raises or disarms an alarm.
+#[derive(Clone, PartialEq, Message)]
+pub struct AlarmChangeRequest {
+    #[prost(int32, tag = "1")]
+    pub action: i32,
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+    #[prost(enumeration = "AlarmType", tag = "3")]
+    pub alarm: i32,
+}
+
+impl AlarmChangeRequest {
+    pub const DEACTIVATE: i32 = 2;
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct CompactionRequest {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    #[prost(bool, tag = "2")]
+    pub physical: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct DefragmentRequest {}
+
+/// A response that has only a header.
+#[derive(Clone, PartialEq, Message)]
+pub struct EmptyResponse {}
 
 #[derive(Clone, PartialEq, Message)]
 pub struct AlarmMember {

@@ -11,7 +11,23 @@ use tokio::{
 /// `/metrics` has less than 1 MB, also with `--metrics extensive`.
 const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 
+/// A member's Prometheus metrics.
+#[derive(Clone, Debug, Default)]
+pub struct Metrics(String);
+
+impl Metrics {
+    /// The value of one series. `series` includes the labels, as etcd prints them.
+    pub fn get(&self, series: &str) -> Option<f64> {
+        self.0.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+    }
+}
+
 impl Connection {
+    /// Reads `/metrics`. The result is empty if the endpoint does not serve it.
+    pub async fn read_metrics(&self) -> Result<Metrics, LiveError> {
+        Ok(Metrics(self.get("/metrics").await?.unwrap_or_default()))
+    }
+
     /// Returns the cluster version, which etcd keeps at or below the version of its oldest member.
     /// Returns `None` if the endpoint does not serve it.
     pub(super) async fn read_cluster_version(&self) -> Result<Option<String>, LiveError> {

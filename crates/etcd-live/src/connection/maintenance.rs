@@ -1,0 +1,37 @@
+//! Compaction, defragmentation and alarms.
+
+use super::Connection;
+use crate::{Alarm, AlarmKind, LiveError, Request};
+use etcd_rpc::{AlarmChangeRequest, AlarmType, CompactionRequest, DefragmentRequest};
+use units::Revision;
+
+impl Connection {
+    /// Discards the cluster's history before `revision`, and waits until this member has deleted
+    /// it. That can take minutes, so only keepalive limits the wait.
+    pub async fn compact(&self, revision: Revision) -> Result<(), LiveError> {
+        let reply = self.client.call(CompactionRequest { revision: revision.0, physical: true });
+        reply.await.map(drop).map_err(|status| self.peer.failed(Request::Compact, status))
+    }
+
+    /// Rewrites this member's database without its free pages. **The member serves no requests
+    /// meanwhile.** Only keepalive limits the wait.
+    pub async fn defragment(&self) -> Result<(), LiveError> {
+        let reply = self.client.call(DefragmentRequest {});
+        reply.await.map(drop).map_err(|status| self.peer.failed(Request::Defragment, status))
+    }
+
+    /// Disarms an alarm. One that is not active is ignored.
+    pub async fn disarm(&self, alarm: Alarm) -> Result<(), LiveError> {
+        let kind = match alarm.kind {
+            AlarmKind::None => AlarmType::None,
+            AlarmKind::NoSpace => AlarmType::NoSpace,
+            AlarmKind::Corrupt => AlarmType::Corrupt,
+        };
+        let request = AlarmChangeRequest {
+            action: AlarmChangeRequest::DEACTIVATE,
+            member_id: alarm.member_id.0,
+            alarm: kind.into(),
+        };
+        self.ask(Request::Alarm, request).await.map(drop)
+    }
+}
