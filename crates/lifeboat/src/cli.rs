@@ -88,6 +88,7 @@ pub(crate) enum Command {
     List(backups::ListArgs),
     Show(backups::ShowArgs),
     Verify(backups::VerifyArgs),
+    Doctor(crate::doctor::DoctorArgs),
     Undelete(crate::undelete::UndeleteArgs),
     Restore(backups::RestoreArgs),
     #[command(subcommand)]
@@ -296,6 +297,7 @@ impl Cli {
             Command::List(args) => args.run(&context),
             Command::Show(args) => args.run(&context),
             Command::Verify(args) => args.run(&context),
+            Command::Doctor(args) => args.run(&context),
             Command::Undelete(args) => args.run(&context),
             Command::Restore(args) => args.run(&context),
             Command::History(command) => command.run(&context),

@@ -14,7 +14,7 @@ const TASKS: [(&str, &[&str]); 4] = [
     ("Set up and monitor", &["init", "status", "serve", "operator"]),
     ("Back up", &["backup", "history", "list", "show", "verify", "prune"]),
     ("Look inside", &["inspect", "kubectl", "diff", "log"]),
-    ("Restore", &["undelete", "restore", "recover", "repair", "export"]),
+    ("Restore", &["doctor", "undelete", "restore", "recover", "repair", "export"]),
 ];
 
 /// The commands that etcd's tools have, too.

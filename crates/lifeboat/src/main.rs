@@ -34,6 +34,7 @@ mod control_characters;
 #[cfg(feature = "operator")]
 mod crds;
 mod default_config;
+mod doctor;
 mod encryption_at_rest;
 mod etcd_version;
 mod exit_codes;

@@ -1,0 +1,136 @@
+//! The database's quota and fragmentation, and the speed of the disk and of heartbeats.
+
+use crate::{
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step},
+    live::MemberState,
+};
+use etcd_live::{Metrics, Status};
+use serde::{Deserialize, Serialize};
+use units::humanize_bytes;
+
+/// etcd's default, for releases before 3.6 whose metrics cannot be read.
+const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+const QUOTA_WARNING_PERCENT: u64 = 80;
+/// Less free space than this is not worth the pause of a defragmentation.
+pub(crate) const FRAGMENTED_BYTES_MIN: u64 = 100 << 20;
+/// A bucket of etcd's fsync histogram. It is above the default heartbeat interval of 100 ms.
+const SLOW_FSYNC_SECONDS: &str = "0.128";
+/// Fewer slow events than this say nothing, as every start has some.
+const SLOW_EVENTS_MIN: f64 = 50.0;
+
+/// A member's size, and its counters since it started.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Load {
+    pub(crate) file_bytes: u64,
+    pub(crate) used_bytes: u64,
+    /// Absent if etcd does not report it, or has no quota.
+    quota_bytes: Option<u64>,
+    fsyncs: f64,
+    slow_fsyncs: f64,
+    late_heartbeats: f64,
+    started_unix_seconds: Option<f64>,
+}
+
+impl Load {
+    #[expect(clippy::cast_possible_truncation, reason = "a quota is a whole number")]
+    pub(crate) fn new(status: &Status, metrics: &Metrics) -> Self {
+        let quota = metrics.get("etcd_server_quota_backend_bytes");
+        let quota = quota.map_or(status.db_size_quota, |bytes| bytes as i64);
+        let fsync =
+            |series: &str| metrics.get(&format!("etcd_disk_wal_fsync_duration_seconds_{series}"));
+        let fsyncs = fsync("count").unwrap_or_default();
+        let fast = fsync(&format!(r#"bucket{{le="{SLOW_FSYNC_SECONDS}"}}"#)).unwrap_or(fsyncs);
+        Self {
+            file_bytes: status.db_size.unsigned_abs(),
+            used_bytes: status.db_size_in_use.unsigned_abs(),
+            quota_bytes: u64::try_from(quota).ok().filter(|bytes| *bytes > 0),
+            fsyncs,
+            slow_fsyncs: fsyncs - fast,
+            late_heartbeats: metrics
+                .get("etcd_server_heartbeat_send_failures_total")
+                .unwrap_or_default(),
+            started_unix_seconds: metrics.get("process_start_time_seconds"),
+        }
+    }
+
+    fn is_near_quota(&self) -> bool {
+        self.quota_bytes.is_some_and(|quota| self.file_bytes >= quota / 100 * QUOTA_WARNING_PERCENT)
+    }
+
+    pub(crate) fn is_fragmented(&self) -> bool {
+        let free = self.file_bytes.saturating_sub(self.used_bytes);
+        self.used_bytes > 0 && free >= FRAGMENTED_BYTES_MIN && free >= self.used_bytes
+    }
+}
+
+pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    let sizes = |is_affected: fn(&Load) -> bool| -> Vec<String> {
+        seen.responding().filter(|(_, state)| is_affected(&state.load)).map(describe_size).collect()
+    };
+    let (near_quota, fragmented) = (sizes(Load::is_near_quota), sizes(Load::is_fragmented));
+    let raise_quota = || {
+        let quota = seen.responding().filter_map(|(_, state)| state.load.quota_bytes).max();
+        Step::manual(format!(
+            "if that frees too little, delete keys or restart each member with --quota-backend-bytes={}, then repeat it",
+            quota.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
+        ))
+    };
+    if seen.responding().any(|(_, state)| state.has_alarm("NOSPACE")) {
+        let fix = seen.doctor_fix("compact, defragment each member and disarm the alarm");
+        findings.push(
+            Finding::new(Cause::DatabaseFull, "the database has reached its quota")
+                .evidence([
+                    "alarm NOSPACE is active: writes fail with `database space exceeded`".into()
+                ])
+                .evidence(sizes(|_| true))
+                .cure([fix, raise_quota()]),
+        );
+    } else if !near_quota.is_empty() {
+        let summary = format!("the database has used over {QUOTA_WARNING_PERCENT}% of its quota");
+        let cure = [seen.doctor_fix("compact, and defragment each member"), raise_quota()];
+        findings
+            .push(Finding::new(Cause::QuotaNearlyReached, summary).evidence(near_quota).cure(cure));
+    } else if !fragmented.is_empty() {
+        let finding =
+            Finding::new(Cause::Fragmented, "over half of the database file is free space");
+        findings
+            .push(finding.evidence(fragmented).cure([seen.doctor_fix("defragment each member")]));
+    }
+    for (member, state) in seen.responding() {
+        findings.extend(check_disk(member, &state.load));
+        findings.extend(check_heartbeats(seen, member, &state.load));
+    }
+}
+
+fn describe_size((member, state): (&MemberFacts, &MemberState)) -> String {
+    let (file, used) =
+        (humanize_bytes(state.load.file_bytes), humanize_bytes(state.load.used_bytes));
+    let quota = state.load.quota_bytes.map(|bytes| format!(", quota {}", humanize_bytes(bytes)));
+    format!("{}: file {file}, in use {used}{}", member.name, quota.unwrap_or_default())
+}
+
+fn check_disk(member: &MemberFacts, load: &Load) -> Option<Finding> {
+    let Load { fsyncs, slow_fsyncs, .. } = *load;
+    (slow_fsyncs >= SLOW_EVENTS_MIN && slow_fsyncs > fsyncs / 100.0).then(|| {
+        Finding::about(member, Cause::SlowDisk, "has a slow disk")
+            .evidence([format!(
+                "{slow_fsyncs} of {fsyncs} WAL fsyncs since its start took over {SLOW_FSYNC_SECONDS} s"
+            )])
+            .cure([Step::manual("move the data to a faster disk, or other I/O away from this one")])
+    })
+}
+
+fn check_heartbeats(seen: &Observations, member: &MemberFacts, load: &Load) -> Option<Finding> {
+    let minutes = (seen.now.as_duration().as_secs_f64() - load.started_unix_seconds?) / 60.0;
+    let late = load.late_heartbeats;
+    (late >= SLOW_EVENTS_MIN && late >= minutes).then(|| {
+        Finding::about(
+            member,
+            Cause::SlowHeartbeats,
+            "sends heartbeats late, which can cause elections",
+        )
+        .evidence([format!("{late} late heartbeats in the {minutes:.0} minutes since its start")])
+        .cure([Step::manual("check its disk latency and CPU load, or raise --heartbeat-interval")])
+    })
+}

@@ -1,0 +1,286 @@
+//! Rules about the cluster as a whole: who belongs to it, who serves, and whether the data is equal.
+
+use crate::{
+    diagnosis::is_explained,
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step},
+    live::{FaultKind, ListedMember, MemberState},
+};
+use recover::quote;
+
+/// Finds running members that hold other data than the rest.
+pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
+    let Some(reference) = seen.reference() else { return };
+    for member in &seen.members {
+        let foreign = member.state().filter(|state| state.cluster_id != reference.cluster_id);
+        if let Some(state) = foreign.filter(|_| !is_explained(findings, member)) {
+            findings.push(report_other_cluster(seen, member, state, reference));
+        }
+    }
+    findings.extend(compare_hashes(seen));
+}
+
+fn report_other_cluster(
+    seen: &Observations,
+    member: &MemberFacts,
+    state: &MemberState,
+    reference: &MemberState,
+) -> Finding {
+    let describe = |state: &MemberState| {
+        let names: Vec<_> = state.members.iter().map(|listed| listed.name.as_str()).collect();
+        let (id, revision) = (state.cluster_id, state.revision);
+        format!("cluster ID {id} has {}, at revision {revision}", names.join(", "))
+    };
+    let is_expected =
+        seen.cluster_file.is_some() || reference.members.iter().any(|listed| member.is(listed));
+    let cure = if !is_expected {
+        vec![Step::manual("specify the endpoints of one cluster")]
+    } else if state.revision > reference.revision {
+        // The majority may be the part that started empty.
+        let text = format!(
+            "{} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it",
+            member.name
+        );
+        let from = format!("--from-member {}", quote(&member.name));
+        vec![Step::run(text, seen.recover_command("plan", &from))]
+    } else {
+        seen.replace_member(member)
+    };
+    Finding::about(member, Cause::OtherCluster, "belongs to a different cluster than the others")
+        .evidence([describe(state), describe(reference)])
+        .cure(cure)
+}
+
+/// The CORRUPT alarm does not reliably name the member, so the majority of hashes decides.
+fn compare_hashes(seen: &Observations) -> Vec<Finding> {
+    let has_alarm = seen.responding().any(|(_, state)| state.has_alarm("CORRUPT"));
+    let hashes: Vec<_> =
+        seen.responding().filter_map(|(it, _)| Some((it, it.live.as_ref()?.hash?))).collect();
+    // Members compact at slightly different times, and the hash covers only what is left.
+    let is_comparable =
+        hashes.iter().all(|it| it.1.compact_revision == hashes[0].1.compact_revision);
+    let differ = is_comparable && hashes.iter().any(|(_, hash)| *hash != hashes[0].1);
+    if !differ && !has_alarm {
+        return Vec::new();
+    }
+    let alarm = has_alarm.then(|| "alarm CORRUPT is active, so etcd rejects writes".to_owned());
+    let evidence = hashes.iter().map(|(member, it)| {
+        format!("{} has HashKV {} at revision {}", member.name, it.hash, it.revision)
+    });
+    let evidence: Vec<_> = alarm.into_iter().chain(evidence).collect();
+    let members = seen.listed_members().len();
+    let count = |hash| hashes.iter().filter(|(_, other)| *other == hash).count();
+    let majority = hashes.iter().map(|(_, hash)| *hash).find(|hash| count(*hash) * 2 > members);
+    let finding = match majority.filter(|_| is_comparable) {
+        Some(majority) if differ => {
+            let outliers = hashes.iter().filter(|(_, hash)| *hash != majority);
+            let report = |(member, _): &(&MemberFacts, _)| {
+                Finding::about(member, Cause::DataDiffers, "holds different data than the majority")
+                    .evidence(evidence.clone())
+                    .cure(seen.replace_member(member))
+            };
+            return outliers.map(report).collect();
+        }
+        Some(_) if hashes.len() == members => {
+            let (member, _) = hashes[0];
+            let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
+            Finding::new(Cause::DataDiffers, "alarm CORRUPT is active, but all hashes are equal")
+                .cure([Step::run(
+                    "if the faulty member has been replaced, disarm the alarm",
+                    format!("etcdctl {flags} alarm disarm"),
+                )
+                .on(member)])
+        }
+        Some(_) => {
+            let silent = seen.members.iter().filter(|member| member.state().is_none());
+            Finding::new(Cause::DataDiffers, "the members that respond agree, but another does not")
+                .cure(silent.take(1).flat_map(|member| seen.replace_member(member)))
+        }
+        None => {
+            Finding::new(Cause::DataDiffers, "members hold different data, and no majority agrees")
+                .cure([Step::run(
+                    "choose the member whose data is correct, or a backup, and rebuild the cluster",
+                    seen.recover_command("plan", "--ask"),
+                )])
+        }
+    };
+    vec![finding.evidence(evidence)]
+}
+
+/// Reports the members that do not serve, unless another finding explains why.
+pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Finding>) {
+    let has_quorum = seen.has_quorum();
+    let never_started: Vec<_> =
+        seen.listed_members().iter().filter(|it| it.name.is_empty()).collect();
+    for listed in &never_started {
+        let is_known =
+            |it: &MemberFacts| it.is(listed) && (it.is_serving() || is_explained(findings, it));
+        if !seen.members.iter().any(is_known) {
+            findings.push(report_never_started(seen, listed));
+        }
+    }
+    for member in &seen.members {
+        if let Some(error) = &member.host_error {
+            let finding =
+                Finding::about(member, Cause::HostUnreachable, "cannot be examined over SSH");
+            let step = Step::manual("power the host on, or correct `ssh` in the cluster file");
+            findings.push(finding.evidence([error.clone()]).cure([step]));
+        }
+        let is_new = never_started.iter().any(|listed| member.is(listed));
+        if !is_explained(findings, member) && !is_new && !is_out_of_reach(seen, member) {
+            findings.extend(report_failure(seen, member, has_quorum));
+        }
+    }
+    for listed in list_unqueried(seen).filter(|listed| seen.is_linked(listed.id) == Some(false)) {
+        let member = MemberFacts { name: listed.name.clone(), ..MemberFacts::default() };
+        let finding = Finding::about(&member, Cause::MemberDown, "is down");
+        let evidence = format!("no member is connected to {}", listed.peer_urls.join(", "));
+        findings.push(finding.evidence([evidence]).cure(start_or_replace(seen, &member)));
+    }
+    // Without a member list, the failed endpoints may be wrong, or a part of the cluster.
+    let is_cluster_known = seen.listed_members().len() > 1 || seen.cluster_file.is_some();
+    if has_quorum == Some(false) && is_cluster_known && seen.members.len() > 1 {
+        findings.push(report_no_quorum(seen, findings));
+    }
+}
+
+/// The members that have started once, and for which no endpoint was queried.
+fn list_unqueried(seen: &Observations) -> impl Iterator<Item = &ListedMember> {
+    let listed = seen.reference().into_iter().flat_map(|state| &state.members);
+    listed.filter(|it| !it.name.is_empty() && !seen.members.iter().any(|member| member.is(it)))
+}
+
+/// Whether the member is connected to its peers, but its advertised client URL is of no use here,
+/// as behind a port forward or a load balancer.
+fn is_out_of_reach(seen: &Observations, member: &MemberFacts) -> bool {
+    let listed = seen.listed_members().iter().find(|listed| member.is(listed));
+    member.live.as_ref().is_some_and(|live| live.is_discovered && live.state.is_none())
+        && listed.is_some_and(|listed| seen.is_linked(listed.id) == Some(true))
+}
+
+/// Describes the members about which nothing is known, other than that they are not down.
+pub(crate) fn list_unreached(seen: &Observations) -> Vec<String> {
+    let unqueried = list_unqueried(seen).filter(|listed| seen.is_linked(listed.id) != Some(false));
+    let out_of_reach = seen.members.iter().filter(|member| is_out_of_reach(seen, member));
+    let names = unqueried.map(|listed| &listed.name).chain(out_of_reach.map(|member| &member.name));
+    names.map(|name| format!("{name}: not reachable from here; run doctor on its host")).collect()
+}
+
+fn report_failure(
+    seen: &Observations,
+    member: &MemberFacts,
+    has_quorum: Option<bool>,
+) -> Option<Finding> {
+    let fault = member.live.as_ref()?.fault.as_ref()?;
+    let about = |cause, predicate| {
+        Finding::about(member, cause, predicate).evidence([fault.message.clone()])
+    };
+    let examine_host = member.local.is_none().then(|| {
+        Step::manual("to find the cause, run `lifeboat doctor` on its host, or pass a cluster file")
+    });
+    Some(match fault.kind {
+        FaultKind::Denied => about(Cause::AccessDenied, "rejects this user").cure([Step::manual(
+            "specify a user with the root role: --user, or etcd.user in a cluster file",
+        )]),
+        FaultKind::Tls => about(Cause::AccessDenied, "cannot be queried with these certificates")
+            .cure([Step::manual(
+                "check the URL's scheme, the CA, and the client certificate and key",
+            )]),
+        // The finding about the quorum covers it.
+        FaultKind::Stalled if has_quorum == Some(false) && seen.listed_members().len() > 1 => {
+            return None;
+        }
+        FaultKind::Stalled => {
+            about(Cause::MemberDown, "runs, but is cut off from the leader or far behind it")
+                .cure([Step::manual(
+                    "check the network, the firewall and the certificates of its peer port",
+                )])
+                .cure(examine_host)
+        }
+        FaultKind::Silent => about(Cause::MemberDown, "does not respond")
+            .cure([Step::manual("check its host, disk and network; restart etcd if it hangs")])
+            .cure(examine_host),
+        FaultKind::Refused => about(Cause::MemberDown, "is down")
+            .cure(examine_host)
+            .cure(start_or_replace(seen, member)),
+    })
+}
+
+fn start_or_replace(seen: &Observations, member: &MemberFacts) -> Vec<Step> {
+    let mut steps = vec![member.start()];
+    if seen.has_quorum() == Some(true) {
+        steps.extend(seen.replace_member(member).into_iter().map(|step| Step {
+            text: format!(
+                "only if it fails with `tocommit … out of range`, or its host is lost: {}",
+                step.text
+            ),
+            ..step
+        }));
+    }
+    steps
+}
+
+fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
+    let urls = listed.peer_urls.join(", ");
+    let voters = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
+    let mut evidence = vec![format!("member {} has no name in the member list", listed.id)];
+    let mut cure = vec![Step::manual("start that member with --initial-cluster-state=existing")];
+    if let Some((member, _)) = seen.serving().next() {
+        let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
+        let remove = format!("etcdctl {flags} member remove {}", listed.id);
+        cure.push(Step::run("or, if it was added by mistake, remove it", remove).on(member));
+    } else if !listed.is_learner {
+        evidence.push(format!("quorum now needs {} of {voters} members", voters / 2 + 1));
+        cure.push(rebuild_from_member(seen, "or, if it cannot start and there is no quorum"));
+    }
+    Finding::new(
+        Cause::MemberNeverStarted,
+        format!("the member at {urls} was added, but never started"),
+    )
+    .evidence(evidence)
+    .cure(cure)
+}
+
+fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
+    let listed = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
+    let voters = if listed == 0 { seen.members.len() } else { listed };
+    let running = seen.responding().count();
+    let count =
+        format!("{running} of {voters} members respond, and quorum needs {}", voters / 2 + 1);
+    let leaderless = seen.responding().filter(|(_, state)| state.leader.is_none());
+    let first = if causes.iter().any(|it| it.cause < Cause::NoQuorum) {
+        "cure the causes above first; that loses no data"
+    } else if running * 2 > voters {
+        "check the network, the firewall and the certificates between the peer ports"
+    } else {
+        "start the members that are down; that loses no data"
+    };
+    Finding::new(Cause::NoQuorum, "the cluster has no quorum")
+        .evidence([count])
+        .evidence(leaderless.map(|(member, _)| format!("{} has no leader", member.name)))
+        .cure([
+            Step::manual(first),
+            rebuild_from_member(seen, "only if a majority is lost for good"),
+        ])
+}
+
+/// Rebuilds the cluster from the member with the latest data.
+fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
+    let running = seen.responding().max_by_key(|(_, state)| state.applied_index);
+    let stopped = || seen.members.iter().filter_map(|it| Some((it, it.data.last_index()?)));
+    let latest =
+        running.map(|(member, state)| (member, state.applied_index)).into_iter().chain(stopped());
+    match latest.max_by_key(|(_, index)| *index) {
+        Some((member, _)) => Step::run(
+            format!(
+                "{condition}, rebuild the cluster from the data of {} (see docs/runbook.md)",
+                member.name
+            ),
+            seen.recover_command("run", &format!("--from-member {}", quote(&member.name))),
+        ),
+        None => {
+            let restore = seen.restore_cluster();
+            Step { text: format!("{condition}, {}", restore.text), ..restore }
+        }
+    }
+}

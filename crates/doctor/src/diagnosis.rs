@@ -1,0 +1,121 @@
+//! Applies all rules to the observations.
+
+use crate::{
+    capacity, certificates, cluster, data,
+    facts::{MemberFacts, Observations},
+    files,
+    finding::{Cause, Finding, Severity},
+    logs, objects,
+};
+use advice::FailureKind;
+use jiff::Timestamp;
+use serde::Serialize;
+
+/// The result of an examination.
+#[derive(Clone, Debug, Serialize)]
+pub struct Diagnosis {
+    /// When the examination ended.
+    pub checked_at: Timestamp,
+    /// Whether no fault was found. There may be warnings.
+    pub healthy: bool,
+    /// Whether the cluster accepts requests, if that is known.
+    pub has_quorum: Option<bool>,
+    /// The members that were examined.
+    pub members: Vec<MemberSummary>,
+    /// The most likely cause first, warnings last.
+    pub findings: Vec<Finding>,
+    /// What could not be checked, and why.
+    pub unchecked: Vec<String>,
+}
+
+/// A member that was examined.
+#[derive(Clone, Debug, Serialize)]
+pub struct MemberSummary {
+    /// Its name, or else its endpoint or data directory.
+    pub name: String,
+    /// The endpoint that was queried.
+    pub endpoint: Option<String>,
+    /// `leader`, `follower`, `learner`, `not_serving`, `no_response` or `not_queried`.
+    pub state: &'static str,
+    /// The version of etcd that responded.
+    pub version: Option<String>,
+}
+
+impl Diagnosis {
+    pub(crate) fn of(seen: &Observations) -> Self {
+        let mut findings = Vec::new();
+        // Later rules look at the findings of earlier ones, to omit what is already explained.
+        for diagnose in [
+            files::diagnose,
+            certificates::diagnose,
+            data::diagnose,
+            capacity::diagnose,
+            objects::diagnose,
+            cluster::diagnose_data,
+            logs::diagnose,
+            cluster::diagnose_availability,
+        ] {
+            diagnose(seen, &mut findings);
+        }
+        findings.sort_by_key(|finding| finding.cause);
+        let mut unchecked = seen.unchecked.clone();
+        for member in &seen.members {
+            unchecked
+                .extend(member.unchecked.iter().map(|what| format!("{}: {what}", member.name)));
+        }
+        unchecked.extend(cluster::list_unreached(seen));
+        Self {
+            checked_at: seen.now,
+            healthy: !findings.iter().any(Finding::is_fault),
+            has_quorum: seen.has_quorum(),
+            members: seen.members.iter().map(MemberSummary::of).collect(),
+            findings,
+            unchecked,
+        }
+    }
+
+    /// The findings that are not warnings.
+    pub fn faults(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| finding.severity == Severity::Fault)
+    }
+
+    /// The class of the faults, from which an exit code follows.
+    pub fn failure(&self) -> Option<FailureKind> {
+        let has = |causes: &[Cause]| self.faults().any(|fault| causes.contains(&fault.cause));
+        let symptoms = [Cause::MemberDown, Cause::NoQuorum, Cause::HostUnreachable];
+        let is_unexplained = self.faults().all(|fault| symptoms.contains(&fault.cause));
+        if self.healthy {
+            None
+        } else if has(&[Cause::DataDamaged, Cause::DataDiffers, Cause::UndecodableObject]) {
+            Some(FailureKind::Damaged)
+        } else if is_unexplained && self.members.iter().all(|member| member.version.is_none()) {
+            Some(FailureKind::ClusterUnreachable)
+        } else {
+            Some(FailureKind::Failed)
+        }
+    }
+}
+
+impl MemberSummary {
+    fn of(member: &MemberFacts) -> Self {
+        let state = match member.state() {
+            None if member.live.is_none() => "not_queried",
+            None => "no_response",
+            Some(_) if !member.is_serving() => "not_serving",
+            Some(state) if state.is_learner => "learner",
+            Some(state) if state.leader == Some(state.id) => "leader",
+            Some(_) => "follower",
+        };
+        Self {
+            name: member.name.clone(),
+            endpoint: member.live.as_ref().map(|live| live.endpoint.clone()),
+            state,
+            version: member.state().map(|state| state.version.clone()),
+        }
+    }
+}
+
+/// Whether an earlier rule has found a fault of this member.
+pub(crate) fn is_explained(findings: &[Finding], member: &MemberFacts) -> bool {
+    findings.iter().any(|it| it.is_fault() && it.member.as_ref() == Some(&member.name))
+}

@@ -1,0 +1,351 @@
+//! Collects the observations, within a time limit.
+//!
+//! The limits are multiples of the patience, which is 5 s by default. Members have 1 to serve a
+//! request, their files are read until 1.5, and the data of the cluster is checked until 1.8.
+
+use crate::{
+    Diagnosis, data,
+    facts::{MemberFacts, Observations},
+    live::{ListedMember, LiveFacts, Watch},
+    local::LocalMember,
+    objects::ObjectFacts,
+    remote::Remote,
+    request::{Envelope, Request, in_thread, read_host_facts},
+};
+use advice::{Advice, Explain, FailureKind, advise};
+use etcd_live::{ConnectOptions, Connector, Endpoint, LiveError, one_line};
+use futures::future::join_all;
+use jiff::Timestamp;
+use recover::spec::{ClusterSpec, ResolvedHost};
+use serde::de::DeserializeOwned;
+use std::{io, path::PathBuf, time::Duration};
+use tokio::time::{Instant, timeout_at};
+
+/// What to examine.
+#[derive(Debug)]
+pub enum Scope {
+    /// The etcds of this host, and the other members of their cluster. The options are used
+    /// instead of the host's certificates if they name any.
+    ThisHost(ConnectOptions),
+    /// These endpoints and the other members of their cluster, and a data directory.
+    Endpoints {
+        /// How to connect.
+        options: ConnectOptions,
+        /// May be empty if there is a data directory.
+        endpoints: Vec<Endpoint>,
+        /// A data directory on this host, and its WAL directory.
+        directory: Option<(PathBuf, Option<PathBuf>)>,
+    },
+    /// The hosts of a cluster file.
+    Hosts {
+        /// The path of the file.
+        file: PathBuf,
+        /// Its contents.
+        spec: Box<ClusterSpec>,
+        /// The binary that is run on the hosts.
+        program: PathBuf,
+    },
+}
+
+/// Why nothing could be examined.
+#[derive(Debug, thiserror::Error)]
+pub enum ExamineError {
+    /// This host has no etcd.
+    #[error("found no etcd on this host")]
+    NoEtcd,
+    /// The connection flags are unusable.
+    #[error(transparent)]
+    Live(#[from] LiveError),
+    /// SSH cannot be prepared.
+    #[error("cannot prepare the SSH connections")]
+    Ssh(#[source] io::Error),
+}
+
+impl Explain for ExamineError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::NoEtcd => FailureKind::Settings,
+            Self::Live(error) => error.kind(),
+            Self::Ssh(_) => FailureKind::Failed,
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::NoEtcd => advise!(
+                "run as root on a host of etcd, or specify a data directory or a cluster file",
+                "examine a cluster from here" => Endpoints,
+            ),
+            Self::Live(error) => error.advice(),
+            Self::Ssh(_) => advise!("check that the temporary directory is writable"),
+        }
+    }
+}
+
+/// How a member is reached.
+enum Site {
+    Here(Option<Connector>),
+    /// A host, with its index in the cluster file.
+    Ssh(usize, Box<ResolvedHost>),
+}
+
+/// The observations about a cluster, and the means to reach its members again.
+pub struct Examination {
+    pub(crate) seen: Observations,
+    /// One per member.
+    sites: Vec<Site>,
+    remote: Option<Remote>,
+    patience: Duration,
+}
+
+impl Examination {
+    /// Examines the members. `command` is the command line to repeat in cures, and `on_waiting` is
+    /// called for each endpoint that is retried.
+    pub async fn run(
+        scope: &Scope,
+        command: &str,
+        patience: Duration,
+        on_waiting: &dyn Fn(&str),
+    ) -> Result<Self, ExamineError> {
+        let seen = Observations { doctor_command: command.to_owned(), ..Observations::default() };
+        let mut examination = Self { seen, sites: Vec::new(), remote: None, patience };
+        let mut started = Instant::now();
+        match scope {
+            Scope::ThisHost(options) => {
+                let found = timeout_at(started + patience, LocalMember::discover()).await;
+                let found = found.unwrap_or_default();
+                if found.is_empty() {
+                    return Err(ExamineError::NoEtcd);
+                }
+                examination.examine_here(found, options, &[], on_waiting).await?;
+            }
+            Scope::Endpoints { options, endpoints, directory } => {
+                let mut locals = Vec::new();
+                if let Some((data_dir, wal_dir)) = directory {
+                    let local = LocalMember::of_directory(data_dir, wal_dir.as_deref());
+                    let completed = timeout_at(started + patience, local.clone().complete()).await;
+                    locals.push(completed.unwrap_or(local));
+                }
+                examination.examine_here(locals, options, endpoints, on_waiting).await?;
+            }
+            Scope::Hosts { file, spec, program } => {
+                let remote = Remote::new(spec, program, patience).map_err(ExamineError::Ssh)?;
+                (examination.seen.cluster_file, examination.remote) =
+                    (Some(file.clone()), Some(remote));
+                examination.examine_hosts(spec).await;
+            }
+        }
+        // Copying the binary or verifying a large database may have used up the time.
+        started = started.max(Instant::now() - patience * 3 / 2);
+        examination.check_data(started + patience * 9 / 5).await;
+        examination.seen.now = Timestamp::now();
+        Ok(examination)
+    }
+
+    /// Applies the rules.
+    pub fn diagnose(&self) -> Diagnosis {
+        Diagnosis::of(&self.seen)
+    }
+
+    /// Removes what was copied to the hosts.
+    pub async fn close(self) {
+        if let Some(remote) = self.remote {
+            remote.close().await;
+        }
+    }
+
+    async fn examine_here(
+        &mut self,
+        locals: Vec<LocalMember>,
+        options: &ConnectOptions,
+        endpoints: &[Endpoint],
+        on_waiting: &dyn Fn(&str),
+    ) -> Result<(), ExamineError> {
+        let deadline = Instant::now() + self.patience;
+        let mut members: Vec<_> = locals.into_iter().map(MemberFacts::of_local).collect();
+        let mut options = options.clone();
+        let has_tls_flags = options.tls.ca.is_some() || options.tls.identity.is_some();
+        let own_tls = members.first().and_then(|member| member.local.as_ref());
+        let own_tls = own_tls.filter(|_| !has_tls_flags && endpoints.is_empty());
+        let uses_own_tls = own_tls.is_some();
+        options.tls = own_tls.map_or(options.tls, LocalMember::tls_options);
+        let connector = match Connector::new(options) {
+            Err(error) if !uses_own_tls => return Err(error.into()),
+            connector => connector.map_err(|error| one_line(&error)),
+        };
+
+        // The data lists the other members, also while this one is down. A directory that belongs
+        // to no etcd of this host may be a copy, so its members are not contacted.
+        let (mut listed, mut own) = (Vec::<ListedMember>::new(), Vec::new());
+        for (at, member) in members.iter().enumerate() {
+            let mut urls = member.local.iter().flat_map(|local| &local.client_urls);
+            let Some(endpoint) = urls.find_map(|url| url.parse::<Endpoint>().ok()) else {
+                continue;
+            };
+            let mut stored = member.clone();
+            let _ = timeout_at(deadline - self.patience / 2, in_thread(&mut stored, &[data::read]))
+                .await;
+            listed
+                .extend(stored.data.members().iter().filter(|it| it.name != member.name).cloned());
+            own.push((at, endpoint));
+        }
+        let seeds: Vec<_> = own.iter().map(|(_, it)| it).chain(endpoints).cloned().collect();
+        let mut responses = match &connector {
+            Ok(connector) => {
+                Watch { connector, deadline, on_waiting }.run(&seeds, Some(&listed)).await
+            }
+            Err(why) => seeds.iter().map(|endpoint| LiveFacts::unusable(endpoint, why)).collect(),
+        }
+        .into_iter();
+        for ((at, _), live) in own.iter().zip(responses.by_ref()) {
+            members[*at].live = Some(live);
+        }
+        let others: Vec<_> = responses.collect();
+        let states = members.iter().filter_map(|it| it.live.as_ref()).chain(&others);
+        listed.splice(
+            0..0,
+            states
+                .filter_map(|live| live.state.clone())
+                .flat_map(|it| it.members)
+                .collect::<Vec<_>>(),
+        );
+        for live in others {
+            add_response(&mut members, live, &listed);
+        }
+
+        let (connector, deadline) = (connector.ok(), deadline + self.patience / 2);
+        let reads = members.iter_mut().map(|it| read_host_facts(it, connector.as_ref(), deadline));
+        join_all(reads).await;
+        self.sites = members.iter().map(|_| Site::Here(connector.clone())).collect();
+        self.seen.members = members;
+        Ok(())
+    }
+
+    async fn examine_hosts(&mut self, spec: &ClusterSpec) {
+        let hosts = spec.resolve_hosts().into_iter().enumerate();
+        let hosts: Vec<_> = hosts.filter(|(_, host)| host.member.is_some()).collect();
+        let this = &*self;
+        let examine = async |(index, host): &(usize, ResolvedHost)| {
+            let facts = this.ask_host(*index, host, None).await;
+            let failed = |error| MemberFacts { host_error: Some(error), ..MemberFacts::default() };
+            let (name, host) = (host.label.clone(), Some(host.host.clone()));
+            MemberFacts { name, host, ..facts.unwrap_or_else(failed) }
+        };
+        self.seen.members = join_all(hosts.iter().map(examine)).await;
+        self.sites = hosts.into_iter().map(|(index, host)| Site::Ssh(index, host.into())).collect();
+    }
+
+    /// Compares the members' hashes, and decodes the Kubernetes objects.
+    async fn check_data(&mut self, deadline: Instant) {
+        let seen = &self.seen;
+        let serving: Vec<_> = seen.serving().collect();
+        let has_alarm = serving.iter().any(|(_, state)| state.has_alarm("CORRUPT"));
+        let is_cheap = serving.iter().all(|(_, state)| state.is_cheap_to_hash);
+        let revision = serving.iter().map(|(_, state)| state.revision).min().unwrap_or_default();
+        let positions = seen.members.iter().enumerate();
+        let targets: Vec<_> = positions
+            .filter(|(_, member)| serving.iter().any(|(it, _)| std::ptr::eq(*it, *member)))
+            .filter_map(|(at, member)| Some((at, member.live.as_ref()?.endpoint.clone())))
+            .collect();
+
+        // Hashing blocks a member's writes, so the members take turns, unless an alarm blocks them.
+        let compares = has_alarm || is_cheap && targets.len() > 1;
+        let mut hashes = Vec::new();
+        let hash = async {
+            for (at, endpoint) in targets.iter().filter(|_| compares) {
+                let ask = self.ask(*at, Request::Hash { endpoint: endpoint.clone(), revision });
+                let hash = if has_alarm { Ok(ask.await) } else { timeout_at(deadline, ask).await };
+                hashes.push((*at, hash.unwrap_or_else(|_| Err("no response in time".to_owned()))));
+            }
+        };
+        let decode = async {
+            let (at, endpoint) = targets.first()?.clone();
+            let limit =
+                deadline.saturating_duration_since(Instant::now()).min(self.patience) * 3 / 4;
+            let ask = self.ask::<ObjectFacts>(at, Request::Objects { endpoint, limit });
+            Some(
+                timeout_at(deadline, ask)
+                    .await
+                    .unwrap_or_else(|_| Err("no response in time".into())),
+            )
+        };
+        let ((), objects) = tokio::join!(hash, decode);
+
+        let seen = &mut self.seen;
+        if !compares && targets.len() > 1 {
+            seen.unchecked.push(
+                "whether the members hold the same data: at this size, `lifeboat endpoint hashkv --cluster` blocks writes for a moment".to_owned(),
+            );
+        }
+        for (at, hash) in hashes {
+            let MemberFacts { live, unchecked, .. } = &mut seen.members[at];
+            match (hash, live) {
+                (Ok(hash), Some(live)) => live.hash = Some(hash),
+                (hash, _) => {
+                    unchecked.extend(hash.err().map(|why| format!("the hash of its data: {why}")));
+                }
+            }
+        }
+        match objects {
+            Some(Ok(objects)) => seen.objects = objects,
+            Some(Err(why)) => seen.unchecked.push(format!("Kubernetes objects: {why}")),
+            None => {}
+        }
+        seen.unchecked.extend(seen.objects.unchecked.clone());
+    }
+
+    /// Performs a request near a member.
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        &self,
+        member: usize,
+        request: Request,
+    ) -> Result<T, String> {
+        match &self.sites[member] {
+            Site::Here(connector) => {
+                let value = request.perform(connector.as_ref()).await?;
+                serde_json::from_value(value).map_err(|error| error.to_string())
+            }
+            Site::Ssh(index, host) => self.ask_host(*index, host, Some(request)).await,
+        }
+    }
+
+    async fn ask_host<T: DeserializeOwned>(
+        &self,
+        index: usize,
+        host: &ResolvedHost,
+        request: Option<Request>,
+    ) -> Result<T, String> {
+        let remote = self.remote.as_ref().expect("hosts are examined only over SSH");
+        let login = host.user.clone().zip(host.password_file.clone());
+        let envelope =
+            Envelope { local: LocalMember::of_host(host), login, patience: self.patience, request };
+        let input = serde_json::to_string(&envelope).expect("paths from YAML are text");
+        serde_json::from_str(&remote.ask(index, &input).await?)
+            .map_err(|error| format!("unexpected response from lifeboat on the host: {error}"))?
+    }
+}
+
+impl MemberFacts {
+    fn of_local(local: LocalMember) -> Self {
+        let directory = || local.data_dir.as_ref().map(|dir| dir.display().to_string());
+        let name = local.name.clone().or_else(directory).unwrap_or_default();
+        Self { name, local: Some(local), ..Self::default() }
+    }
+}
+
+/// Adds the response of an endpoint, unless it is another address of a known member.
+fn add_response(members: &mut Vec<MemberFacts>, live: LiveFacts, listed: &[ListedMember]) {
+    let by_url =
+        || listed.iter().find(|it| it.has_client_url(&live.endpoint)).map(|it| it.name.as_str());
+    let name = live.name().or_else(by_url).unwrap_or(&live.endpoint).to_owned();
+    let identity = live.state.as_ref().map(|state| (state.cluster_id, state.id));
+    let is_same = |member: &MemberFacts| match (member.state(), identity) {
+        (Some(state), Some(identity)) => (state.cluster_id, state.id) == identity,
+        _ => member.name == name && (live.is_discovered || member.local.is_some()),
+    };
+    match members.iter_mut().find(|member| is_same(member)) {
+        Some(known) if known.state().is_none() && identity.is_some() => known.live = Some(live),
+        Some(_) => {}
+        None => members.push(MemberFacts { name, live: Some(live), ..MemberFacts::default() }),
+    }
+}

@@ -1,0 +1,124 @@
+//! Everything that was observed. The rules read nothing else.
+
+use crate::{
+    certificates::CertificateFacts,
+    data::DataFacts,
+    files::FileFacts,
+    live::{ListedMember, LiveFacts, MemberState},
+    local::LocalMember,
+    logs::LogFacts,
+    objects::ObjectFacts,
+};
+use etcd_schema::{ClusterId, MemberId};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// What is known about the cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observations {
+    pub(crate) now: Timestamp,
+    pub(crate) members: Vec<MemberFacts>,
+    /// The cluster file, if the hosts were examined over SSH.
+    pub(crate) cluster_file: Option<PathBuf>,
+    /// The command line of this examination, without secrets.
+    pub(crate) doctor_command: String,
+    pub(crate) objects: ObjectFacts,
+    /// Checks of the whole cluster that were not made, and why.
+    pub(crate) unchecked: Vec<String>,
+}
+
+/// What is known about one member, or about an endpoint that could not be identified.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct MemberFacts {
+    /// Its name, or else its endpoint or data directory.
+    pub(crate) name: String,
+    /// Its host, if that was examined over SSH.
+    pub(crate) host: Option<String>,
+    /// Why that host could not be examined.
+    pub(crate) host_error: Option<String>,
+    /// How it is set up, if its host or its data directory was examined.
+    pub(crate) local: Option<LocalMember>,
+    /// Its responses, if it was queried.
+    pub(crate) live: Option<LiveFacts>,
+    pub(crate) files: FileFacts,
+    pub(crate) data: DataFacts,
+    pub(crate) certificates: CertificateFacts,
+    pub(crate) log: LogFacts,
+    /// Checks of this member that were not made, and why.
+    pub(crate) unchecked: Vec<String>,
+}
+
+impl MemberFacts {
+    /// What it reports about itself, which needs no quorum.
+    pub(crate) fn state(&self) -> Option<&MemberState> {
+        self.live.as_ref()?.state.as_ref()
+    }
+
+    /// Whether its cluster agreed on a request through it.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.live.as_ref().is_some_and(LiveFacts::is_serving)
+    }
+
+    /// Whether this is the listed member.
+    pub(crate) fn is(&self, listed: &ListedMember) -> bool {
+        let endpoint = self.live.as_ref().map(|live| live.endpoint.as_str());
+        let peer_urls = self.local.iter().flat_map(|local| &local.peer_urls);
+        self.state().is_some_and(|state| state.id == listed.id)
+            || self.name == listed.name
+            || endpoint.is_some_and(|endpoint| listed.has_client_url(endpoint))
+            || listed.name.is_empty()
+                && peer_urls.into_iter().any(|url| listed.peer_urls.contains(url))
+    }
+}
+
+impl Observations {
+    /// The state of a member of the cluster that is meant. If the members belong to several
+    /// clusters, that is the one with the most responding members, then the largest, then the
+    /// oldest.
+    pub(crate) fn reference(&self) -> Option<&MemberState> {
+        let states = || self.members.iter().filter_map(MemberFacts::state);
+        let responding = |id: ClusterId| states().filter(|state| state.cluster_id == id).count();
+        states().max_by_key(|it| (responding(it.cluster_id), it.members.len(), it.applied_index))
+    }
+
+    /// The members of that cluster that responded.
+    pub(crate) fn responding(&self) -> impl Iterator<Item = (&MemberFacts, &MemberState)> {
+        let cluster = self.reference().map(|state| state.cluster_id);
+        let states = self.members.iter().filter_map(|member| Some((member, member.state()?)));
+        states.filter(move |(_, state)| Some(state.cluster_id) == cluster)
+    }
+
+    /// The voting members of that cluster through which it agreed on a request.
+    pub(crate) fn serving(&self) -> impl Iterator<Item = (&MemberFacts, &MemberState)> {
+        self.responding().filter(|(member, state)| member.is_serving() && !state.is_learner)
+    }
+
+    /// The members of the cluster, as a running member lists them, or else as a data directory does.
+    pub(crate) fn listed_members(&self) -> &[ListedMember] {
+        let stored = || {
+            let lists = self.members.iter().map(|member| member.data.members());
+            lists.max_by_key(|list| list.len()).unwrap_or_default()
+        };
+        self.reference().map_or_else(stored, |state| &state.members)
+    }
+
+    /// Whether the cluster accepts requests. Unknown if too few members could be queried.
+    pub(crate) fn has_quorum(&self) -> Option<bool> {
+        if self.serving().next().is_some() {
+            return Some(true);
+        }
+        let has_failed =
+            |member: &&MemberFacts| member.live.as_ref().is_some_and(LiveFacts::has_failed);
+        let failed = self.members.iter().filter(has_failed).count();
+        let voters = self.listed_members().iter().filter(|listed| !listed.is_learner).count();
+        let voters = if voters == 0 { self.members.len() } else { voters };
+        (failed > 0 && failed * 2 >= voters).then_some(false)
+    }
+
+    /// Whether a serving member has a connection to this peer. Unknown without metrics.
+    pub(crate) fn is_linked(&self, peer: MemberId) -> Option<bool> {
+        let links = self.serving().filter_map(|(_, state)| state.linked_peers.as_ref());
+        links.map(|peers| peers.contains(&peer)).reduce(|one, other| one || other)
+    }
+}

@@ -1,0 +1,159 @@
+//! A cause, its evidence and its cure.
+
+use crate::facts::MemberFacts;
+use serde::Serialize;
+
+/// What is wrong. Findings are sorted in this order: causes come before their symptoms, and cures
+/// that keep all data before those that may not. The names appear in JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// The file system of the data is full.
+    DiskFull,
+    /// etcd's user cannot use its files.
+    WrongOwner,
+    /// Another process has locked the data.
+    DataLocked,
+    /// A certificate has expired or is not yet valid.
+    CertificateExpired,
+    /// A certificate is unreadable, or does not match its key, CA or address.
+    CertificateMismatch,
+    /// The member's address is not the one that the cluster or the host has.
+    PeerAddressChanged,
+    /// A later version of etcd wrote the data.
+    DataTooNew,
+    /// The data has v2 keys, with which etcd 3.6 does not start.
+    V2Data,
+    /// The member was removed from the cluster.
+    MemberRemoved,
+    /// The member belongs to another cluster.
+    OtherCluster,
+    /// The member has lost its data.
+    MemberEmptied,
+    /// The member has lost entries that it had acknowledged.
+    MemberBehind,
+    /// The database or the WAL is damaged.
+    DataDamaged,
+    /// Members hold different data.
+    DataDiffers,
+    /// The database has reached its quota.
+    DatabaseFull,
+    /// A member was added, but has never started.
+    MemberNeverStarted,
+    /// The cluster has no leader.
+    NoQuorum,
+    /// A member does not serve, and no more specific cause was found.
+    MemberDown,
+    /// etcd rejects Lifeboat's user or certificate.
+    AccessDenied,
+    /// A host cannot be examined over SSH.
+    HostUnreachable,
+    /// A Kubernetes object does not decode.
+    UndecodableObject,
+    /// The database is close to its quota.
+    QuotaNearlyReached,
+    /// The file system of the data is nearly full.
+    DiskNearlyFull,
+    /// A certificate expires soon.
+    CertificateExpiresSoon,
+    /// etcd runs, but its data would keep the next release from starting.
+    UpgradeBlocked,
+    /// Writes to the disk are slow.
+    SlowDisk,
+    /// The leader sends heartbeats late.
+    SlowHeartbeats,
+    /// Much of the database file is free space.
+    Fragmented,
+    /// The repository has no recent usable backup.
+    NoRecentBackup,
+}
+
+/// Whether something is wrong now, or will be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// The cluster or a member does not work.
+    Fault,
+    /// An early warning.
+    Warning,
+}
+
+/// One thing that is wrong.
+#[derive(Clone, Debug, Serialize)]
+pub struct Finding {
+    /// What is wrong.
+    pub cause: Cause,
+    /// Follows from the cause.
+    pub severity: Severity,
+    /// The member, unless it concerns the whole cluster.
+    pub member: Option<String>,
+    /// One line that names the member and the cause.
+    pub summary: String,
+    /// The observations that support it.
+    pub evidence: Vec<String>,
+    /// What to do, in order.
+    pub cure: Vec<Step>,
+}
+
+/// One step of a cure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Step {
+    /// What to do, or the condition for the command.
+    pub text: String,
+    /// A shell command.
+    pub command: Option<String>,
+    /// The host on which to run the command, unless it is this one.
+    pub host: Option<String>,
+}
+
+impl Finding {
+    /// A finding about the whole cluster.
+    pub(crate) fn new(cause: Cause, summary: impl Into<String>) -> Self {
+        let is_fault = cause < Cause::QuotaNearlyReached;
+        Self {
+            cause,
+            severity: if is_fault { Severity::Fault } else { Severity::Warning },
+            member: None,
+            summary: summary.into(),
+            evidence: Vec::new(),
+            cure: Vec::new(),
+        }
+    }
+
+    /// A finding about one member. The summary is its name, followed by `predicate`.
+    pub(crate) fn about(member: &MemberFacts, cause: Cause, predicate: impl AsRef<str>) -> Self {
+        let summary = format!("{} {}", member.name, predicate.as_ref());
+        Self { member: Some(member.name.clone()), ..Self::new(cause, summary) }
+    }
+
+    pub(crate) fn evidence(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        self.evidence.extend(lines);
+        self
+    }
+
+    pub(crate) fn cure(mut self, steps: impl IntoIterator<Item = Step>) -> Self {
+        self.cure.extend(steps);
+        self
+    }
+
+    pub(crate) fn is_fault(&self) -> bool {
+        self.severity == Severity::Fault
+    }
+}
+
+impl Step {
+    /// A step without a command.
+    pub(crate) fn manual(text: impl Into<String>) -> Self {
+        Self { text: text.into(), command: None, host: None }
+    }
+
+    /// A command to run on this machine.
+    pub(crate) fn run(text: impl Into<String>, command: impl Into<String>) -> Self {
+        Self { command: Some(command.into()), ..Self::manual(text) }
+    }
+
+    /// Moves the command to the member's host.
+    pub(crate) fn on(self, member: &MemberFacts) -> Self {
+        Self { host: member.host.clone(), ..self }
+    }
+}

@@ -1,0 +1,34 @@
+//! `lifeboat doctor`: finds why etcd is down or at risk, and what cures it.
+//!
+//! ```text
+//!   this host, endpoints, a data directory,      facts about         rules, which
+//!   or the hosts of a cluster file          ─▶   each member    ─▶   do no I/O      ─▶  Diagnosis
+//! ```
+//!
+//! Each topic is a module with its facts, the code that reads them, and a `diagnose` function. On
+//! other hosts, a temporary copy of the binary reads the facts ([`answer_request`]).
+//!
+//! **Invariants:** an examination changes nothing. A fix discards no current data. Anything that
+//! could not be checked is listed in the diagnosis.
+
+mod capacity;
+mod certificates;
+mod cluster;
+mod cure;
+mod data;
+mod diagnosis;
+mod examine;
+mod facts;
+mod files;
+mod finding;
+mod live;
+mod local;
+mod logs;
+mod objects;
+mod remote;
+mod request;
+
+pub use diagnosis::{Diagnosis, MemberSummary};
+pub use examine::{Examination, ExamineError, Scope};
+pub use finding::{Cause, Finding, Severity, Step};
+pub use request::answer_request;

@@ -1,0 +1,345 @@
+//! Queries the members. One that fails is retried until the deadline, so that a restart or an
+//! election is not mistaken for a fault.
+
+use crate::capacity::Load;
+use etcd_live::{
+    ConnectOptions, Connection, Connector, DialError, Endpoint, HashKv, LiveError, Metrics,
+    one_line,
+};
+use etcd_schema::{ClusterId, MemberId};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use recover::quote;
+use serde::{Deserialize, Serialize};
+use std::{io, time::Duration};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use units::Revision;
+
+const RETRY_WAIT: Duration = Duration::from_millis(200);
+/// The limit for one step of a query, so that a request that was lost in an election is repeated.
+/// It doubles with each retry, so that a slow member gets through.
+const FIRST_LIMIT: Duration = Duration::from_millis(1500);
+
+/// What one endpoint responded.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LiveFacts {
+    pub(crate) endpoint: String,
+    /// The flags with which `etcdctl` or `lifeboat` reach it, without a password.
+    pub(crate) client_flags: String,
+    /// Whether the endpoint comes from the member list. It may then be unreachable from here.
+    pub(crate) is_discovered: bool,
+    pub(crate) state: Option<MemberState>,
+    /// Why it does not serve.
+    pub(crate) fault: Option<LiveFault>,
+    /// The hash of its data, at the same revision for all members.
+    pub(crate) hash: Option<DataHash>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LiveFault {
+    pub(crate) kind: FaultKind,
+    pub(crate) message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FaultKind {
+    /// Nothing listens at the address.
+    Refused,
+    /// No route, no such host, or no response.
+    Silent,
+    /// The two sides do not agree on TLS.
+    Tls,
+    /// The member rejects the user.
+    Denied,
+    /// The member responds, but does not complete a request that needs quorum.
+    Stalled,
+}
+
+/// What a member reports about itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct MemberState {
+    pub(crate) id: MemberId,
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) version: String,
+    pub(crate) revision: Revision,
+    pub(crate) applied_index: u64,
+    pub(crate) leader: Option<MemberId>,
+    pub(crate) is_learner: bool,
+    pub(crate) is_cheap_to_hash: bool,
+    /// The cluster's alarms, in etcd's words.
+    pub(crate) alarms: Vec<String>,
+    pub(crate) members: Vec<ListedMember>,
+    /// The peers that it is connected to, if it serves metrics.
+    pub(crate) linked_peers: Option<Vec<MemberId>>,
+    pub(crate) load: Load,
+}
+
+/// An entry of a member list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ListedMember {
+    pub(crate) id: MemberId,
+    /// Empty until the member has started once.
+    pub(crate) name: String,
+    pub(crate) peer_urls: Vec<String>,
+    pub(crate) client_urls: Vec<String>,
+    pub(crate) is_learner: bool,
+}
+
+/// A member's HashKV. Hashes are comparable only if the compact revisions are equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DataHash {
+    pub(crate) revision: Revision,
+    pub(crate) compact_revision: Revision,
+    pub(crate) hash: u32,
+}
+
+impl LiveFacts {
+    /// An endpoint that was not queried, because the client's own files are unusable.
+    pub(crate) fn unusable(endpoint: &Endpoint, why: &str) -> Self {
+        let fault = Some(LiveFault { kind: FaultKind::Tls, message: why.to_owned() });
+        Self { endpoint: endpoint.to_string(), fault, ..Self::default() }
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.fault.is_none()
+    }
+
+    /// Whether the member does not serve, rather than not serving Lifeboat.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.fault.as_ref().is_some_and(|it| !matches!(it.kind, FaultKind::Tls | FaultKind::Denied))
+    }
+
+    /// The member's own name.
+    pub(crate) fn name(&self) -> Option<&str> {
+        let state = self.state.as_ref()?;
+        let own = state.members.iter().find(|listed| listed.id == state.id)?;
+        Some(own.name.as_str()).filter(|name| !name.is_empty())
+    }
+}
+
+impl MemberState {
+    pub(crate) fn has_alarm(&self, name: &str) -> bool {
+        self.alarms.iter().any(|alarm| alarm.contains(name))
+    }
+}
+
+impl ListedMember {
+    pub(crate) fn has_client_url(&self, endpoint: &str) -> bool {
+        self.client_urls.iter().any(|url| address(url) == address(endpoint))
+    }
+}
+
+fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
+}
+
+/// Queries members until each has served a request, or the deadline has passed.
+pub(crate) struct Watch<'a> {
+    pub(crate) connector: &'a Connector,
+    pub(crate) deadline: Instant,
+    /// Called once for each endpoint that is retried.
+    pub(crate) on_waiting: &'a dyn Fn(&str),
+}
+
+enum Progress {
+    Responded(Box<Connection>, Box<MemberState>),
+    Served,
+    Failed(LiveFault),
+}
+
+impl Watch<'_> {
+    /// Returns the facts of `endpoints`, in their order. With `listed`, these are followed by the
+    /// facts of all other members in that list and in the members' own lists.
+    pub(crate) async fn run(
+        &self,
+        endpoints: &[Endpoint],
+        listed: Option<&[ListedMember]>,
+    ) -> Vec<LiveFacts> {
+        let mut all: Vec<(Endpoint, LiveFacts, u32)> = Vec::new();
+        let mut added: Vec<_> = endpoints.iter().map(|it| (it.clone(), false)).collect();
+        let mut unknown = listed.unwrap_or_default().to_vec();
+        let mut steps = FuturesUnordered::new();
+        loop {
+            for listed in unknown.drain(..) {
+                let is_known =
+                    all.iter().any(|(_, facts, _)| {
+                        facts.state.as_ref().is_some_and(|state| state.id == listed.id)
+                            || listed.has_client_url(&facts.endpoint)
+                    }) || added.iter().any(|(it, _)| listed.has_client_url(&it.to_string()));
+                let endpoint = listed.client_urls.iter().find_map(|url| url.parse().ok());
+                added.extend(endpoint.filter(|_| !is_known).map(|endpoint| (endpoint, true)));
+            }
+            for (endpoint, is_discovered) in added.drain(..) {
+                steps.push(self.read_state(all.len(), endpoint.clone(), 0).boxed_local());
+                let facts = LiveFacts {
+                    endpoint: endpoint.to_string(),
+                    client_flags: client_flags(&endpoint, self.connector.options()),
+                    is_discovered,
+                    fault: Some(silence(&endpoint)),
+                    ..LiveFacts::default()
+                };
+                all.push((endpoint, facts, 0));
+            }
+            let Ok(Some((at, progress))) = timeout_at(self.deadline, steps.next()).await else {
+                return all.into_iter().map(|(_, facts, _)| facts).collect();
+            };
+            let (endpoint, facts, retries) = &mut all[at];
+            match progress {
+                Progress::Responded(connection, state) => {
+                    if listed.is_some() {
+                        unknown.clone_from(&state.members);
+                    }
+                    // A learner rejects linearizable reads.
+                    let serves = state.is_learner && state.leader.is_some();
+                    facts.fault = (!serves).then(|| stall(endpoint));
+                    facts.state = Some(*state);
+                    if !serves {
+                        steps.push(check_quorum(at, *connection, *retries).boxed_local());
+                    }
+                }
+                Progress::Served => facts.fault = None,
+                Progress::Failed(fault) => {
+                    let is_final = matches!(fault.kind, FaultKind::Denied | FaultKind::Tls);
+                    if !matches!(fault.kind, FaultKind::Stalled | FaultKind::Denied) {
+                        facts.state = None;
+                    }
+                    facts.fault = Some(fault);
+                    if !is_final {
+                        if *retries == 0 {
+                            (self.on_waiting)(&facts.endpoint);
+                        }
+                        *retries += 1;
+                        steps.push(self.read_state(at, endpoint.clone(), *retries).boxed_local());
+                    }
+                }
+            }
+        }
+    }
+
+    async fn read_state(&self, at: usize, endpoint: Endpoint, retries: u32) -> (usize, Progress) {
+        if retries > 0 {
+            sleep(RETRY_WAIT).await;
+        }
+        let read = async {
+            let connection = self.connector.connect(&endpoint).await?;
+            let state = read_state(&connection).await?;
+            Ok(Progress::Responded(Box::new(connection), Box::new(state)))
+        };
+        let progress = match timeout(limit(retries), read).await {
+            Ok(Ok(progress)) => progress,
+            Ok(Err(error)) => Progress::Failed(classify(&error)),
+            Err(_) => Progress::Failed(silence(&endpoint)),
+        };
+        (at, progress)
+    }
+}
+
+fn limit(retries: u32) -> Duration {
+    FIRST_LIMIT * 2u32.pow(retries.min(2))
+}
+
+async fn check_quorum(at: usize, connection: Connection, retries: u32) -> (usize, Progress) {
+    let progress = match timeout(limit(retries), connection.health()).await {
+        Ok(Ok(_)) => Progress::Served,
+        Ok(Err(error)) if !matches!(error, LiveError::TimedOut { .. }) => {
+            Progress::Failed(classify(&error))
+        }
+        _ => Progress::Failed(stall(connection.endpoint())),
+    };
+    (at, progress)
+}
+
+async fn read_state(connection: &Connection) -> Result<MemberState, LiveError> {
+    let (status, list, metrics) =
+        tokio::join!(connection.status(), connection.members(), connection.read_metrics());
+    let (status, metrics) = (status?, metrics.unwrap_or_default());
+    // A learner rejects MemberList.
+    let list = if status.is_learner { list.unwrap_or_default() } else { list? };
+    let members = list.members.into_iter().map(|member| ListedMember {
+        id: member.id,
+        name: member.name,
+        peer_urls: member.peer_urls,
+        client_urls: member.client_urls,
+        is_learner: member.is_learner,
+    });
+    let members: Vec<_> = members.collect();
+    Ok(MemberState {
+        id: status.header.member_id,
+        cluster_id: status.header.cluster_id,
+        revision: status.header.revision,
+        applied_index: status.raft_applied_index,
+        leader: status.leader,
+        is_learner: status.is_learner,
+        is_cheap_to_hash: status.is_cheap_to_hash(),
+        linked_peers: find_linked_peers(&metrics, status.header.member_id, &members),
+        load: Load::new(&status, &metrics),
+        members,
+        alarms: status.errors.into_iter().filter(|error| error.contains("alarm")).collect(),
+        version: status.version,
+    })
+}
+
+fn find_linked_peers(
+    metrics: &Metrics,
+    own: MemberId,
+    members: &[ListedMember],
+) -> Option<Vec<MemberId>> {
+    metrics.get("etcd_server_has_leader")?;
+    let is_linked = |peer: &MemberId| {
+        let series =
+            format!(r#"etcd_network_active_peers{{Local="{:x}",Remote="{:x}"}}"#, own.0, peer.0);
+        metrics.get(&series).is_some_and(|links| links > 0.0)
+    };
+    Some(members.iter().map(|listed| listed.id).filter(is_linked).collect())
+}
+
+pub(crate) async fn read_hash(
+    connection: &Connection,
+    revision: Revision,
+) -> Result<DataHash, LiveError> {
+    let HashKv { hash, compact_revision, .. } = connection.hash_kv(revision).await?;
+    Ok(DataHash { revision, compact_revision, hash })
+}
+
+fn classify(error: &LiveError) -> LiveFault {
+    let kind = match error {
+        _ if error.is_denied() => FaultKind::Denied,
+        LiveError::Tls { .. } | LiveError::Setup(_) => FaultKind::Tls,
+        LiveError::Unreachable { source, .. } => match &**source {
+            DialError::Tls(_) | DialError::Setup(_) => FaultKind::Tls,
+            DialError::Connect { source, .. }
+                if source.kind() == io::ErrorKind::ConnectionRefused =>
+            {
+                FaultKind::Refused
+            }
+            _ => FaultKind::Silent,
+        },
+        LiveError::Refused { .. } => FaultKind::Stalled,
+        _ => FaultKind::Silent,
+    };
+    LiveFault { kind, message: one_line(error) }
+}
+
+fn silence(endpoint: &Endpoint) -> LiveFault {
+    LiveFault { kind: FaultKind::Silent, message: format!("{endpoint} does not respond") }
+}
+
+fn stall(endpoint: &Endpoint) -> LiveFault {
+    let message = format!("{endpoint} responds, but does not complete a linearizable read");
+    LiveFault { kind: FaultKind::Stalled, message }
+}
+
+fn client_flags(endpoint: &Endpoint, options: &ConnectOptions) -> String {
+    let mut flags = format!("--endpoints {}", quote(&endpoint.to_string()));
+    let (tls, identity) = (&options.tls, options.tls.identity.as_ref());
+    let files = [
+        ("cacert", tls.ca.as_ref()),
+        ("cert", identity.map(|identity| &identity.cert)),
+        ("key", identity.map(|identity| &identity.key)),
+    ];
+    for (flag, path) in files {
+        flags.extend(path.map(|path| format!(" --{flag} {}", quote(&path.to_string_lossy()))));
+    }
+    flags.extend(options.credentials.iter().map(|it| format!(" --user {}", quote(&it.user))));
+    flags.extend(tls.skip_verify.then_some(" --insecure-skip-tls-verify"));
+    flags
+}

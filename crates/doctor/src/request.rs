@@ -1,0 +1,162 @@
+//! The work that is done near a member: in this process, or in a copy of it on the member's host.
+
+use crate::{
+    certificates, data,
+    facts::MemberFacts,
+    files,
+    live::{self, Watch},
+    local::LocalMember,
+    logs, objects,
+};
+use etcd_live::{ConnectOptions, Connection, Connector, Credentials, Endpoint, one_line};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::{path::PathBuf, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
+use units::Revision;
+use userfile::Secret;
+
+/// A request, with what the host needs to reach its member. It holds no secret.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Envelope {
+    pub(crate) local: LocalMember,
+    /// etcd's user, and the file with its password.
+    pub(crate) login: Option<(String, PathBuf)>,
+    pub(crate) patience: Duration,
+    /// Without a request, the member is examined.
+    pub(crate) request: Option<Request>,
+}
+
+/// A request about a member that has been examined.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Request {
+    Hash { endpoint: String, revision: Revision },
+    Objects { endpoint: String, limit: Duration },
+}
+
+impl Request {
+    pub(crate) async fn perform(&self, connector: Option<&Connector>) -> Result<Value, String> {
+        match self {
+            Self::Hash { endpoint, revision } => {
+                let hash = live::read_hash(&connect(connector, endpoint).await?, *revision).await;
+                Ok(to_value(&hash.map_err(|error| one_line(&error))?))
+            }
+            Self::Objects { endpoint, limit } => {
+                let deadline = Instant::now() + *limit;
+                Ok(to_value(&objects::read(&connect(connector, endpoint).await?, deadline).await))
+            }
+        }
+    }
+}
+
+fn to_value(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).unwrap_or_default()
+}
+
+async fn connect(connector: Option<&Connector>, endpoint: &str) -> Result<Connection, String> {
+    let connector = connector.ok_or("the client certificate or password is unusable")?;
+    let endpoint: Endpoint = endpoint.parse().map_err(|error| format!("{endpoint}: {error}"))?;
+    connector.connect(&endpoint).await.map_err(|error| one_line(&error))
+}
+
+/// Answers a request that arrived over SSH. Both are JSON.
+pub async fn answer_request(input: &str) -> Result<String, serde_json::Error> {
+    let envelope: Envelope = serde_json::from_str(input)?;
+    let connector = envelope.connector();
+    let result = match &envelope.request {
+        Some(request) => request.perform(connector.as_ref().ok()).await,
+        None => {
+            Ok(to_value(&examine_own_member(envelope.local, connector, envelope.patience).await))
+        }
+    };
+    serde_json::to_string(&result)
+}
+
+impl Envelope {
+    fn connector(&self) -> Result<Connector, String> {
+        let read = |(user, file): &(String, PathBuf)| match Secret::read(file) {
+            Ok(password) => Ok(Credentials { user: user.clone(), password }),
+            Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+        };
+        let options = ConnectOptions {
+            tls: self.local.tls_options(),
+            credentials: self.login.as_ref().map(read).transpose()?,
+            dial_timeout: self.patience,
+            command_timeout: self.patience,
+            ..ConnectOptions::default()
+        };
+        Connector::new(options).map_err(|error| one_line(&error))
+    }
+}
+
+async fn examine_own_member(
+    local: LocalMember,
+    connector: Result<Connector, String>,
+    patience: Duration,
+) -> MemberFacts {
+    let deadline = Instant::now() + patience;
+    let endpoint = local.client_urls.iter().find_map(|url| url.parse::<Endpoint>().ok());
+    let query = async {
+        match (&connector, endpoint?) {
+            (Ok(connector), endpoint) => Watch { connector, deadline, on_waiting: &|_| {} }
+                .run(&[endpoint], None)
+                .await
+                .pop(),
+            (Err(why), endpoint) => Some(live::LiveFacts::unusable(&endpoint, why)),
+        }
+    };
+    let (live, completed) = tokio::join!(query, timeout_at(deadline, local.clone().complete()));
+    let mut member = MemberFacts { live, ..MemberFacts::default() };
+    if completed.is_err() {
+        member.unchecked.push("how etcd is started: the host did not respond in time".to_owned());
+    }
+    member.local = Some(completed.unwrap_or(local));
+    read_host_facts(&mut member, connector.as_ref().ok(), deadline + patience / 2).await;
+    member
+}
+
+/// Adds the facts that do not come from etcd's API. Only the verification of the data may exceed
+/// the deadline.
+pub(crate) async fn read_host_facts(
+    member: &mut MemberFacts,
+    connector: Option<&Connector>,
+    deadline: Instant,
+) {
+    let mut with_certificates = member.clone();
+    with_certificates.unchecked.clear();
+    let (certificates, files) = tokio::join!(
+        timeout_at(deadline, certificates::read(&mut with_certificates, connector)),
+        timeout_at(deadline, in_thread(member, &[files::read, data::read, logs::read])),
+    );
+    match files {
+        Err(_) => member.unchecked.push("its files: the disk did not respond in time".to_owned()),
+        Ok(()) if member.state().is_none() => in_thread(member, &[data::verify]).await,
+        Ok(()) => {}
+    }
+    member.certificates = with_certificates.certificates;
+    member.unchecked.append(&mut with_certificates.unchecked);
+    if certificates.is_err() {
+        member.unchecked.push("its certificates: no response in time".to_owned());
+    }
+}
+
+/// Reads files in a thread, because a failing disk blocks without a timeout.
+pub(crate) async fn in_thread(member: &mut MemberFacts, reads: &'static [fn(&mut MemberFacts)]) {
+    if member.local.is_none() {
+        return;
+    }
+    let mut copy = member.clone();
+    let read = move || {
+        for read in reads {
+            read(&mut copy);
+        }
+        copy
+    };
+    match spawn_blocking(read).await {
+        Ok(read) => *member = read,
+        Err(error) => member.unchecked.push(format!("its files: {error}")),
+    }
+}

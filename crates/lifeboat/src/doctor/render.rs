@@ -1,0 +1,56 @@
+//! A diagnosis as text.
+
+use crate::output::escape_to_one_line;
+use doctor::{Diagnosis, Finding, Severity};
+
+pub(super) fn render(diagnosis: &Diagnosis) -> String {
+    let mut text = format!("{}\n", summarize(diagnosis));
+    for finding in &diagnosis.findings {
+        text += &format!("\n{}", render_finding(finding));
+    }
+    if !diagnosis.unchecked.is_empty() {
+        text += "\nNot checked:\n";
+        text.extend(diagnosis.unchecked.iter().map(|what| line("  ", what)));
+    }
+    text
+}
+
+fn summarize(diagnosis: &Diagnosis) -> String {
+    let faults = diagnosis.faults().count();
+    let count =
+        |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let verdict = match (faults, diagnosis.findings.len() - faults) {
+        (0, 0) => "No fault found".to_owned(),
+        (0, warnings) => format!("No fault found, {}", count(warnings, "warning")),
+        (faults, 0) => format!("Found {}", count(faults, "fault")),
+        (faults, warnings) => {
+            format!("Found {} and {}", count(faults, "fault"), count(warnings, "warning"))
+        }
+    };
+    let quorum = if diagnosis.has_quorum == Some(true) { " The cluster has quorum." } else { "" };
+    let members =
+        diagnosis.members.iter().map(|it| format!("{} ({})", it.name, it.state.replace('_', " ")));
+    let members = members.collect::<Vec<_>>().join(", ");
+    format!("{verdict}.{quorum}\nExamined: {}", escape_to_one_line(&members))
+}
+
+/// The cause, its evidence, and the steps of its cure.
+pub(crate) fn render_finding(finding: &Finding) -> String {
+    let label = if finding.severity == Severity::Fault { "FAULT: " } else { "warning: " };
+    let mut text = line(label, &finding.summary);
+    text.extend(finding.evidence.iter().map(|evidence| line("  - ", evidence)));
+    for (number, step) in (1..).zip(&finding.cure) {
+        let label =
+            if finding.cure.len() == 1 { "  To fix: ".to_owned() } else { format!("  {number}. ") };
+        text.extend((number == 1 && finding.cure.len() > 1).then_some("  To fix:\n"));
+        let host = step.host.as_ref().map(|host| format!(" (on {host})")).unwrap_or_default();
+        let colon = if step.command.is_some() { ":" } else { "" };
+        text += &line(&label, &format!("{}{host}{colon}", step.text));
+        text.extend(step.command.iter().map(|command| line("       ", command)));
+    }
+    text
+}
+
+fn line(prefix: &str, text: &str) -> String {
+    format!("{prefix}{}\n", escape_to_one_line(text))
+}

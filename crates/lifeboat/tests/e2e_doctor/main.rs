@@ -1,0 +1,11 @@
+//! `lifeboat doctor` on real etcd: each test causes a fault, and runs the cure that doctor prints.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod capacity;
+mod certificates;
+mod cluster;
+mod data;
+mod files;
+mod objects;
+mod scene;

@@ -1,0 +1,1 @@
+//! Compacts and defragments a live cluster, one member at a time.
