@@ -243,9 +243,15 @@ impl Scene {
         let commands = finding["cure"].as_array().unwrap().iter();
         let commands: Vec<_> = commands.filter_map(|step| step["command"].as_str()).collect();
         assert!(!commands.is_empty(), "{finding}");
-        for command in commands {
+        for (at, command) in commands.iter().enumerate() {
             let prompts = command.starts_with("lifeboat recover") || command.ends_with("--fix");
-            self.shell(&format!("{command}{}", if prompts { " --yes" } else { "" })).ok();
+            let run = self.shell(&format!("{command}{}", if prompts { " --yes" } else { "" }));
+            if command.ends_with("--fix") && at + 1 < commands.len() {
+                // It ends with another examination, which finds that etcd is yet to be started.
+                assert!(run.stdout.contains("Fixed: "), "{}{}", run.stdout, run.stderr);
+            } else {
+                run.ok();
+            }
         }
     }
 
