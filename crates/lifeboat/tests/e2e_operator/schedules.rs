@@ -5,7 +5,11 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use operator::api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule};
 use operator::conditions;
 use serde_json::{Value, json};
-use testbed::Etcd;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+use testbed::{Etcd, Fault, FaultProxy};
 use units::Revision;
 
 pub(crate) fn schedule(backup: Value, more: Value) -> Value {
@@ -70,6 +74,57 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
     };
     world.wait_for_listed("that an object whose backup is gone goes too", shows_the_rest).await;
     world.wait_for_event("yearly", "Pruned").await;
+}
+
+#[tokio::test]
+async fn interrupted_retention_leaves_no_object_of_a_pruned_backup() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_7);
+    // Pruning deletes the manifest first, and stalls at the snapshot.
+    let stalls = Arc::new(AtomicBool::new(true));
+    let proxy = FaultProxy::before(world.s3.endpoint(), {
+        let stalls = stalls.clone();
+        move |request| match request.is("DELETE", "/db.zst") && stalls.load(Ordering::Acquire) {
+            true => Fault::Stall,
+            false => Fault::Pass,
+        }
+    });
+    let options = json!({ "endpoint": proxy.url(), "region": "us-east-1" });
+    world.store("s3", "cut", json!({ "options": options })).await;
+    let first = world.start_operator("first");
+    let mut template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    template["cluster"]["name"] = json!("former");
+    let more = json!({ "retention": { "keepLast": 1 }, "suspend": true });
+    world.make::<EtcdBackupSchedule>("yearly", schedule(template, more)).await;
+    let run = |value: &str| {
+        cluster.put("run", value);
+        cluster.revision()
+    };
+
+    // A backup under another cluster name is not subject to the later retention.
+    let former = run("1");
+    run_now(&world, "yearly", "1").await;
+    answered(&world, "yearly", "1", former).await;
+    let patch = json!({ "spec": { "template": { "spec": { "cluster": { "name": "prod" } } } } });
+    let schedules = world.all::<EtcdBackupSchedule>();
+    schedules.patch("yearly", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+    let pruned = run("2");
+    run_now(&world, "yearly", "2").await;
+    answered(&world, "yearly", "2", pruned).await;
+    let latest = run("3");
+    run_now(&world, "yearly", "3").await;
+    world.wait_until_stalled(&proxy).await;
+    first.kill();
+    stalls.store(false, Ordering::Release);
+    assert_eq!(world.manifests("cut/prod").len(), 1);
+
+    let _second = world.start_operator("second");
+    answered(&world, "yearly", "3", latest).await;
+    // Nothing repeats retention once the status is written, so the object must be gone by now.
+    let objects = world.all::<EtcdBackup>().list(&ListParams::default()).await.unwrap().items;
+    let mut shown: Vec<_> = objects.into_iter().filter_map(|o| o.status?.revision).collect();
+    shown.sort_unstable();
+    assert_eq!(shown, [Revision(former), Revision(latest)]);
 }
 
 #[tokio::test]

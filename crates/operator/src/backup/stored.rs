@@ -36,7 +36,7 @@ pub(crate) async fn list_objects_of_store(
 }
 
 /// Whether an object shows a backup in the store of that name.
-fn shows_backup_in(backup: &EtcdBackup, store: &str) -> bool {
+pub(crate) fn shows_backup_in(backup: &EtcdBackup, store: &str) -> bool {
     let status = backup.status.as_ref();
     backup.spec_in_force().store_name == store
         && backup.meta().deletion_timestamp.is_none()

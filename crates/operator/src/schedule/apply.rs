@@ -74,7 +74,14 @@ impl ScheduleActions<'_> {
         let mut gone = std::mem::take(&mut decision.remove);
         match &schedule.spec.retention {
             Some(policy) if decision.retains => {
-                gone.extend(self.apply_retention(policy, &mut decision.status, now).await);
+                for child in self.apply_retention(policy, &mut decision.status, now).await {
+                    // Retention is repeated until the new status is written, so these objects
+                    // are deleted first, except for the one that the status has yet to record.
+                    match stored_backup(child) == decision.status.last_success_backup.as_ref() {
+                        true => gone.push(child.name_any()),
+                        false => self.delete_backup_object(&child.name_any()).await?,
+                    }
+                }
             }
             None if decision.retains => {
                 match retention::find_fallen_revision(context, schedule, now).await {
@@ -92,8 +99,7 @@ impl ScheduleActions<'_> {
             }
             _ => {}
         }
-        // The status is written before objects are deleted: whoever watches for a deletion finds the status that
-        // explains it.
+        // The status records the results of the remaining objects before they are deleted.
         if schedule.status.as_ref() != Some(&decision.status) {
             context.write_status(schedule, &decision.status).await?;
         }
@@ -160,13 +166,14 @@ impl ScheduleActions<'_> {
         }
     }
 
-    /// Applies retention to the store. Returns the EtcdBackups of this schedule whose backups were deleted.
+    /// Applies retention to the store. Returns the EtcdBackups of this schedule whose backups are
+    /// gone, including those that an interrupted earlier run has pruned.
     async fn apply_retention(
         &self,
         policy: &RetentionSpec,
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
-    ) -> Vec<String> {
+    ) -> Vec<&EtcdBackup> {
         let Self { context, schedule, .. } = *self;
         let generation = schedule.meta().generation;
         let was_unretained = has_retention_failed(status);
@@ -178,7 +185,8 @@ impl ScheduleActions<'_> {
         let mut set = |is: bool, reason: &str, text: &str| {
             conditions::set(&mut status.conditions, RETAINED, is, reason, text, generation, now);
         };
-        let PruneSummary { removed, left, kept, keeps_all, ambiguity, .. } = match applied {
+        let PruneSummary { removed, left, present, kept, keeps_all, ambiguity, .. } = match applied
+        {
             Ok(pruned) => pruned,
             Err(failure) => {
                 let (reason, text) = (failure.reason.as_str(), failure.text());
@@ -229,12 +237,15 @@ impl ScheduleActions<'_> {
             let text = format!("deleted {} backups, {left} remain", removed.len());
             context.publish_normal(schedule, "Pruned", &text).await;
         }
-        let shows = |child: &&EtcdBackup| {
-            let backup = child.status.as_ref().and_then(|status| status.backup.as_ref());
-            backup.is_some_and(|backup| removed.contains(backup))
-        };
-        let ours: Vec<_> = self.children.iter().filter(shows).map(ResourceExt::name_any).collect();
         let spec = &schedule.spec.template.spec;
+        // The objects were listed before the store, so none is newer than that listing.
+        let is_obsolete = |child: &&EtcdBackup| {
+            stored::shows_backup_in(child, &spec.store_name)
+                && child.spec_in_force().cluster.name == spec.cluster.name
+                && stored_backup(child).is_some_and(|backup| !present.contains(backup))
+        };
+        let obsolete: Vec<_> = self.children.iter().filter(is_obsolete).collect();
+        let ours: Vec<_> = obsolete.iter().map(|child| child.name_any()).collect();
         let store_and_cluster = (&*spec.store_name, &*spec.cluster.name);
         let by = format!("EtcdBackupSchedule {}", schedule.name_any());
         // The next check of the store reports it too.
@@ -253,7 +264,7 @@ impl ScheduleActions<'_> {
                 "cannot update the EtcdBackups of pruned backups yet"
             );
         }
-        ours
+        obsolete
     }
 
     /// Reports whether the newest backup has a lower revision than an earlier one, which means that etcd started anew
@@ -298,4 +309,9 @@ impl ScheduleActions<'_> {
         }
         delete_object(&self.api, child).await.map(drop)
     }
+}
+
+/// The name in the store of the backup that an object has made.
+fn stored_backup(child: &EtcdBackup) -> Option<&String> {
+    child.status.as_ref()?.backup.as_ref()
 }

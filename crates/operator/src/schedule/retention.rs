@@ -19,7 +19,7 @@ use repository::{
     retention::{Policy, Within},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The retention of a schedule with the time zone in which it counts days and hours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +110,8 @@ pub(super) struct PruneSummary {
     pub(super) removed: Vec<String>,
     /// How many backups of the cluster are left.
     pub(super) left: usize,
+    /// The names of these backups, and of those that cannot be read.
+    pub(super) present: BTreeSet<String>,
     /// What an object lock has kept from being deleted.
     pub(super) kept: Option<LockedObjects>,
     /// Whether the policy has no rules, so that all backups are kept.
@@ -143,9 +145,12 @@ pub(super) async fn prune_store(
     let plan = PrunePlan::new(&repository, &cluster, &policy, now, PruneOptions::default()).await;
     let plan = plan.map_err(failed)?;
     let fallen = plan.fallen.clone();
-    let backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
+    let mut backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
+    let mut present: BTreeSet<_> = plan.unreadable.iter().map(|(id, _)| id.to_string()).collect();
     let report = plan.execute(&repository, |_| {}).await.map_err(failed)?;
-    let left = backups.iter().filter(|id| !report.removed.contains(id)).count();
+    backups.retain(|id| !report.removed.contains(id));
+    present.extend(backups.iter().map(ToString::to_string));
+    let left = backups.len();
     let removed: Vec<_> = report.removed.iter().map(ToString::to_string).collect();
     let place = metrics::BackupLabels {
         namespace,
@@ -163,7 +168,7 @@ pub(super) async fn prune_store(
     let keeps_all =
         !policy.has_rule() && policy.max_total_size.is_none() && policy.keep_history.is_none();
     let ambiguity = policy.keep_within.and_then(Within::ambiguity);
-    Ok(PruneSummary { removed, left, kept, keeps_all, fallen, ambiguity })
+    Ok(PruneSummary { removed, left, present, kept, keeps_all, fallen, ambiguity })
 }
 
 /// Finds out whether the newest backup has a lower revision than an earlier one, for a schedule without retention.
