@@ -1,6 +1,8 @@
 //! What the controllers of all kinds have in common.
 
-use crate::{context::OperatorContext, failure::Failure, metrics::KindLabels};
+use crate::{
+    context::OperatorContext, failure::Failure, metrics::KindLabels, watch_failures::WatchBackoff,
+};
 use futures::StreamExt;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::NamespaceResourceScope;
@@ -104,6 +106,7 @@ pub(crate) async fn drive_controller<K, F, R>(
         );
         Action::requeue(wait)
     };
+    let controller = controller.trigger_backoff(WatchBackoff::default());
     let followed = controller.run(reconcile, on_failure, context).for_each(|outcome| {
         if let Err(controller::Error::QueueError(error)) = outcome {
             watch_failures.inc();

@@ -1,10 +1,10 @@
 //! Failed watches. Each cause is logged once in a while, and a refusal by Kubernetes makes the operator not ready.
 //!
-//! A failed watch is repeated within half a minute. Its success is not reported, so a refusal counts until it has not occurred for
+//! A failed watch is repeated within seconds. Its success is not reported, so a refusal counts until it has not occurred for
 //! some time.
 
 use crate::failure::Failure;
-use kube::runtime::watcher;
+use kube::runtime::{utils::Backoff, watcher};
 use std::{
     collections::HashMap,
     sync::{Mutex, PoisonError},
@@ -20,6 +20,33 @@ const LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// The status code for changes that the API server does not keep any more. The watch starts again, and nothing is
 /// wrong.
 const EXPIRED: u16 = 410;
+
+/// The first and the longest pause after a failed watch.
+const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(4)];
+
+/// How long a controller pauses after a failed watch.
+///
+/// Each failure pauses all watches of the controller, and after a restart of the API server each of
+/// them fails once more because its resource version has expired. The default pauses grow to a
+/// minute, so they would turn an outage of seconds into minutes without backups.
+#[derive(Debug, Default)]
+pub(crate) struct WatchBackoff(Option<Duration>);
+
+impl Iterator for WatchBackoff {
+    type Item = Duration;
+
+    fn next(&mut self) -> Option<Duration> {
+        let [first, longest] = PAUSES;
+        self.0 = Some(self.0.map_or(first, |last| longest.min(last * 2)));
+        self.0
+    }
+}
+
+impl Backoff for WatchBackoff {
+    fn reset(&mut self) {
+        self.0 = None;
+    }
+}
 
 /// The failures of watches in the last minutes.
 #[derive(Debug, Default)]
@@ -101,6 +128,16 @@ mod tests {
             watches.record_failure("x", true, later(700)),
             "who reads the log later wants to know too"
         );
+    }
+
+    #[test]
+    fn a_failed_watch_is_always_retried_within_seconds() {
+        let mut backoff = WatchBackoff::default();
+        let pauses: Vec<_> = backoff.by_ref().take(100).map(|pause| pause.as_millis()).collect();
+        assert_eq!(pauses[..4], [250, 500, 1000, 2000]);
+        assert_eq!(pauses[4..], [4000; 96]);
+        backoff.reset();
+        assert_eq!(backoff.next(), Some(PAUSES[0]));
     }
 
     #[test]
