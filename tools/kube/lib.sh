@@ -8,6 +8,7 @@
 #   store_secret, store          its credentials as a Secret, and BackupStores in it
 #   until_true SECONDS WHAT COMMAND...
 # Functions of a script that are called if they are there: tell_all, what a person would ask for when it fails.
+# The cause of a failure is printed last, because the summary of ./test keeps only 20 lines.
 #
 # Alone, a script has a node of its own. With KUBE_SHARED it goes to the one of the script that called it. BINARY must run on Debian 12.
 set -euo pipefail
@@ -18,7 +19,29 @@ host=10.200.0.1 # where the script and S3 are, as pods see it
 me=kube-$(basename "$0" .sh)
 
 say() { printf '%s: [%3ds] %s\n' "$me" "$SECONDS" "$*"; }
-fail() { say "$*"; exit 1; }
+fail() { say "$*"; note_cause "$*"; exit 1; }
+
+# note_cause MESSAGE [DETAILS]: keeps the first failure for clean_up, with the lines that led to it.
+cause=''
+note_cause() {
+  local n lines=''
+  [ -z "$cause" ] || return 0
+  for ((n = 1; n < ${#BASH_SOURCE[@]}; n++)); do
+    lines+=", from ${BASH_SOURCE[n]##*/}:${BASH_LINENO[n - 1]}"
+  done
+  cause=$(
+    say "FAILED at ${lines#, from }: $1" | sed -n 1,4p
+    [ -z "${2:-}" ] || tail -n 14 <<<"$2"
+  )
+}
+
+# traced COMMAND...: prints its output and a trace, which shows the values that it compares.
+traced() (
+  exec 2>&1 9>&1
+  BASH_XTRACEFD=9
+  set -x
+  "$@"
+)
 
 # until_true SECONDS WHAT COMMAND...: asked every 0.3 s, or as `pause` says. The seconds are those of an idle machine; a busy one
 # may take four times as long.
@@ -26,7 +49,11 @@ until_true() {
   local deadline=$((SECONDS + 4 * $1)) what=$2
   shift 2
   until "$@" >/dev/null 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || { say "waited too long: $what"; return 1; }
+    if [ "$SECONDS" -ge "$deadline" ]; then
+      say "waited too long: $what"
+      note_cause "waited too long: $what ($*); the last try:" "$(traced "$@" || true)"
+      return 1
+    fi
     sleep "${pause:-0.3}"
   done
   say "$what"
@@ -37,14 +64,26 @@ until_true() {
 
 clean_up() {
   local code=$?
-  trap - EXIT
+  trap - EXIT ERR
   [ "$code" = 0 ] || ! declare -F tell_all >/dev/null || tell_all >&2 || true
   if [ -n "${KUBE_SHARED:-}" ] && [ -n "${namespace:-}" ]; then
     # Its pods are in nobody's way any more, and no script waits for the rest.
     kubectl delete statefulsets,deployments,pods --all --force --grace-period=0 --wait=false >/dev/null 2>&1 || true
     kubectl delete namespace "$namespace" --wait=false >/dev/null 2>&1 || true
   fi
+  [ "$code" = 0 ] || report_cause
   exit "$code"
+}
+
+# The script that owns the node ends last, so it prints the causes of the scripts that it has run.
+report_cause() {
+  if [ -n "${KUBE_SHARED:-}" ]; then
+    [ -z "$cause" ] || echo "$cause" >>"$NODE/causes"
+  elif [ -s "$NODE/causes" ]; then
+    cat "$NODE/causes" >&2
+  else
+    echo "$cause" >&2
+  fi
 }
 
 begin_kube() {
@@ -53,6 +92,8 @@ begin_kube() {
   work=$(mktemp -d "$NODE/$me.XXXXXX")
   chmod 755 "$work" # pods with another user look into it
   trap clean_up EXIT
+  set -o errtrace
+  trap 'note_cause "exit code $?: $BASH_COMMAND"' ERR
   PATH=${LIFEBOAT_KUBE_ASSETS:?run: env=\$(tools/install.sh kube) && eval \"\$env\"}:$PATH
   [ -z "${KUBE_SHARED:-}" ] || return 0
   begin_node
