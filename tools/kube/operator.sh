@@ -97,10 +97,13 @@ made_of() {
   [ "$(of "etcdbackup/$1" etcdVersion)" = "$2" ] || fail "$1 is of etcd $(of "etcdbackup/$1" etcdVersion)"
   [ "$(of "etcdbackup/$1" 'verification.agreed[*]' | wc -w)" = "$3" ] || fail "$1: $(of "etcdbackup/$1" verification)"
 }
-# stored [PREFIX]: how many backups are in the bucket.
+# stored [PREFIX]: how many backups are in the bucket. A run that was killed is none, although it
+# leaves a marker in place of its manifest.
 stored() {
-  local prefix=operator/${1:-}
-  s3 "http://$host:8333/backups?list-type=2&max-keys=1000&prefix=${prefix//\//%2F}" | { grep -o '/manifest.json<' || true; } | wc -l
+  local prefix=operator/${1:-} bucket=http://$host:8333/backups key
+  s3 "$bucket?list-type=2&max-keys=1000&prefix=${prefix//\//%2F}" |
+    { grep -oP '(?<=<Key>)[^<]*/manifest\.json(?=<)' || true; } |
+    while read -r key; do s3 "$bucket/$key" | has '"abandoned_by"' || echo "$key"; done | wc -l
 }
 # stores PREFIX NUMBER
 stores() { [ "$(stored "$1")" = "$2" ]; }
@@ -121,12 +124,13 @@ until_true 60 'etcd 3.7 has something to back up' noise
 
 set34='name: @, statefulSet: {name: etcd34, scheme: https}, tls: {secretName: etcd34-tls}'
 set37='name: @, statefulSet: {name: etcd37, scheme: https}, tls: {secretName: etcd37-tls}'
-# schedule NAME STORE [LINES of the spec]: of etcd 3.7, each minute.
+# schedule NAME STORE [LINES of the spec]: of etcd 3.7, each minute. Its first run is requested as
+# it is created, since a later request would have to wait for a run that became due in between.
 schedule() {
   kubectl apply -f - >/dev/null <<YAML
 apiVersion: lifeboat.dev/v1alpha1
 kind: EtcdBackupSchedule
-metadata: {name: $1}
+metadata: {name: $1, annotations: {lifeboat.dev/run-now: first}}
 spec:
   schedule: "* * * * *"
   ${3:-}
@@ -148,7 +152,6 @@ has_run() { [ "$(of "etcdbackupschedule/$1" lastRunNow)" = "$2" ] && [ -z "$(of 
 told() { kubectl get events -o "jsonpath={range .items[?(@.involvedObject.name=='$1')]}{.reason}{'\n'}{end}" | has "$2" -x; }
 
 schedule slow slow
-run_now slow once
 until_true 20 'a backup that was asked for runs, and takes its time' of_schedule slow Running -now-
 slow=$(of_schedule slow Running -now-)
 backup set34 open "$set34"
@@ -156,9 +159,9 @@ backup headless34 sealed 'name: @, service: {name: etcd34, scheme: https}, tls: 
 backup service37 open 'name: @, service: {name: one, scheme: https}, tls: {secretName: etcd37-old, serverName: etcd37.prod.svc}'
 backup job34 open "$set34" 'runAs: Job'
 backup job37 sealed 'name: @, endpoints: ["https://etcd37-0.etcd37.prod.svc:2379"], tls: {secretName: etcd37-old}' 'runAs: Job'
-for name in set34 headless34 job34; do succeeds $name && made_of $name 3.4.23 3; done
+for name in set34 headless34 job34; do succeeds $name; made_of $name 3.4.23 3; done
 version37=$("$LIFEBOAT_ETCD_3_7/etcd" --version | sed -n 's/^etcd Version: //p')
-for name in service37 job37; do succeeds $name && made_of $name "$version37" 1; done
+for name in service37 job37; do succeeds $name; made_of $name "$version37" 1; done
 [ "$(kubectl get jobs -l lifeboat.dev/job=backup -o 'jsonpath={.items[*].status.succeeded}')" = '1 1' ] || fail 'no Jobs made them'
 ! kubectl get pods -l lifeboat.dev/job=backup -o yaml | has kubernetes.io/serviceaccount || fail 'pods of Jobs have a token'
 for name in set34 service37 job34; do verified open $name || fail "$name: $(cat "$work/verify.log")"; done
@@ -170,10 +173,9 @@ say 'what is in the bucket is proved by lifeboat verify, with the private key wh
 
 # --- 2. schedules
 schedule often open 'retention: {keepLast: 1}'
-for time in first second; do
-  run_now often $time
-  until_true 30 "a schedule is run by hand for the $time time" has_run often $time
-done
+until_true 30 'a schedule is run by hand for the first time' has_run often first
+run_now often second
+until_true 30 'a schedule is run by hand for the second time' has_run often second
 until_true 20 'retention has removed the older one from the store' stores open/often/ 1
 until_true 20 'and says so' told often Pruned
 
@@ -272,9 +274,17 @@ say 'the backup that the killed leader had begun was made by the next one'
 for name in held stuck; do backup $name open "$set37" 'deletionPolicy: Delete'; done
 for name in held stuck; do succeeds $name; done
 for name in often slow; do kubectl patch etcdbackupschedule $name --type=merge -p '{"spec": {"suspend": true}}' >/dev/null; done
+# is_idle NAME: the operator has seen that the schedule is suspended, and its last run has ended.
+is_idle() {
+  local state
+  state=$(kubectl get "etcdbackupschedule/$1" \
+    -o 'jsonpath={.metadata.generation}/{.status.observedGeneration}{.status.active}') &&
+    [ "${state%/*}" = "${state#*/}" ]
+}
 # at_rest: nothing runs, and retention has ended its work.
 at_rest() {
-  ! kubectl get etcdbackups -o 'jsonpath={.items[*].status.phase}' | has 'Pending\|Running' &&
+  is_idle often && is_idle slow &&
+    ! kubectl get etcdbackups -o 'jsonpath={.items[*].status.phase}' | has 'Pending\|Running' &&
     [ "$(of_schedule often Succeeded | wc -l)" = 1 ] && stores open/often/ 1
 }
 until_true 60 'nothing runs' at_rest
