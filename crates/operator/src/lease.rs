@@ -87,8 +87,10 @@ impl LeaderLease {
                     last_logged = holder;
                 }
                 Ok(Some(_)) => {}
-                // Waiting does not help against a missing right, so report it.
-                Err(kube::Error::Api(status)) if status.code == 403 => {
+                // Waiting does not help against a missing right, so report it. But once the
+                // Lease was read, a refusal may come from a restarted API server that has not
+                // loaded its roles yet.
+                Err(kube::Error::Api(status)) if status.code == 403 && last_logged.is_empty() => {
                     return Err(kube::Error::Api(status).into());
                 }
                 Err(error) => {

@@ -1,6 +1,8 @@
 //! Operators that begin, end, and wait for each other.
 
-use crate::world::{World, backup_of, plain};
+use crate::world::{DEPLOY, World, backup_of, plain};
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::{Api, api::PostParams};
 use operator::api::{BackupPhase, EtcdBackup};
 use serde_json::json;
 use std::{collections::HashSet, sync::atomic::Ordering};
@@ -61,6 +63,29 @@ async fn of_two_operators_one_works_and_the_other_takes_over_when_it_stops() {
     world.make::<EtcdBackup>("one", backup_of(&cluster.endpoints(), "s3", json!({}))).await;
     world.wait_for_phase("one", BackupPhase::Succeeded).await;
     assert!(second.stop().await.success());
+}
+
+#[tokio::test]
+async fn a_standby_outlasts_a_temporary_refusal() {
+    let world = World::ready().await;
+    let home = world.lease_namespace();
+    let lease = json!({
+        "metadata": { "name": "lifeboat-operator" },
+        "spec": { "holderIdentity": "other", "leaseDurationSeconds": 3600 },
+    });
+    let lease: Lease = serde_json::from_value(lease).unwrap();
+    let leases = Api::namespaced(world.client.clone(), home);
+    leases.create(&PostParams::default(), &lease).await.unwrap();
+    let standby = world.start_elected_operator("standby", &[]).await;
+    standby.wait_for_log("another operator is the leader").await;
+
+    // An API server that has just started refuses in the same way.
+    let rights = format!("{DEPLOY}/base/role-lease.yaml");
+    world.kubectl(&["delete", "-n", home, "-f", &rights]);
+    standby.wait_for_log("forbidden").await;
+    world.kubectl(&["delete", "-n", home, "lease/lifeboat-operator"]);
+    world.kubectl(&["create", "-n", home, "-f", &rights]);
+    standby.wait_for_log("\"message\":\"leading\"").await;
 }
 
 #[tokio::test]

@@ -222,11 +222,15 @@ impl World {
         self.start_operator_watching(name, &[&["--namespace", &self.namespace], flags].concat())
     }
 
+    /// The namespace of the Lease of elected operators.
+    pub(crate) fn lease_namespace(&self) -> &str {
+        if self.kube.shared().is_some() { &self.namespace } else { "lifeboat" }
+    }
+
     /// One that works when it has the Lease, and has the right to it.
     pub(crate) async fn start_elected_operator(&self, name: &str, flags: &[&str]) -> Operator {
-        let is_shared = self.kube.shared().is_some();
-        let home = if is_shared { &self.namespace } else { "lifeboat" };
-        if is_shared {
+        let home = self.lease_namespace();
+        if self.kube.shared().is_some() {
             // Operators of other tests have theirs.
             let file = format!("{DEPLOY}/base/role-lease.yaml");
             self.kubectl(&["apply", "--server-side", "-f", &file]);
