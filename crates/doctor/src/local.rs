@@ -1,12 +1,24 @@
 //! How a member is set up on its host.
 
+use etcd_launch::{EtcdConfig, SettingOrigin};
 use etcd_live::TlsOptions;
 use recover::{
-    discover::{HostEtcd, visit_this_host},
-    spec::{ResolvedHost, Service},
+    discover::{
+        Finding, HostEtcd, HostReport, Platform, TLS_SETTINGS, visit_this_host, visit_this_host_for,
+    },
+    quote,
+    spec::{ClientCertificates, ResolvedHost, Service},
 };
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+const ROOT: &str = "0:0";
+const URL_FLAGS: [&str; 3] =
+    ["listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls"];
 
 /// A member's settings, as far as they are known. Paths are those of its host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -24,7 +36,20 @@ pub(crate) struct LocalMember {
     /// The peer URLs that it is configured to advertise.
     pub(crate) peer_urls: Vec<String>,
     /// The CA, certificate and key of a client on its host.
-    pub(crate) client_tls: recover::spec::ClientCertificates,
+    pub(crate) client_tls: ClientCertificates,
+    /// etcd's certificates and keys, by the names of their flags, such as `peer-cert-file`.
+    pub(crate) tls_files: BTreeMap<String, PathBuf>,
+    /// Those of [`URL_FLAGS`] that are set on its host.
+    pub(crate) url_settings: BTreeMap<String, UrlSetting>,
+    /// What was found on its host, but not examined.
+    pub(crate) unchecked: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct UrlSetting {
+    pub(crate) urls: Vec<String>,
+    /// Its spelling and its file: `ETCD_LISTEN_PEER_URLS in /etc/default/etcd`.
+    pub(crate) place: String,
 }
 
 impl LocalMember {
@@ -41,6 +66,7 @@ impl LocalMember {
             name: Some(member.name),
             owner: host.owner.as_ref().map(ToString::to_string),
             service: Some(host.service.clone()),
+            version: host.version.as_ref().map(ToString::to_string),
             client_urls: member.client_urls,
             peer_urls: member.peer_urls,
             client_tls: host.certificates.clone(),
@@ -48,28 +74,159 @@ impl LocalMember {
         }
     }
 
-    /// Finds the etcds of this host, running or not.
+    /// Finds the members of this host, running or not. Of several clusters, it returns the
+    /// distribution's main one, or else one that is down.
     pub(crate) async fn discover() -> Vec<Self> {
         let report = visit_this_host().await;
-        report.etcd.iter().chain(&report.others).chain(&report.ignored).map(Self::of_etcd).collect()
+        let mut found = Self::list(&report).into_iter();
+        let Some((mut main, main_peers)) = found.next() else { return Vec::new() };
+        let mut members = Vec::new();
+        for (other, peers) in found {
+            let lists =
+                |peers: &[String], it: &Self| it.peer_urls.iter().any(|url| peers.contains(url));
+            if lists(&main_peers, &other) || lists(&peers, &main) {
+                members.push(other);
+            } else if let Some(dir) = other.data_dir {
+                let dir = quote(&dir.to_string_lossy());
+                main.unchecked
+                    .push(format!("another etcd on its host: run `lifeboat doctor {dir}`"));
+            }
+        }
+        main.unchecked.extend(report.findings.iter().filter_map(|finding| match finding {
+            Finding::Unreadable { why, .. } => Some(why.clone()),
+            _ => None,
+        }));
+        members.insert(0, main);
+        members
     }
 
     /// Adds what this host knows about the etcd with this data directory.
     pub(crate) async fn complete(self) -> Self {
-        self
+        let resolve = |dir: &Option<PathBuf>| {
+            let dir = dir.as_ref()?;
+            fs::canonicalize(dir).or_else(|_| std::path::absolute(dir)).ok()
+        };
+        let Some(dir) = resolve(&self.data_dir) else { return self };
+        let mut found = Self::list(&visit_this_host_for(&dir).await).into_iter();
+        match found.find(|(it, _)| resolve(&it.data_dir).as_ref() == Some(&dir)) {
+            // The binary knows its version better than a cluster file.
+            Some((host, _)) => {
+                Self { version: host.version.clone().or(self.version), ..self }.or(host)
+            }
+            None => self,
+        }
+    }
+
+    /// All etcds of the host, the main one first, each with the peer URLs of `--initial-cluster`.
+    fn list(report: &HostReport) -> Vec<(Self, Vec<String>)> {
+        let etcds = report.etcd.iter().chain(&report.others).chain(&report.ignored);
+        let peers = |etcd: &HostEtcd| {
+            etcd.config.initial_cluster().into_iter().map(|(_, url)| url).collect()
+        };
+        let mut found: Vec<(_, Vec<_>)> = etcds.map(|it| (Self::of_etcd(it), peers(it))).collect();
+        if let Some(main) = Self::of_distribution(report) {
+            // Its etcd may also have been found as a pod or a process.
+            let same = found.iter().position(|(it, _)| it.data_dir == main.data_dir);
+            let (process, peers) = same.map(|at| found.remove(at)).unwrap_or_default();
+            found.insert(0, (main.or(process), peers));
+        }
+        found
     }
 
     fn of_etcd(etcd: &HostEtcd) -> Self {
+        let owner = match &etcd.service {
+            Some(Service::StaticPod(manifest)) => read_pod_user(manifest),
+            _ => etcd.unit_user.clone(),
+        };
         Self {
-            name: Some(etcd.config.name().to_owned()),
             data_dir: etcd.data_dir.clone(),
             wal_dir: etcd.wal_dir.clone(),
-            owner: etcd.owner.clone(),
+            owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
             service: etcd.service.clone(),
             version: etcd.version.clone(),
-            client_urls: etcd.config.client_urls(),
-            peer_urls: etcd.config.peer_urls(),
             client_tls: etcd.certificates.clone().unwrap_or_default(),
+            tls_files: etcd.tls_files.clone(),
+            ..Self::of_config(&etcd.config)
+        }
+    }
+
+    fn of_config(config: &EtcdConfig) -> Self {
+        let read = |flag: &str| {
+            let urls = config.get(flag)?.split(',');
+            let urls = urls.map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
+            let place = match config.origin(flag) {
+                SettingOrigin::File(file) => format!("{flag} in {file}"),
+                SettingOrigin::Variable(file) => {
+                    format!("ETCD_{} in {file}", flag.to_uppercase().replace('-', "_"))
+                }
+                SettingOrigin::Flag(file) if !file.starts_with("process ") => {
+                    format!("--{flag} in {file}")
+                }
+                _ => format!("--{flag}"),
+            };
+            Some((flag.to_owned(), UrlSetting { urls, place }))
+        };
+        Self {
+            name: Some(config.name().to_owned()).filter(|name| !name.is_empty()),
+            client_urls: config.client_urls(),
+            peer_urls: config.peer_urls(),
+            url_settings: URL_FLAGS.into_iter().filter_map(read).collect(),
+            ..Self::default()
+        }
+    }
+
+    fn of_distribution(report: &HostReport) -> Option<Self> {
+        let etcd = setup::find_distribution_etcd(report)?;
+        let unit = |name: &str| Some(Service::Systemd(name.to_owned()));
+        let service = match etcd.platform {
+            Platform::K3s => unit("k3s"),
+            Platform::Rke2 => unit("rke2-server"),
+            Platform::K0s => unit("k0scontroller"),
+            Platform::MicroK8s => unit("snap.microk8s.daemon-etcd"),
+            Platform::OpenShift => {
+                Some(Service::StaticPod("/etc/kubernetes/manifests/etcd-pod.yaml".into()))
+            }
+            Platform::Kops | Platform::Talos => None,
+        };
+        // k3s and RKE2 write etcd's config file into the data directory.
+        let config = etcd.data_dir.as_ref().and_then(|dir| {
+            let flag = format!("--config-file={}", dir.join("config").display());
+            EtcdConfig::resolve(&[flag], "", &[], |path| fs::read_to_string(path).ok()).ok()
+        });
+        let locate = |flag: &&str| Some(((*flag).to_owned(), config.as_ref()?.get(flag)?.into()));
+        let (cert, key) = etcd.tls.identity.map(|it| (it.cert, it.key)).unzip();
+        Some(Self {
+            data_dir: etcd.data_dir,
+            // The distribution starts as root, and sets the owner of the data itself.
+            owner: Some(ROOT.to_owned()),
+            service,
+            client_urls: etcd.endpoints,
+            client_tls: ClientCertificates { ca: etcd.tls.ca, cert, key },
+            tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
+            // That file is generated, so it is not the place to change a setting.
+            url_settings: BTreeMap::new(),
+            ..config.as_ref().map(Self::of_config).unwrap_or_default()
+        })
+    }
+
+    /// Takes from `other` whatever is unknown.
+    fn or(self, other: Self) -> Self {
+        fn pick<T: Default + PartialEq>(own: T, other: T) -> T {
+            if own == T::default() { other } else { own }
+        }
+        Self {
+            name: self.name.or(other.name),
+            data_dir: self.data_dir.or(other.data_dir),
+            wal_dir: self.wal_dir.or(other.wal_dir),
+            owner: self.owner.or(other.owner),
+            service: self.service.or(other.service),
+            version: self.version.or(other.version),
+            client_urls: pick(self.client_urls, other.client_urls),
+            peer_urls: pick(self.peer_urls, other.peer_urls),
+            client_tls: pick(self.client_tls, other.client_tls),
+            tls_files: pick(self.tls_files, other.tls_files),
+            url_settings: pick(self.url_settings, other.url_settings),
+            unchecked: self.unchecked,
         }
     }
 
@@ -78,4 +235,16 @@ impl LocalMember {
         let identity = tls.cert.zip(tls.key).map(|(cert, key)| etcd_live::Identity { cert, key });
         TlsOptions { ca: tls.ca, identity, ..TlsOptions::default() }
     }
+}
+
+/// `runAsUser` and `runAsGroup` of a static pod, if all its containers agree.
+fn read_pod_user(manifest: &Path) -> Option<String> {
+    let text = fs::read_to_string(manifest).ok()?;
+    let read = |key: &str| {
+        let lines = text.lines().filter_map(|line| line.trim().strip_prefix(key));
+        let mut ids = lines.map(|id| id.trim().parse::<u32>().ok());
+        let first = ids.next()?;
+        first.filter(|_| ids.all(|id| id == first))
+    };
+    Some(format!("{}:{}", read("runAsUser:")?, read("runAsGroup:").unwrap_or(0)))
 }

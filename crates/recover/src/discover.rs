@@ -20,5 +20,5 @@ pub use cluster::{
 };
 pub use finding::{Finding, Platform};
 pub use gather::{ANSWER_BYTES_MAX, GatherError, HostInventory, gather_script};
-pub use host::{HostEtcd, HostReport, examine_host};
-pub use visit::{visit_hosts, visit_this_host};
+pub use host::{HostEtcd, HostReport, TLS_SETTINGS, examine_host};
+pub use visit::{visit_hosts, visit_this_host, visit_this_host_for};

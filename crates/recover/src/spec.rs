@@ -279,6 +279,8 @@ pub struct ResolvedHost {
     pub user: Option<String>,
     /// The file on the host with that user's password.
     pub password_file: Option<PathBuf>,
+    /// The version of etcd, if the file has one.
+    pub version: Option<EtcdVersion>,
     /// The services that use etcd.
     pub clients: Vec<ClientService>,
 }
@@ -418,6 +420,7 @@ impl ClusterSpec {
             server_certificate: of_host.server_certificate.or(of_all.server_certificate),
             user: of_host.user.or(of_all.user),
             password_file: of_host.password_file.or(of_all.password_file),
+            version: of_host.version.or(of_all.version),
             clients: host.clients.clone().unwrap_or_else(|| self.clients.clone()),
         }
     }

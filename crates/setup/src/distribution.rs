@@ -89,6 +89,29 @@ const LAYOUTS: [Layout; 7] = [
     },
 ];
 
+/// The etcd that a Kubernetes distribution manages on this host.
+#[derive(Clone, Debug)]
+pub struct DistributionEtcd {
+    /// The distribution.
+    pub platform: Platform,
+    /// Client URLs to try, in order.
+    pub endpoints: Vec<String>,
+    /// The certificates of a client.
+    pub tls: TlsOptions,
+    /// Unknown if only the running process shows it.
+    pub data_dir: Option<PathBuf>,
+}
+
+/// Finds a distribution's etcd, running or not. `report` must describe this host.
+pub fn find_distribution_etcd(report: &HostReport) -> Option<DistributionEtcd> {
+    let all = report.etcd.iter().chain(&report.others).chain(&report.ignored);
+    let running: Vec<_> = all.filter(|etcd| etcd.running).collect();
+    let LocalEtcd { manager, endpoints, tls, data_dir, .. } =
+        find(report, Path::new("/"), &running)?;
+    let Manager::Platform(platform, _) = manager else { return None };
+    Some(DistributionEtcd { platform, endpoints, tls, data_dir })
+}
+
 /// Returns the etcd of the first distribution that has one on this host.
 pub(crate) fn find(report: &HostReport, root: &Path, running: &[&HostEtcd]) -> Option<LocalEtcd> {
     LAYOUTS.iter().find_map(|layout| {

@@ -2,7 +2,7 @@
 # Tells how etcd runs on this host. Reads only. Nothing secret is printed: see redact.
 #
 # `more`, set before this text, names what else to look at, one a line: "file PATH", "variables PATTERN", "lines PATH",
-# "program PATH", "directory PATH".
+# "program PATH", "directory PATH". "only PATH" omits the processes of etcd that do not have this file open.
 #
 # What it prints: lines "@KIND NAME", each followed by lines of text behind a bar. The last line is "@end".
 export LC_ALL=C
@@ -113,10 +113,14 @@ $(printf '%s\n' "$more" | sed -n "s/^$1 //p")
 MORE
 }
 
+only=$(printf '%s\n' "$more" | sed -n 's/^only //p')
 is_etcd() { # PROC
   comm=
   { read -r comm <"$1/comm"; } 2>/dev/null
-  [ "$comm" = etcd ]
+  [ "$comm" = etcd ] || return 1
+  [ -n "$only" ] && [ -r "$1/fd" ] || return 0
+  for fd in "$1"/fd/*; do ! [ "$fd" -ef "$only" ] || return 0; done
+  return 1
 }
 
 # Where systemd has units, what counts more first.

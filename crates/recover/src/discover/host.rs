@@ -24,7 +24,7 @@ use super::gather::HostInventory;
 use crate::spec::{ClientCertificates, ClientService, Service};
 use etcd_launch::{ConfigFileError, EtcdConfig, Launch, etcd_version_of_image};
 use files::InventoryFiles;
-use std::{error::Error, path::PathBuf};
+use std::{collections::BTreeMap, error::Error, path::PathBuf};
 
 /// Settings whose value the user must find out if only the running system could tell it.
 const NEEDED_SETTINGS: [&str; 7] = [
@@ -38,7 +38,7 @@ const NEEDED_SETTINGS: [&str; 7] = [
 ];
 
 /// Settings that name a certificate or a key.
-const TLS_SETTINGS: [&str; 10] = [
+pub const TLS_SETTINGS: [&str; 10] = [
     "cert-file",
     "key-file",
     "client-cert-file",
@@ -89,12 +89,16 @@ pub struct HostEtcd {
     pub wal_dir: Option<PathBuf>,
     /// `USER:GROUP` of the service. It matters only where there are no data yet that have an owner.
     pub owner: Option<String>,
+    /// `USER:GROUP` of its unit, with or without data, unless the unit only starts a container.
+    pub unit_user: Option<String>,
     /// The certificates for a client on the host, if etcd has TLS.
     pub certificates: Option<ClientCertificates>,
     /// Whether those are the server's own, as no others were found.
     pub uses_server_certificate: bool,
     /// The server's own certificate.
     pub server_certificate: Option<PathBuf>,
+    /// Its certificates and keys, by the names of their flags.
+    pub tls_files: BTreeMap<String, PathBuf>,
     /// The certificates, keys, config file and environment files that it starts with.
     pub files: Vec<PathBuf>,
     /// Its version, `3.5.12`.
@@ -227,8 +231,10 @@ impl HostEtcd {
         let env_files = launch.variables.iter().map(|variable| PathBuf::from(&variable.source));
         let mut files: Vec<_> = tls_files.chain(config_file).filter_map(on_host).collect();
         files.extend(env_files.filter(|source| source.is_absolute()));
+        let locate = |flag: &&str| Some(((*flag).to_owned(), on_host(config.get(flag)?)?));
         Ok(Self {
             title: title.to_owned(),
+            tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
             files,
             data_dir: config.data_dir().as_deref().and_then(on_host),
             wal_dir: config.wal_dir().and_then(on_host),

@@ -7,7 +7,7 @@ use super::host::{HostReport, examine_host};
 use crate::spec::{ClusterName, ClusterSpec, HostSpec, SshSettings};
 use crate::ssh::{HostError, RemoteHost, SshConnections};
 use advice::Explain;
-use std::{io, process::Stdio};
+use std::{io, path::Path, process::Stdio};
 use tokio::{process::Command, task::JoinSet};
 
 /// Visits all hosts at once, and reports on them in the order of `hosts`. A host that does not answer has a report that says so.
@@ -40,13 +40,23 @@ const VISITS_MAX: usize = 6;
 
 /// Reports on the machine that this process runs on.
 pub async fn visit_this_host() -> HostReport {
+    visit_here(Vec::new()).await
+}
+
+/// The same, but skips the processes that use other data than `data_dir`, which is faster.
+pub async fn visit_this_host_for(data_dir: &Path) -> HostReport {
+    visit_here(vec![format!("only {}", data_dir.join("member/snap/db").display())]).await
+}
+
+async fn visit_here(wanted: Vec<String>) -> HostReport {
     let run = async |script: String| {
         let mut shell = Command::new("sh");
-        let output = shell.args(["-c", &script]).stdin(Stdio::null()).output().await;
+        let output =
+            shell.args(["-c", &script]).stdin(Stdio::null()).kill_on_drop(true).output().await;
         let output = output.map_err(|error| format!("cannot run sh: {error}"))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    visit("this host".to_owned(), run).await
+    visit("this host".to_owned(), wanted, run).await
 }
 
 async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
@@ -56,16 +66,16 @@ async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
             _ => error.to_string(),
         })
     };
-    visit(host, run).await
+    visit(host, Vec::new(), run).await
 }
 
 /// `run` runs a script on the host and returns its output.
-async fn visit<F>(host: String, run: impl Fn(String) -> F) -> HostReport
+async fn visit<F>(host: String, mut wanted: Vec<String>, run: impl Fn(String) -> F) -> HostReport
 where
     F: Future<Output = Result<String, String>>,
 {
-    let mut wanted = Vec::new();
-    let mut report = match examine_answer(&host, run(gather_script([])).await) {
+    let script = gather_script(wanted.iter().map(String::as_str));
+    let mut report = match examine_answer(&host, run(script).await) {
         Ok(report) => report,
         Err(why) => {
             let finding = Finding::Unreachable { host: host.clone(), why };

@@ -58,7 +58,9 @@ pub(super) fn scan_units(
         };
         match HostEtcd::from_launch(name, &launch, files, inventory) {
             Ok(etcd) => {
-                scan.etcds.push(HostEtcd { wrapped, ..add_unit_state(etcd, &unit, inventory) });
+                let etcd = add_unit_state(etcd, &unit, inventory);
+                let unit_user = etcd.owner.clone().filter(|_| launch.image.is_none() && !wrapped);
+                scan.etcds.push(HostEtcd { wrapped, unit_user, ..etcd });
             }
             Err(error) => report.report_unreadable(&error),
         }
