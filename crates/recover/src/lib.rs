@@ -71,7 +71,7 @@ pub use service::PodContainers;
 pub use shell::{quote, quote_path};
 pub use source::{ChosenSource, MemberDataError, WantedMember};
 pub use spec_changes::SpecChanged;
-pub use ssh::{HostError, ssh_command_line};
+pub use ssh::{HostError, TemporaryAgents, ssh_command_line};
 pub use steps::{HostCommands, MemberChange, RunStep, StepKind, list_steps};
 pub use survey::{ClusterSurvey, healthy_members};
 pub use transfer::unpack_to_file;

@@ -50,8 +50,10 @@ pub(crate) const RETRY_TIME: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(200);
 
 mod error;
+mod temporary;
 
 pub use error::HostError;
+pub use temporary::TemporaryAgents;
 
 /// The ssh connections of this process, which all commands to a host share. They are closed on drop.
 #[derive(Debug)]

@@ -14,10 +14,12 @@ use std::{
     fs::File,
     io::{self, Read, Write},
     num::NonZero,
-    path::Path,
+    os::fd::AsRawFd,
+    path::{Path, PathBuf},
     sync::mpsc::sync_channel,
     thread,
 };
+use tokio::sync::OnceCell;
 
 /// How many bytes are compressed as one frame.
 const PIECE_BYTES: usize = 4 << 20;
@@ -27,6 +29,33 @@ const LEVEL: i32 = 1;
 const BLOCK_BYTES: usize = 1 << 20;
 /// How many compressed pieces each core may have waiting.
 const AHEAD: usize = 2;
+
+/// The `lifeboat` binary that is copied to the hosts.
+pub(crate) struct ProgramFile {
+    pub(crate) path: PathBuf,
+    /// A temporary file, created when the first host needs it. `None` if there is no space for it.
+    compressed: OnceCell<Option<File>>,
+}
+
+impl ProgramFile {
+    pub(crate) fn new(path: &Path) -> Self {
+        Self { path: path.to_owned(), compressed: OnceCell::new() }
+    }
+
+    /// Returns a path by which each host's ssh can open the compressed program, and read it at its own pace.
+    pub(crate) async fn compress_once(&self) -> Option<PathBuf> {
+        let path = self.path.clone();
+        let compress = move || {
+            let file = tempfile::tempfile().ok()?;
+            let program = bolt::Mapped::open(&File::open(path).ok()?).ok()?;
+            compress_bytes(&program, &file).ok().map(|()| file)
+        };
+        let compress = || async { tokio::task::spawn_blocking(compress).await.ok()? };
+        let file = self.compressed.get_or_init(compress).await.as_ref()?;
+        Some(PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())))
+            .filter(|path| path.exists())
+    }
+}
 
 /// Compresses the file `from` to `to` and syncs it. Returns the SHA-256 of `from`, which must not change meanwhile.
 pub(crate) fn pack_file(from: &Path, to: &Path) -> io::Result<String> {

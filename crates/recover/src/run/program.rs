@@ -8,15 +8,9 @@ use crate::{
     plan::AgentProgram,
     shell::{ALREADY_DONE, quote, quote_path},
     ssh::{HostError, RemoteHost},
-    transfer::compress_bytes,
+    transfer::ProgramFile,
 };
-use std::{
-    fs::File,
-    os::fd::AsRawFd,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
-use tokio::sync::OnceCell;
+use std::{path::Path, sync::Arc};
 
 /// What a host prints if it can unpack the program.
 const HAS_ZSTD: &str = "lifeboat:zstd";
@@ -28,17 +22,15 @@ const TAKE_PLAIN: &str = r#"cat >"$part" || { rm -f "$part"; return 1; }"#;
 
 /// The program on this machine.
 struct LocalProgram {
-    path: PathBuf,
+    file: ProgramFile,
     sha256: String,
-    /// A nameless file, which is made when the first host needs it. `None` if there is no room for it.
-    compressed: OnceCell<Option<File>>,
 }
 
 impl Fleet {
     /// Copies the program to every host that does not have it yet.
     pub async fn push_agent(&self, agent: &AgentProgram, program: &Path) -> Result<(), RunError> {
-        let (path, sha256) = (program.to_owned(), agent.sha256.clone());
-        let program = Arc::new(LocalProgram { path, sha256, compressed: OnceCell::new() });
+        let (file, sha256) = (ProgramFile::new(program), agent.sha256.clone());
+        let program = Arc::new(LocalProgram { file, sha256 });
         let parts = self.hosts.iter().zip(&self.remotes).map(|(host, remote)| {
             let (remote, program, watcher) =
                 (remote.clone(), program.clone(), self.watcher.clone());
@@ -70,7 +62,7 @@ impl LocalProgram {
             return Ok(());
         }
         if found.contains(HAS_ZSTD)
-            && let Some(compressed) = self.compress_once().await
+            && let Some(compressed) = self.file.compress_once().await
         {
             let receive = self.install_command(TAKE_COMPRESSED, to);
             let send = || remote.send_file(&receive, &compressed, &|_| {});
@@ -80,7 +72,7 @@ impl LocalProgram {
             }
         }
         let receive = self.install_command(TAKE_PLAIN, to);
-        send_file(remote, &receive, &self.path, &self.sha256, &|_| {}, watcher).await
+        send_file(remote, &receive, &self.file.path, &self.sha256, &|_| {}, watcher).await
     }
 
     /// A command that receives the program by `take`, and gives it its name if it is whole and the host can run it.
@@ -97,19 +89,5 @@ sync "$part" 2>/dev/null || sync"#
             &self.sha256,
             "chmod 755 \"$part\"\n\"$part\" --version >/dev/null",
         )
-    }
-
-    /// Returns a path by which each host's ssh can open the compressed program, and read it at its own pace.
-    async fn compress_once(&self) -> Option<PathBuf> {
-        let path = self.path.clone();
-        let compress = move || {
-            let file = tempfile::tempfile().ok()?;
-            let program = bolt::Mapped::open(&File::open(path).ok()?).ok()?;
-            compress_bytes(&program, &file).ok().map(|()| file)
-        };
-        let compress = || async { tokio::task::spawn_blocking(compress).await.ok()? };
-        let file = self.compressed.get_or_init(compress).await.as_ref()?;
-        Some(PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())))
-            .filter(|path| path.exists())
     }
 }
