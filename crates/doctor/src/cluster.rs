@@ -265,7 +265,7 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
 }
 
 /// Rebuilds the cluster from the member with the latest data.
-fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
+pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
     let running = seen.responding().max_by_key(|(_, state)| state.applied_index);
     let stopped = || seen.members.iter().filter_map(|it| Some((it, it.data.last_index()?)));
     let latest =

@@ -1,7 +1,7 @@
 //! Applies all rules to the observations.
 
 use crate::{
-    capacity, certificates, cluster, data,
+    address, capacity, certificates, cluster, data,
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Severity},
@@ -49,6 +49,7 @@ impl Diagnosis {
             files::diagnose,
             certificates::diagnose,
             data::diagnose,
+            address::diagnose,
             capacity::diagnose,
             objects::diagnose,
             cluster::diagnose_data,
@@ -58,6 +59,7 @@ impl Diagnosis {
             diagnose(seen, &mut findings);
         }
         findings.sort_by_key(|finding| finding.cause);
+        logs::add_evidence(seen, &mut findings);
         let mut unchecked = seen.unchecked.clone();
         for member in &seen.members {
             unchecked

@@ -1,6 +1,7 @@
 //! Everything that was observed. The rules read nothing else.
 
 use crate::{
+    address::AddressFacts,
     certificates::CertificateFacts,
     data::DataFacts,
     files::FileFacts,
@@ -44,6 +45,7 @@ pub(crate) struct MemberFacts {
     pub(crate) files: FileFacts,
     pub(crate) data: DataFacts,
     pub(crate) certificates: CertificateFacts,
+    pub(crate) address: AddressFacts,
     pub(crate) log: LogFacts,
     /// Checks of this member that were not made, and why.
     pub(crate) unchecked: Vec<String>,

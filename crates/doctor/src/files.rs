@@ -1,14 +1,81 @@
 //! The owner, mode and locks of a member's files, and the space on their disk.
 
+mod locks;
+mod owner;
+mod space;
+
+pub(crate) use owner::OwnerFix;
+
 use crate::{
     facts::{MemberFacts, Observations},
     finding::Finding,
+    local::LocalMember,
 };
 use serde::{Deserialize, Serialize};
+use std::{
+    fs,
+    path::{Path, PathBuf, absolute},
+};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct FileFacts {}
+pub(crate) struct FileFacts {
+    /// Whether an etcd has opened the data, even if it does not respond.
+    pub(crate) is_in_use: bool,
+    holders: Vec<locks::Holder>,
+    owner: Option<owner::OwnerFacts>,
+    disks: Vec<space::Disk>,
+}
 
-pub(crate) fn read(_member: &mut MemberFacts) {}
+impl FileFacts {
+    /// The changes of owner and mode that let etcd start, and are safe.
+    pub(crate) fn owner_fix(&self) -> Option<OwnerFix> {
+        self.owner.as_ref()?.fix()
+    }
+}
 
-pub(crate) fn diagnose(_seen: &Observations, _findings: &mut Vec<Finding>) {}
+/// The absolute paths of a member's directories.
+pub(crate) struct Layout {
+    data: PathBuf,
+    pub(crate) snap: PathBuf,
+    wal: PathBuf,
+}
+
+impl Layout {
+    pub(crate) fn of(local: &LocalMember) -> Option<Self> {
+        let data = absolute(local.data_dir.as_ref()?).ok()?;
+        let wal =
+            absolute(local.wal_dir.clone().unwrap_or_else(|| data.join("member/wal"))).ok()?;
+        Some(Self { snap: data.join("member/snap"), wal, data })
+    }
+}
+
+pub(crate) fn read(member: &mut MemberFacts) {
+    let Some(local) = &member.local else { return };
+    let Some(layout) = Layout::of(local) else { return };
+    let mut facts = FileFacts { is_in_use: member.state().is_some(), ..FileFacts::default() };
+    if !facts.is_in_use {
+        (facts.is_in_use, facts.holders) = locks::read(&layout, &mut member.unchecked);
+    }
+    let user = local.owner.as_deref();
+    if !facts.is_in_use {
+        facts.owner = owner::read(&layout, user, &mut member.unchecked);
+    }
+    facts.disks = space::read(&layout, user, facts.is_in_use);
+    member.files = facts;
+}
+
+pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    for member in &seen.members {
+        findings.extend(member.files.disks.iter().filter_map(|disk| disk.report(member)));
+        findings.extend(member.files.owner.iter().map(|owner| owner.report(seen, member)));
+        findings.extend(locks::report(member, &member.files.holders));
+    }
+}
+
+/// The sorted names in a directory; none if it cannot be read.
+pub(crate) fn list(directory: impl AsRef<Path>) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+    names.sort();
+    names
+}

@@ -10,6 +10,8 @@ use serde::Serialize;
 pub enum Cause {
     /// The file system of the data is full.
     DiskFull,
+    /// The file system of the data is mounted read-only.
+    DiskReadOnly,
     /// etcd's user cannot use its files.
     WrongOwner,
     /// Another process has locked the data.
@@ -20,6 +22,8 @@ pub enum Cause {
     CertificateMismatch,
     /// The member's address is not the one that the cluster or the host has.
     PeerAddressChanged,
+    /// Another process listens on a port of the member.
+    PortInUse,
     /// A later version of etcd wrote the data.
     DataTooNew,
     /// The data has v2 keys, with which etcd 3.6 does not start.

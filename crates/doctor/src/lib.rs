@@ -11,6 +11,7 @@
 //! **Invariants:** an examination changes nothing. A fix discards no current data. Anything that
 //! could not be checked is listed in the diagnosis.
 
+mod address;
 mod capacity;
 mod certificates;
 mod cluster;
@@ -25,6 +26,7 @@ mod live;
 mod local;
 mod logs;
 mod objects;
+mod process;
 mod remote;
 mod request;
 

@@ -1,7 +1,7 @@
 //! The work that is done near a member: in this process, or in a copy of it on the member's host.
 
 use crate::{
-    certificates, data,
+    address, certificates, data,
     facts::MemberFacts,
     files,
     live::{self, Watch},
@@ -129,7 +129,10 @@ pub(crate) async fn read_host_facts(
     with_certificates.unchecked.clear();
     let (certificates, files) = tokio::join!(
         timeout_at(deadline, certificates::read(&mut with_certificates, connector)),
-        timeout_at(deadline, in_thread(member, &[files::read, data::read, logs::read])),
+        timeout_at(
+            deadline,
+            in_thread(member, &[files::read, data::read, logs::read, address::read])
+        ),
     );
     match files {
         Err(_) => member.unchecked.push("its files: the disk did not respond in time".to_owned()),

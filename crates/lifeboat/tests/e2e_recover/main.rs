@@ -7,6 +7,7 @@
 
 mod command;
 mod disks;
+mod doctor;
 mod faults;
 mod guards;
 mod history;
