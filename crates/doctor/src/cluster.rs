@@ -4,9 +4,9 @@ use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    live::{FaultKind, ListedMember, MemberState},
+    live::{self, FaultKind, ListedMember, MemberState},
 };
-use recover::quote;
+use recover::{DataHash, HashVote, quote};
 
 /// Finds running members that hold other data than the rest.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
@@ -54,13 +54,14 @@ fn report_other_cluster(
 /// The CORRUPT alarm does not reliably name the member, so the majority of hashes decides.
 fn compare_hashes(seen: &Observations) -> Vec<Finding> {
     let has_alarm = seen.responding().any(|(_, state)| state.has_alarm("CORRUPT"));
-    let hashes: Vec<_> =
-        seen.responding().filter_map(|(it, _)| Some((it, it.live.as_ref()?.hash?))).collect();
-    // Members compact at slightly different times, and the hash covers only what is left.
-    let is_comparable =
-        hashes.iter().all(|it| it.1.compact_revision == hashes[0].1.compact_revision);
-    let differ = is_comparable && hashes.iter().any(|(_, hash)| *hash != hashes[0].1);
-    if !differ && !has_alarm {
+    let hashes = seen.responding().filter_map(|(member, _)| {
+        let live::DataHash { revision, compact_revision, hash } = member.live.as_ref()?.hash?;
+        Some((member, DataHash { revision, compact_revision, hash }))
+    });
+    let hashes: Vec<_> = hashes.collect();
+    let members = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
+    let vote = HashVote::count(&hashes.iter().map(|(_, hash)| *hash).collect::<Vec<_>>(), members);
+    if !vote.differ && !has_alarm {
         return Vec::new();
     }
     let alarm = has_alarm.then(|| "alarm CORRUPT is active, so etcd rejects writes".to_owned());
@@ -68,20 +69,19 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
         format!("{} has HashKV {} at revision {}", member.name, it.hash, it.revision)
     });
     let evidence: Vec<_> = alarm.into_iter().chain(evidence).collect();
-    let members = seen.listed_members().len();
-    let count = |hash| hashes.iter().filter(|(_, other)| *other == hash).count();
-    let majority = hashes.iter().map(|(_, hash)| *hash).find(|hash| count(*hash) * 2 > members);
-    let finding = match majority.filter(|_| is_comparable) {
-        Some(majority) if differ => {
-            let outliers = hashes.iter().filter(|(_, hash)| *hash != majority);
+    let outliers: Vec<_> = hashes.iter().filter(|(_, hash)| vote.is_outlier(hash)).collect();
+    let agreeing = hashes.iter().filter(|(_, hash)| Some(*hash) == vote.majority).count();
+    let silent: Vec<_> = seen.members.iter().filter(|member| member.state().is_none()).collect();
+    let finding = match (vote.majority, &silent[..]) {
+        _ if !outliers.is_empty() => {
             let report = |(member, _): &(&MemberFacts, _)| {
                 Finding::about(member, Cause::DataDiffers, "holds different data than the majority")
                     .evidence(evidence.clone())
                     .cure(seen.replace_member(member))
             };
-            return outliers.map(report).collect();
+            return outliers.into_iter().map(report).collect();
         }
-        Some(_) if hashes.len() == members => {
+        (Some(_), _) if agreeing == members => {
             let (member, _) = hashes[0];
             let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
             Finding::new(Cause::DataDiffers, "alarm CORRUPT is active, but all hashes are equal")
@@ -91,18 +91,29 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
                 )
                 .on(member)])
         }
-        Some(_) => {
-            let silent = seen.members.iter().filter(|member| member.state().is_none());
-            Finding::new(Cause::DataDiffers, "the members that respond agree, but another does not")
-                .cure(silent.take(1).flat_map(|member| seen.replace_member(member)))
+        (Some(_), [member]) if agreeing + 1 == members => {
+            let predicate = "does not respond, while alarm CORRUPT is active and the others agree";
+            Finding::about(member, Cause::DataDiffers, predicate).cure(seen.replace_member(member))
         }
-        None => {
-            Finding::new(Cause::DataDiffers, "members hold different data, and no majority agrees")
-                .cure([Step::run(
-                    "choose the member whose data is correct, or a backup, and rebuild the cluster",
-                    seen.recover_command("plan", "--ask"),
-                )])
-        }
+        (None, []) if vote.differ && hashes.len() == members => Finding::new(
+            Cause::DataDiffers,
+            "members hold different data, and no majority agrees",
+        )
+        .cure([
+            Step::manual("find the member whose data is correct, then stop etcd on all hosts"),
+            Step::run(
+                "rebuild the cluster from that member, or from a backup (see docs/runbook.md)",
+                seen.recover_command("run", "--from-member MEMBER"),
+            ),
+        ]),
+        _ => Finding::new(
+            Cause::DataDiffers,
+            "members hold different data, but too few could be compared",
+        )
+        .cure([Step::run(
+            "start any member that is down, then compare them again",
+            seen.doctor_command.clone(),
+        )]),
     };
     vec![finding.evidence(evidence)]
 }

@@ -5,9 +5,11 @@
 
 use crate::{
     build::BuiltData,
+    divergence::DataHash,
     rescue::DataDirContents,
     spec::{CLIENT_PORT, ResolvedHost},
 };
+use etcd_live::AlarmKind;
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
@@ -36,6 +38,9 @@ pub struct AgentQuestion {
     pub wait_seconds: u64,
     /// The revision up to which the data are hashed. Without one, no hash is computed.
     pub hash_at: Option<Revision>,
+    /// The revision at which the data is hashed, to compare it with the other members'.
+    #[serde(default)]
+    pub compare_at: Option<Revision>,
     /// A test write, or its removal.
     pub probe: Option<WriteProbe>,
     /// Whether to check that the user has the role root, which changes of the membership and hashes need.
@@ -99,6 +104,8 @@ pub enum MembershipChange {
         /// The ids of all members from before it was added.
         known: Vec<MemberId>,
     },
+    /// Disarms all CORRUPT alarms.
+    DisarmCorrupt,
 }
 
 /// What the `lifeboat` on a host answers about its member.
@@ -133,6 +140,8 @@ pub struct AgentAnswer {
     pub alarms: Vec<String>,
     /// HashKV at the revision that was asked for.
     pub hash: Option<u32>,
+    /// The hash for [`AgentQuestion::compare_at`], unless that revision has been compacted.
+    pub data_hash: Option<DataHash>,
     /// Whether the member can hash only later revisions than the one it was compacted to, as etcd 3.4 and 3.5 before 3.5.10.
     pub hash_above_compacted: bool,
     /// The revision of the test write, if it read back as it was written, or that of its removal.
@@ -141,6 +150,17 @@ pub struct AgentAnswer {
     pub disk_revision: Option<Revision>,
     /// What the data directory of a member holds that is not healthy.
     pub held: Option<DataDirContents>,
+}
+
+impl AgentAnswer {
+    /// Whether the member serves, in the same cluster as `other`.
+    pub(crate) fn serves_with(&self, other: &Self) -> bool {
+        self.healthy && self.cluster_id == other.cluster_id
+    }
+
+    pub(crate) fn has_corrupt_alarm(&self) -> bool {
+        self.alarms.contains(&AlarmKind::Corrupt.to_string())
+    }
 }
 
 impl AgentQuestion {

@@ -1,21 +1,76 @@
 //! Whether a cluster may be stopped to restore a backup in its place. As long as it serves, it may not.
 
 use crate::{agent::AgentAnswer, plan::ChosenBackup, survey::healthy_members};
+use etcd_live::AlarmKind;
+use etcd_schema::MemberId;
+use std::{collections::BTreeSet, fmt};
+
+/// A cluster that has quorum, and its faults. None of them requires a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServingCluster {
+    /// The members that serve.
+    pub serving: Vec<String>,
+    /// The members that do not serve in this cluster. They can be replaced.
+    pub lost: Vec<String>,
+    /// Everything that is wrong.
+    pub faults: Vec<String>,
+    /// Whether the NOSPACE alarm is active.
+    pub is_full: bool,
+}
+
+impl ServingCluster {
+    /// Describes the cluster in which most members serve, if any does.
+    pub fn find(answers: &[(String, AgentAnswer)]) -> Option<Self> {
+        let all = || answers.iter().map(|(_, answer)| answer);
+        let size = |it: &AgentAnswer| all().filter(|other| other.serves_with(it)).count();
+        let cluster =
+            all().filter(|it| it.healthy).max_by_key(|it| (size(it), it.members.len()))?;
+        let (mut serving, mut lost) = (Vec::new(), Vec::new());
+        let alarms: BTreeSet<_> = cluster.alarms.iter().collect();
+        let mut faults: Vec<_> = alarms.iter().map(|it| format!("alarm {it} is active")).collect();
+        for (label, answer) in answers {
+            let responds = answer.member_id != MemberId::default();
+            let is_listed = cluster.members.iter().any(|(_, name, _)| name == label);
+            let fault = if answer.serves_with(cluster) {
+                serving.push(label.clone());
+                continue;
+            } else if responds && answer.cluster_id != cluster.cluster_id {
+                "belongs to a different cluster"
+            } else if is_listed || responds || answer.held.is_some() {
+                "is not serving"
+            } else {
+                // A host that runs only clients, or a new one.
+                continue;
+            };
+            faults.push(format!("{label} {fault}"));
+            lost.push(label.clone());
+        }
+        let unstarted = cluster.members.iter().filter(|(_, name, _)| name.is_empty());
+        faults.extend(unstarted.map(|(id, ..)| format!("member {id} was added but never started")));
+        let is_full = alarms.contains(&AlarmKind::NoSpace.to_string());
+        Some(Self { serving, lost, faults, is_full })
+    }
+}
+
+impl fmt::Display for ServingCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (serving, faults) = (self.serving.join(", "), self.faults.join("; "));
+        match faults.is_empty() {
+            true => write!(f, "the cluster is healthy: {serving} can accept writes"),
+            false => write!(f, "the cluster has quorum ({serving}), but {faults}"),
+        }
+    }
+}
 
 /// Why a cluster must not be stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterInUse {
     /// The cluster serves.
-    #[error("the cluster is healthy: {} can accept writes", healthy.join(", "))]
-    Healthy {
-        /// The members that can write.
-        healthy: Vec<String>,
-        /// The members that cannot. They can be replaced.
-        lost: Vec<String>,
-    },
+    #[error("{0}")]
+    Serving(ServingCluster),
     /// The cluster serves, but it may have begun anew in an empty directory.
-    #[error("the cluster is healthy: {} can accept writes; but {doubt}", healthy.join(", "))]
+    #[error("the cluster has quorum ({}), but {doubt}", healthy.join(", "))]
     Doubtful {
         /// The members that can write.
         healthy: Vec<String>,
@@ -37,20 +92,18 @@ pub fn refuse_cluster_in_use(
     answers: &[(String, AgentAnswer)],
     backup: &ChosenBackup,
 ) -> Result<(), ClusterInUse> {
-    let healthy: Vec<_> = healthy_members(answers).into_iter().map(str::to_owned).collect();
-    if healthy.is_empty() {
+    let Some(cluster) = ServingCluster::find(answers) else {
         let Some((member, answer)) = answers.iter().find(|(_, answer)| answer.denied) else {
             return Ok(());
         };
         let why = answer.error.clone().unwrap_or_else(|| "no response".to_owned());
         return Err(ClusterInUse::Unknown { member: member.clone(), why });
-    }
+    };
     if let Some(doubt) = answers.iter().find_map(|(_, answer)| answer.doubt_same_cluster(backup)) {
+        let healthy = healthy_members(answers).into_iter().map(str::to_owned).collect();
         return Err(ClusterInUse::Doubtful { healthy, doubt });
     }
-    let lost = answers.iter().filter(|(_, answer)| !answer.healthy);
-    let lost = lost.map(|(label, _)| label.clone()).collect();
-    Err(ClusterInUse::Healthy { healthy, lost })
+    Err(ClusterInUse::Serving(cluster))
 }
 
 #[cfg(test)]
@@ -64,6 +117,7 @@ mod tests {
                 healthy: *healthy,
                 denied: *denied,
                 revision: Revision(900),
+                members: (1..=2).map(|id| (MemberId(id), format!("m{id}"), false)).collect(),
                 ..AgentAnswer::default()
             };
             (format!("m{}", number + 1), answer)
@@ -79,9 +133,13 @@ mod tests {
         assert_eq!(check(&[gone, gone, gone]), Ok(()));
         let text = |members: &[_]| check(members).unwrap_err().to_string();
         assert!(text(&[gone, refuses]).contains("m2 denied access: no response"));
-        assert_eq!(text(&[serves, gone]), "the cluster is healthy: m1 can accept writes");
-        let Err(ClusterInUse::Healthy { lost, .. }) = check(&[serves, gone]) else { panic!() };
-        assert_eq!(lost, ["m2"]);
+        assert_eq!(
+            text(&[serves, serves, gone]),
+            "the cluster is healthy: m1, m2 can accept writes"
+        );
+        assert_eq!(text(&[serves, gone]), "the cluster has quorum (m1), but m2 is not serving");
+        let Err(ClusterInUse::Serving(cluster)) = check(&[serves, gone]) else { panic!() };
+        assert_eq!(cluster.lost, ["m2"]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod build;
 mod claim;
 mod comparison;
 pub mod discover;
+mod divergence;
 mod facts;
 mod guard;
 mod journal;
@@ -42,8 +43,9 @@ pub use agent::{
 };
 pub use build::{BuildError, BuiltData, DataHashes, build_member_data, sha256_of_file};
 pub use claim::{PlacedRun, RunClaim, RunElsewhere, RunHolder, RunOutcome, UnreachedHosts};
+pub use divergence::{DataHash, HashVote};
 pub use facts::{EtcdDirectory, HostFacts, RivalManifest};
-pub use guard::{ClusterInUse, refuse_cluster_in_use};
+pub use guard::{ClusterInUse, ServingCluster, refuse_cluster_in_use};
 pub use journal::{
     ClusterLock, FindRunError, Journal, JournalError, JournalLine, JournalLineKind, KnownRun,
     RunState, RunStore, StepTime,
@@ -73,5 +75,5 @@ pub use source::{ChosenSource, MemberDataError, WantedMember};
 pub use spec_changes::SpecChanged;
 pub use ssh::{HostError, TemporaryAgents, ssh_command_line};
 pub use steps::{HostCommands, MemberChange, RunStep, StepKind, list_steps};
-pub use survey::{ClusterSurvey, healthy_members};
+pub use survey::ClusterSurvey;
 pub use transfer::unpack_to_file;

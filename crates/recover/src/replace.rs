@@ -27,6 +27,7 @@ use crate::{
     text::indent_lines,
 };
 use advice::{Advice, Explain, FailureKind, advise};
+use etcd_live::AlarmKind;
 use etcd_raftfiles::{
     raftpb::{Metadata, WalSnapshot},
     restore::RestoredCluster,
@@ -35,6 +36,10 @@ use etcd_raftfiles::{
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io, ops::RangeInclusive, path::Path};
+
+mod outlier;
+
+pub(crate) use outlier::describe_hashes;
 
 /// What to do if the members refuse the user that asks.
 pub const DENIED: &str = "in the cluster file, set etcd.user to a user with the root role, and \
@@ -84,6 +89,9 @@ pub struct MemberReplacement {
     /// Other members that seem to be lost too, with the URLs at which clients reached them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_too: BTreeMap<String, Vec<String>>,
+    /// Whether the member holds different data than the others, or the CORRUPT alarm is active.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub corrupt: bool,
 }
 
 /// Why a member cannot be replaced.
@@ -106,6 +114,27 @@ pub enum ReplaceError {
     /// The member does not have to be replaced.
     #[error("{member} is healthy{at}")]
     Healthy { member: String, at: String },
+    /// Other members are the ones with the wrong data.
+    #[error("{member} is not the member to replace: the data of {} differs from the majority", outliers.join(", "))]
+    OtherOutlier { member: String, outliers: Vec<String> },
+    /// The alarm is left over from a member that is gone.
+    #[error("alarm CORRUPT is active, but {member} holds the same data as all other members")]
+    NotOutlier { member: String },
+    /// It is unknown which data is right.
+    #[error("the members hold different data, and no majority agrees{}", indent_lines(hashes))]
+    NoMajority { hashes: Vec<String> },
+    /// Corrupt data might remain in the cluster.
+    #[error(
+        "cannot replace {member} while members may be corrupt: the data of {} could not be confirmed by a majority",
+        others.join(", ")
+    )]
+    Unconfirmed { member: String, others: Vec<String> },
+    /// The member serves, and it is unknown whether its data is right.
+    #[error(
+        "{member} is serving, and its data cannot be compared with a majority{}",
+        indent_lines(hashes)
+    )]
+    Incomparable { member: String, hashes: Vec<String> },
     /// Too few healthy members would be left.
     #[error(
         "without {member}, the cluster would have no quorum: {healthy} of {voters} voting members are healthy"
@@ -156,6 +185,20 @@ impl Explain for ReplaceError {
                 "keep the member, which needs no replacement",
                 "replace it anyway" => EvenThoughHealthy,
             ),
+            Self::OtherOutlier { .. } => advise!("replace the member whose data differs"),
+            Self::NotOutlier { .. } => {
+                advise!("if the corrupt member has been replaced, run `etcdctl alarm disarm`")
+            }
+            Self::NoMajority { .. } => advise!(
+                "start any member that is down; if there is still no majority, stop etcd on all hosts, then rebuild the cluster with `lifeboat recover run`, from a backup or from the member whose data is correct"
+            ),
+            Self::Unconfirmed { .. } => advise!(
+                "every other member must be running and in the cluster file; remove one that is lost or also corrupt (`etcdctl member remove ID`), and replace it afterwards"
+            ),
+            Self::Incomparable { .. } => advise!(
+                "retry when no compaction is running",
+                "replace it anyway" => EvenThoughHealthy,
+            ),
             Self::TooFew { .. } => advise!("start another member first"),
             Self::OthersLost { .. } => advise!(
                 "start that member; if it is also lost, remove it (`etcdctl member remove ID`), then replace both members, one at a time"
@@ -188,8 +231,7 @@ impl MemberReplacement {
     ) -> Result<Self, ReplaceError> {
         let hosts = spec.resolve_hosts();
         let host = find_member_host(&hosts, member)?;
-        let (lost, others): (Vec<_>, Vec<_>) =
-            answers.iter().partition(|(label, _)| *label == host.label);
+        let others: Vec<_> = answers.iter().filter(|(label, _)| *label != host.label).collect();
         let healthy: Vec<_> = others.iter().copied().filter(|(_, answer)| answer.healthy).collect();
         let Some((first, known)) = healthy.first() else {
             let denied = others.iter().any(|(_, answer)| answer.denied);
@@ -199,12 +241,6 @@ impl MemberReplacement {
                 false => ReplaceError::NoQuorum { why },
             });
         };
-        // A newly installed package may have started a cluster of its own there.
-        let is_well =
-            |answer: &AgentAnswer| answer.healthy && answer.cluster_id == known.cluster_id;
-        if !even_though_healthy && lost.iter().any(|(_, answer)| is_well(answer)) {
-            return Err(ReplaceError::Healthy { member: member.to_owned(), at: String::new() });
-        }
         if let Some((label, _)) = healthy.iter().find(|(_, answer)| answer.denied) {
             let why = format!("{label}: the user does not have the root role");
             return Err(ReplaceError::Denied { why: vec![why] });
@@ -219,6 +255,9 @@ impl MemberReplacement {
         }
         let old = find_lost_member(known, host);
         let left = || known.members.iter().filter(|(id, ..)| Some(*id) != old);
+        let candidate = outlier::Candidate { label: &host.label, id: old, cluster: known, answers };
+        check_alarms(known)?;
+        let corrupt = candidate.check_data(even_though_healthy)?;
         check_remaining_members(known, host, left().cloned().collect())?;
         let voters = left().filter(|(.., is_learner)| !is_learner).count();
         if healthy.len() <= voters / 2 {
@@ -241,6 +280,7 @@ impl MemberReplacement {
         let can_outvote = healthy.len() > voters.div_ceil(2);
         Ok(Self {
             lost_too: lost_too.collect(),
+            corrupt,
             member: host.label.clone(),
             old,
             old_urls: old.and_then(|old| known.client_urls.get(&old).cloned()).unwrap_or_default(),
@@ -264,7 +304,7 @@ impl MemberReplacement {
             return Ok(());
         }
         let with_id = |name: &String| match self.others.get(name) {
-            Some(id) => format!("{name} (ID {id})"),
+            Some(id) => outlier::describe(name, *id),
             None => name.clone(),
         };
         let others = self.lost_too.keys().map(with_id).collect();
@@ -275,6 +315,11 @@ impl MemberReplacement {
     /// before.
     pub(crate) fn is_compared(&self, label: &str) -> bool {
         self.member == label || self.through.iter().any(|host| host == label)
+    }
+
+    /// What is wrong with the member, in one word.
+    pub(crate) fn condition(&self) -> &'static str {
+        if self.corrupt { "corrupt" } else { "lost" }
     }
 
     /// Whether the database will list the new member as a learner for ever, though it has its vote.
@@ -403,6 +448,7 @@ fn check_remaining_members(
 ) -> Result<(), ReplaceError> {
     for (id, name, is_learner) in left {
         if is_learner {
+            let name = if name.is_empty() { outlier::describe(&name, id) } else { name };
             return Err(ReplaceError::Learner { name });
         }
         let theirs = known.peer_urls.get(&id).cloned().unwrap_or_default();
@@ -410,7 +456,12 @@ fn check_remaining_members(
             return Err(ReplaceError::UrlTaken { url, name });
         }
     }
-    match known.alarms.is_empty() {
+    Ok(())
+}
+
+/// Refuses the alarms that a new member does not cure.
+fn check_alarms(known: &AgentAnswer) -> Result<(), ReplaceError> {
+    match known.alarms.iter().all(|alarm| *alarm == AlarmKind::Corrupt.to_string()) {
         true => Ok(()),
         false => Err(ReplaceError::Alarms { alarms: known.alarms.clone() }),
     }

@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 const PULL_BYTES_PER_SECOND: u64 = 50_000;
 
 mod concurrent;
+mod corrupt;
 mod error;
 mod event;
 mod fleet;

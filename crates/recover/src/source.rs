@@ -1,10 +1,11 @@
 //! What a cluster is restored from: a backup, or the data that one of its members has left.
 
 use crate::{
+    guard::ServingCluster,
     plan::ChosenBackup,
     rescue::{RescueSource, SurvivingData, most_recent_data},
     spec::ClusterSpec,
-    survey::{ClusterSurvey, healthy_members},
+    survey::ClusterSurvey,
     text::indent_lines,
 };
 use std::{convert::Infallible, fmt, str::FromStr};
@@ -37,11 +38,8 @@ pub struct ChosenSource {
 #[non_exhaustive]
 pub enum MemberDataError {
     /// The cluster serves, so there is nothing to rescue.
-    #[error("the cluster is healthy: {} can accept writes", healthy.join(", "))]
-    ClusterHealthy {
-        /// The members that can write.
-        healthy: Vec<String>,
-    },
+    #[error("{0}")]
+    ClusterServing(ServingCluster),
     /// The member has no data, but another one has.
     #[error("{member} has no data")]
     NoneLeft {
@@ -100,10 +98,8 @@ impl WantedMember {
 
     /// Finds the member among those that have data left.
     fn find_in<'s>(&self, survey: &'s ClusterSurvey) -> Result<&'s SurvivingData, MemberDataError> {
-        let healthy: Vec<_> =
-            healthy_members(&survey.answers).into_iter().map(str::to_owned).collect();
-        if !healthy.is_empty() {
-            return Err(MemberDataError::ClusterHealthy { healthy });
+        if let Some(cluster) = ServingCluster::find(&survey.answers) {
+            return Err(MemberDataError::ClusterServing(cluster));
         }
         let is_wanted =
             |data: &&SurvivingData| matches!(self, Self::Named(label) if data.label == *label);

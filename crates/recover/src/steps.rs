@@ -69,6 +69,8 @@ pub enum StepKind {
 pub enum MemberChange {
     /// The lost member is removed.
     Remove,
+    /// The CORRUPT alarm is disarmed, if the remaining members hold the same data.
+    Disarm,
     /// The new member is added.
     Add,
     /// The new member gets its vote when it has caught up.

@@ -211,7 +211,7 @@ impl Fleet {
 }
 
 /// The labels of the members through which the cluster can be written to.
-pub fn healthy_members(answers: &[(String, AgentAnswer)]) -> Vec<&str> {
+pub(crate) fn healthy_members(answers: &[(String, AgentAnswer)]) -> Vec<&str> {
     answers.iter().filter(|(_, answer)| answer.healthy).map(|(label, _)| label.as_str()).collect()
 }
 
@@ -235,8 +235,14 @@ fn has_quorum(
 fn may_be_electing(answers: &[(String, AgentAnswer)]) -> bool {
     let runs = |answer: &&AgentAnswer| answer.member_id != MemberId::default();
     let running: Vec<_> = answers.iter().map(|(_, answer)| answer).filter(runs).collect();
+    // After a failed join, the members that have ever started may be too few.
+    let can_elect = |answer: &AgentAnswer| {
+        let voters = answer.members.iter().filter(|(.., is_learner)| !is_learner);
+        let unstarted = voters.clone().filter(|(_, name, _)| name.is_empty()).count();
+        unstarted == 0 || unstarted * 2 < voters.count()
+    };
     running.len() * 2 > answers.len()
-        && running.iter().any(|answer| !answer.healthy && !answer.denied)
+        && running.iter().any(|answer| !answer.healthy && !answer.denied && can_elect(answer))
 }
 
 #[cfg(test)]

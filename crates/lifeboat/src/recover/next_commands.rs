@@ -2,7 +2,10 @@
 
 use super::args::{ClusterArgs, RunsArgs};
 use crate::report::{Exit, Failure};
-use recover::{HeldHosts, RecoveryPlan, RunElsewhere, RunError, RunState, quote};
+use recover::{
+    HeldHosts, MemberDataError, RecoveryPlan, ReplaceError, RunElsewhere, RunError, RunState,
+    ServingCluster, quote,
+};
 
 /// Stands for the cluster's file in commands, if none was named.
 const ANY_FILE: &str = "CLUSTER.yaml";
@@ -56,6 +59,57 @@ impl NextCommands {
 
     fn run(&self) -> String {
         format!("lifeboat recover run {}{}", self.spec_file(), self.state_dir)
+    }
+
+    fn suggest_doctor(&self, is_full: bool) -> String {
+        let file = self.spec_file();
+        match is_full {
+            true => format!("`lifeboat doctor {file} --fix` frees space and disarms the alarm"),
+            false => format!("`lifeboat doctor {file}` finds the cause and prints the fix"),
+        }
+    }
+
+    /// How to fix the faults of a cluster that has quorum, if it has any.
+    pub(super) fn suggest_cure(&self, cluster: &ServingCluster) -> Option<String> {
+        let replace =
+            |member: &String| format!("; to replace a lost member: {}", self.replace(member));
+        let replace: String = cluster.lost.iter().map(replace).collect();
+        (!cluster.faults.is_empty()).then(|| self.suggest_doctor(cluster.is_full) + &replace)
+    }
+
+    /// Replaces the hint for `--from-member` if the cluster has quorum, but is not healthy.
+    pub(super) fn explain_refused_rescue(&self, failure: Failure) -> Failure {
+        let Some(MemberDataError::ClusterServing(cluster)) = failure.error.downcast_ref() else {
+            return failure;
+        };
+        let cure = self.suggest_cure(cluster);
+        Failure { help: cure.or(failure.help), ..failure }
+    }
+
+    /// Adds the next command to the hint of a refused replacement.
+    pub(super) fn explain_refused_replacement(&self, failure: Failure) -> Failure {
+        let usual = failure.help.clone().unwrap_or_default();
+        let help = match failure.error.downcast_ref() {
+            Some(ReplaceError::OtherOutlier { outliers, .. }) => {
+                let commands: Vec<_> = outliers.iter().map(|name| self.replace(name)).collect();
+                format!("{usual}: {}", commands.join("; "))
+            }
+            Some(ReplaceError::Alarms { alarms }) => {
+                self.suggest_doctor(alarms.iter().any(|alarm| alarm == "NOSPACE"))
+            }
+            Some(
+                ReplaceError::NoQuorum { .. }
+                | ReplaceError::TooFew { .. }
+                | ReplaceError::OthersLost { .. }
+                | ReplaceError::Differ { .. }
+                | ReplaceError::Learner { .. }
+                | ReplaceError::NotOutlier { .. }
+                | ReplaceError::NoMajority { .. }
+                | ReplaceError::Unconfirmed { .. },
+            ) => format!("{}\nhelp: otherwise, {usual}", self.suggest_doctor(false)),
+            _ => return failure,
+        };
+        Failure { help: Some(help), ..failure }
     }
 
     /// The command that continues a run.

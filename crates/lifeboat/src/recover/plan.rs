@@ -4,6 +4,7 @@ use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
     backup::BackupArgs,
     discover::DiscoverArgs,
+    next_commands::NextCommands,
     preflight::check_plan,
     progress_view::ProgressView,
 };
@@ -14,7 +15,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use recover::{
-    ClusterSurvey, Fleet, RecoveryPlan, healthy_members, render_runbook, render_shell_script,
+    ClusterSurvey, Fleet, RecoveryPlan, ServingCluster, render_runbook, render_shell_script,
 };
 
 /// Print the recovery plan, with every command for every host
@@ -76,7 +77,9 @@ impl PlanArgs {
             let program = asks.then_some(program.as_path());
             Ok(ClusterSurvey::take(run, &spec, &fleet, &agent, program).await?)
         })?;
-        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
+        let next = NextCommands::for_cluster(&self.cluster);
+        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref());
+        let chosen = chosen.map_err(|failure| next.explain_refused_rescue(failure))?;
         if self.as_shell && chosen.rescue.is_some() {
             return Err(Failure::new(
                 Exit::Usage,
@@ -84,16 +87,18 @@ impl PlanArgs {
                 "run `lifeboat snapshot save FILE --data-dir DIR` on the stopped member's host, then pass that file to --backup",
             ));
         }
-        let healthy = healthy_members(&survey.answers).join(", ");
+        let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         self.backup.add_undone(context, &mut plan, source.as_ref(), true, None)?;
         let render = if self.as_shell { render_shell_script } else { render_runbook };
         output::print_result(&render(&plan, Timestamp::now()))?;
-        if !healthy.is_empty() {
+        if let Some(cluster) = serving {
             stderr_line!(
-                "warning: the cluster is healthy: {healthy} can accept writes; `lifeboat \
-                 recover run` refuses to replace it without --even-though-healthy"
+                "warning: {cluster}; `lifeboat recover run` refuses to replace the cluster without --even-though-healthy"
             );
+            if let Some(cure) = next.suggest_cure(&cluster) {
+                stderr_line!("help: {cure}");
+            }
         }
         check_plan(&plan, &self.cluster)
     }

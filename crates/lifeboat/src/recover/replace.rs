@@ -23,7 +23,7 @@ use recover::{
 };
 use std::time::Instant;
 
-/// Replace one failed member of a cluster that still has quorum
+/// Replace one failed or corrupt member of a cluster that still has quorum
 ///
 /// Removes the member, adds it as a learner and promotes it once it has caught up.
 /// No writes are lost, and its old data is kept. A new host needs etcd installed
@@ -81,7 +81,8 @@ impl ReplaceArgs {
             }
             Some((plan, RunState::RollingBack)) => return Err(next.refuse_during_rollback(&plan)),
             _ => {
-                let plan = self.plan_replacement(context, &runs, spec, &interrupt)?;
+                let plan = self.plan_replacement(context, &runs, spec, &interrupt);
+                let plan = plan.map_err(|failure| next.explain_refused_replacement(failure))?;
                 if self.dry_run {
                     output::print_result(&render_runbook(&plan, Timestamp::now()))?;
                     return check_plan(&plan, &self.cluster);
@@ -118,6 +119,7 @@ impl ReplaceArgs {
             let run = RecoveryPlan::new_run_id(Timestamp::now())?;
             let mut survey =
                 ClusterSurvey::take(run, &spec, &fleet, &agent, Some(&program)).await?;
+            fleet.hash_if_suspect(&agent, &self.member, &mut survey.answers).await?;
             let (facts, answers, even_so) =
                 (&survey.facts, &survey.answers, self.even_though_healthy);
             let mut replacement =
@@ -127,7 +129,10 @@ impl ReplaceArgs {
             if !self.dry_run {
                 survey.release_ended_runs(runs, &spec.cluster, &fleet).await?;
             }
-            if !even_so && replacement.is_still_running(&fleet, &agent).await? {
+            if !even_so
+                && !replacement.corrupt
+                && replacement.is_still_running(&fleet, &agent).await?
+            {
                 let at = format!(" at {}", replacement.old_urls.join(", "));
                 return Err(ReplaceError::Healthy { member: replacement.member, at }.into());
             }
@@ -167,7 +172,8 @@ impl ReplaceArgs {
         let even_so = self.even_though_healthy;
         let current = unless_interrupted(context, interrupt, async {
             let fleet = Fleet::new(&plan.spec, view.watcher())?.with_patience(patience);
-            let answers = fleet.survey_members(&plan.agent, &program).await?;
+            let mut answers = fleet.survey_members(&plan.agent, &program).await?;
+            fleet.hash_if_suspect(&plan.agent, &self.member, &mut answers).await?;
             let (spec, facts) = (&plan.spec, &plan.facts);
             let mut current =
                 MemberReplacement::examine(spec, &self.member, facts, &answers, even_so)?;
@@ -175,6 +181,7 @@ impl ReplaceArgs {
             current.check_other_lost_members()?;
             Ok(current)
         });
+        let current = current.map_err(|failure| next.explain_refused_replacement(failure));
         let current = current.map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?;
         if !current.has_same_members(&planned) {
             return Err(Failure::new(

@@ -117,7 +117,7 @@ impl RescueArgs {
 /// Says what to do if the data of a member cannot be restored.
 fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
     let (exit, help) = match &error {
-        MemberDataError::ClusterHealthy { .. } => (
+        MemberDataError::ClusterServing(_) => (
             Exit::Refused,
             "no recovery is needed; to take a backup, run `lifeboat backup`".to_owned(),
         ),

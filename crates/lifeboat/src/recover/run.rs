@@ -149,7 +149,9 @@ impl RunArgs {
             survey.release_ended_runs(runs, &spec.cluster, &fleet).await?;
             Ok(survey)
         })?;
-        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
+        let next = NextCommands::for_cluster(&self.cluster);
+        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref());
+        let chosen = chosen.map_err(|failure| next.explain_refused_rescue(failure))?;
         self.refuse_cluster_in_use(&survey.answers, &chosen.backup)?;
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         plan.by = Some(runs.current_holder()?);
@@ -239,14 +241,10 @@ impl RunArgs {
         }
         let next = NextCommands::for_cluster(&self.cluster);
         let help = match &error {
-            ClusterInUse::Healthy { lost, .. } => {
-                let replace = |member: &String| {
-                    format!("to replace a lost member: {}; ", next.replace(member))
-                };
-                let replace: String = lost.iter().map(replace).collect();
-                format!(
-                    "{replace}to discard all writes since the backup, pass --even-though-healthy"
-                )
+            ClusterInUse::Serving(cluster) => {
+                let cure = next.suggest_cure(cluster).map(|cure| format!("{cure}\nhelp: "));
+                let discard = "to discard all writes since the backup, pass --even-though-healthy";
+                cure.unwrap_or_default() + discard
             }
             ClusterInUse::Doubtful { .. } => "this may be the backup's cluster, reinitialised, \
                 or a different cluster that is in use; to replace it with the backup, pass \

@@ -5,6 +5,7 @@
 mod capacity;
 mod certificates;
 mod cluster;
+mod corrupt;
 mod data;
 mod files;
 mod objects;

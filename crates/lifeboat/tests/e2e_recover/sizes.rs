@@ -22,7 +22,7 @@ fn three_members_become_one_and_one_becomes_three() {
     scene.members = vec![0];
     // Two that have no member in the file are a cluster still.
     scene.hosts[0].ssh("systemctl kill --signal=KILL etcd; systemctl stop etcd");
-    scene.run().code_is(5).stderr_has(&["the cluster is healthy", "10.177."]);
+    scene.run().code_is(5).stderr_has(&["the cluster has quorum", "10.177.", "m1 is not serving"]);
 
     scene.lose_all_members();
     scene.run().ok();

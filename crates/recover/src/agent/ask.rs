@@ -1,10 +1,10 @@
 //! The half of the agent that runs on a host: it asks the member there, and looks at its data if it is not healthy.
 
 use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe};
-use crate::{replace::find_added_member, rescue::DataDirContents};
+use crate::{divergence::DataHash, replace::find_added_member, rescue::DataDirContents};
 use etcd_live::{
-    ConnectOptions, Connection, Connector, Credentials, Endpoint, Identity, LiveError, Refusal,
-    TlsOptions, one_line,
+    AlarmKind, ConnectOptions, Connection, Connector, Credentials, Endpoint, Identity, LiveError,
+    Refusal, TlsOptions, one_line,
 };
 use etcd_schema::MemberId;
 use std::time::{Duration, Instant};
@@ -75,6 +75,9 @@ impl AgentQuestion {
                 Err(error) => return Err(in_one_line(error)),
             }
         }
+        if let Some(revision) = self.compare_at {
+            answer.data_hash = hash_data(&connection, revision).await.map_err(in_one_line)?;
+        }
         match &self.probe {
             Some(WriteProbe::Put { key, value }) => {
                 answer.probed = connection.probe(key, value).await.map_err(in_one_line)?;
@@ -140,6 +143,30 @@ fn in_one_line(error: LiveError) -> String {
     one_line(&error)
 }
 
+/// Must follow a linearizable read, after which only a faulty member lacks the revision.
+async fn hash_data(
+    connection: &Connection,
+    revision: Revision,
+) -> Result<Option<DataHash>, LiveError> {
+    let revision = revision.min(connection.status().await?.header.revision);
+    match connection.hash_kv(revision).await {
+        Ok(it) => {
+            Ok(Some(DataHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
+        }
+        Err(error) if error.refusal() == Some(&Refusal::Compacted) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+async fn disarm_corrupt(connection: &Connection) -> Result<(), LiveError> {
+    for alarm in connection.alarms().await? {
+        if alarm.kind == AlarmKind::Corrupt {
+            connection.disarm(alarm).await?;
+        }
+    }
+    Ok(())
+}
+
 async fn list_members(connection: &Connection, answer: &mut AgentAnswer) -> Result<(), String> {
     let listed = connection.members().await.map_err(in_one_line)?;
     (answer.members, answer.peer_urls, answer.client_urls) = Default::default();
@@ -177,6 +204,7 @@ async fn change_membership(
             Some(id) => connection.remove_member(id).await,
             None => Ok(()),
         },
+        MembershipChange::DisarmCorrupt => disarm_corrupt(connection).await,
         MembershipChange::Remove { .. }
         | MembershipChange::Add { .. }
         | MembershipChange::Promote { .. } => Ok(()),

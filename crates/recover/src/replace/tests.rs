@@ -153,6 +153,8 @@ fn what_would_cost_the_cluster_its_majority_is_refused() {
 fn a_member_that_is_healthy_is_left_alone_unless_told_otherwise() {
     let mut all = answers();
     all[2].1 = AgentAnswer { member_id: MemberId(3), ..all[0].1.clone() };
+    assert!(matches!(examine(&all), Err(ReplaceError::Incomparable { .. })));
+    all.iter_mut().for_each(|(_, answer)| answer.data_hash = Some(hash(7)));
     assert!(matches!(examine(&all), Err(ReplaceError::Healthy { .. })));
     let mut alone = all.clone();
     (alone[2].1.cluster_id, alone[2].1.member_id) = (ClusterId(7), MemberId(8));
@@ -163,6 +165,50 @@ fn a_member_that_is_healthy_is_left_alone_unless_told_otherwise() {
     );
     let replace = MemberReplacement::examine(&spec(), "m3", &BTreeMap::new(), &all, true).unwrap();
     assert_eq!((replace.old, replace.through.len()), (Some(MemberId(3)), 2));
+}
+
+fn hash(hash: u32) -> crate::DataHash {
+    crate::DataHash { revision: units::Revision(9), compact_revision: units::Revision(2), hash }
+}
+
+/// Examines m3 in a cluster with these hashes. A member with the hash 0 is down.
+fn with_hashes(hashes: &[u32], has_alarm: bool) -> Result<MemberReplacement, ReplaceError> {
+    let known = AgentAnswer {
+        members: (1..).zip(hashes).map(|(id, _)| (MemberId(id), format!("m{id}"), false)).collect(),
+        alarms: has_alarm.then(|| "CORRUPT".to_owned()).into_iter().collect(),
+        ..answers().remove(0).1
+    };
+    let answer = |(id, value): (u64, &u32)| {
+        let (member_id, data_hash) = (MemberId(id), Some(hash(*value)));
+        let answer = AgentAnswer { member_id, data_hash, ..known.clone() };
+        (format!("m{id}"), if *value == 0 { AgentAnswer::default() } else { answer })
+    };
+    examine(&(1..).zip(hashes).map(answer).collect::<Vec<_>>())
+}
+
+#[test]
+fn only_the_outlier_is_replaced_and_only_if_the_rest_agree() {
+    let refusal =
+        |hashes: &[u32], has_alarm| with_hashes(hashes, has_alarm).unwrap_err().to_string();
+    for has_alarm in [false, true] {
+        assert!(with_hashes(&[7, 7, 8], has_alarm).unwrap().corrupt);
+        assert_eq!(with_hashes(&[7, 7, 0], has_alarm).unwrap().corrupt, has_alarm);
+        assert!(refusal(&[8, 7, 7], has_alarm).contains("the data of m1 differs"));
+        assert!(refusal(&[6, 7, 8], has_alarm).contains("no majority agrees"));
+        assert!(refusal(&[7, 7, 8, 7, 8], has_alarm).contains("m5 (ID 5) could not be confirmed"));
+    }
+    assert!(refusal(&[8, 7, 0], true).contains("no majority agrees"));
+    assert!(refusal(&[7, 7, 7], true).contains("m3 holds the same data"));
+    assert!(refusal(&[7, 7, 0, 7, 0], true).contains("m5 (ID 5) could not be confirmed"));
+}
+
+#[test]
+fn another_compact_revision_is_no_difference_but_a_missing_revision_is() {
+    let vote = |odd| crate::HashVote::count(&[hash(7), hash(7), odd], 3);
+    let compacted = crate::DataHash { compact_revision: units::Revision(5), ..hash(8) };
+    assert!(!vote(compacted).differ && !vote(compacted).is_outlier(&compacted));
+    let behind = crate::DataHash { revision: units::Revision(8), ..compacted };
+    assert!(vote(behind).differ && vote(behind).is_outlier(&behind));
 }
 
 #[test]

@@ -68,7 +68,10 @@ impl MemberReplacement {
             })
         };
         let answers = fleet.ask_members(agent, question).await?;
-        Ok(answers.iter().any(|(_, answer)| answer.healthy && Some(answer.member_id) == id))
+        // A member that has started a cluster of its own may have the same member ID as before.
+        let is_ours =
+            |it: &AgentAnswer| (Some(it.member_id), it.cluster_id) == (id, self.cluster_id);
+        Ok(answers.iter().any(|(_, answer)| answer.healthy && is_ours(answer)))
     }
 }
 
@@ -85,6 +88,9 @@ impl RecoveryRun<'_> {
                     if let Some(change) = replace.lost_member_removal() {
                         self.change_membership(replace, step, change).await?;
                     }
+                }
+                StepKind::Member(MemberChange::Disarm) => {
+                    self.disarm_if_consistent(replace, step).await?;
                 }
                 StepKind::Member(MemberChange::Add) => {
                     let add = replace.new_member_addition(self.replaced_host(replace));
@@ -162,7 +168,7 @@ impl RecoveryRun<'_> {
     }
 
     /// Changes the membership through the first healthy member that can do it.
-    async fn change_membership(
+    pub(super) async fn change_membership(
         &self,
         replace: &MemberReplacement,
         step: &RunStep,
@@ -198,7 +204,7 @@ impl RecoveryRun<'_> {
     }
 
     /// Asks the members that were healthy when the run was planned, one after the other, until one gives a good answer.
-    async fn ask_healthy_member(
+    pub(super) async fn ask_healthy_member(
         &self,
         replace: &MemberReplacement,
         step: &RunStep,

@@ -21,7 +21,7 @@ pub(super) fn render_replacement_summary(
     let hosts = plan.hosts();
     write_line(
         &mut text,
-        "lost",
+        replace.condition(),
         match replace.old {
             Some(id) => {
                 format!("member {name} (ID {id}) will be permanently removed from the cluster")

@@ -57,8 +57,15 @@ pub(super) fn list_replacement_steps(
     if let Some(old) = replace.old {
         steps.push(change(
             MemberChange::Remove,
-            format!("Remove the lost member {name} from the cluster"),
+            format!("Remove the {} member {name} from the cluster", replace.condition()),
             format!("{etcdctl} member remove {old}"),
+        ));
+    }
+    if replace.corrupt {
+        steps.push(change(
+            MemberChange::Disarm,
+            "Disarm any CORRUPT alarm, if the remaining members agree".to_owned(),
+            format!("{etcdctl} endpoint hashkv --cluster\n{etcdctl} alarm disarm   # only if all hashes are equal"),
         ));
     }
     steps.push(change(
@@ -109,6 +116,7 @@ pub(super) fn list_replacement_steps(
 fn step_id_of_change(change: MemberChange) -> &'static str {
     match change {
         MemberChange::Remove => "remove-member",
+        MemberChange::Disarm => "disarm-alarm",
         MemberChange::Add => "add-member",
         MemberChange::Promote => "promote",
     }

@@ -1,0 +1,115 @@
+//! Collects the members' hashes for a replacement, and disarms the CORRUPT alarm.
+
+use super::{Fleet, RecoveryRun, RunError, wait::ELECTED_SECONDS};
+use crate::{
+    agent::{AgentAnswer, AgentQuestion, MembershipChange},
+    divergence::HashVote,
+    plan::AgentProgram,
+    replace::{MemberReplacement, describe_hashes},
+    spec::ResolvedHost,
+    steps::RunStep,
+};
+
+/// How often the hashes are collected. A compaction in between makes them incomparable.
+const ATTEMPTS: u32 = 3;
+
+impl Fleet {
+    /// Adds the members' hashes to their answers if there is a reason to suspect that `member`
+    /// holds different data: the alarm is active, or it is to be replaced although it serves.
+    pub async fn hash_if_suspect(
+        &self,
+        agent: &AgentProgram,
+        member: &str,
+        answers: &mut [(String, AgentAnswer)],
+    ) -> Result<(), RunError> {
+        let other = answers.iter().find(|(label, answer)| label != member && answer.healthy);
+        let Some((_, cluster)) = other.cloned() else { return Ok(()) };
+        let is_suspect = |(label, answer): &(String, AgentAnswer)| {
+            answer.serves_with(&cluster) && (label == member || answer.has_corrupt_alarm())
+        };
+        // Hashing needs the root role. Its absence is reported when the answers are examined.
+        match answers.iter().any(is_suspect) && !cluster.denied {
+            true => self.hash_serving_members(agent, &cluster, answers).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn hash_serving_members(
+        &self,
+        agent: &AgentProgram,
+        cluster: &AgentAnswer,
+        answers: &mut [(String, AgentAnswer)],
+    ) -> Result<(), RunError> {
+        let serving = answers.iter_mut().filter(|(_, answer)| answer.serves_with(cluster));
+        let mut serving: Vec<_> = serving.collect();
+        for _ in 0..ATTEMPTS {
+            // The revision of the outlier may be wrong too, so the median is used.
+            let mut revisions: Vec<_> = serving.iter().map(|(_, answer)| answer.revision).collect();
+            revisions.sort_unstable();
+            let compare_at = revisions.get(revisions.len().saturating_sub(1) / 2).copied();
+            // A member blocks its writes while it hashes, so they take turns.
+            for (label, answer) in &mut serving {
+                let question = |host: &ResolvedHost| {
+                    (host.label == *label).then(|| AgentQuestion {
+                        wait_seconds: ELECTED_SECONDS,
+                        compare_at,
+                        ..AgentQuestion::to_member_of(host)
+                    })
+                };
+                for (_, new) in self.ask_members(agent, question).await? {
+                    answer.revision = answer.revision.max(new.revision);
+                    (answer.data_hash, answer.error) = (new.data_hash, new.error);
+                }
+            }
+            let hashes: Vec<_> = serving.iter().filter_map(|(_, it)| it.data_hash).collect();
+            let vote = HashVote::count(&hashes, cluster.members.len());
+            let is_decided = |hash| Some(hash) == vote.majority.as_ref() || vote.is_outlier(hash);
+            if hashes.len() == serving.len() && hashes.iter().all(is_decided) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RecoveryRun<'_> {
+    /// Disarms the CORRUPT alarm, if it is active and all remaining members hold the same data.
+    pub(super) async fn disarm_if_consistent(
+        &self,
+        replace: &MemberReplacement,
+        step: &RunStep,
+    ) -> Result<(), RunError> {
+        let question = |host: &ResolvedHost, wait_seconds| AgentQuestion {
+            wait_seconds,
+            ..AgentQuestion::to_member_of(host)
+        };
+        let cluster =
+            self.ask_healthy_member(replace, step, |host| question(host, ELECTED_SECONDS)).await?;
+        if !cluster.has_corrupt_alarm() {
+            return Ok(());
+        }
+        // In a resumed run, the new member may already serve. It is then compared too.
+        let remains = |label: &String| replace.through.contains(label);
+        let to_all = |host: &ResolvedHost| {
+            let wait_seconds = if remains(&host.label) { ELECTED_SECONDS } else { 0 };
+            replace.is_compared(&host.label).then(|| question(host, wait_seconds))
+        };
+        let mut answers = self.fleet.ask_members(&self.plan.agent, to_all).await?;
+        self.fleet.hash_serving_members(&self.plan.agent, &cluster, &mut answers).await?;
+        let compared =
+            answers.iter().filter(|(label, it)| remains(label) || it.serves_with(&cluster));
+        let compared: Vec<_> = compared.collect();
+        let first = compared.first().and_then(|(_, answer)| answer.data_hash);
+        let has_started =
+            |(_, name, _): &&(_, String, _)| !name.is_empty() && *name != replace.member;
+        if first.is_none()
+            || compared.iter().any(|(_, answer)| answer.data_hash != first)
+            || compared.len() < cluster.members.iter().filter(has_started).count()
+        {
+            let mut why = vec!["not all remaining members report the same hash".to_owned()];
+            why.extend(describe_hashes(&compared));
+            return Err(RunError::Member { step: step.title.clone(), why });
+        }
+        self.change_membership(replace, step, MembershipChange::DisarmCorrupt).await.map(drop)
+    }
+}
