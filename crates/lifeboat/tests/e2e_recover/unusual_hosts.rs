@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use testbed::{Etcd, EtcdOnHosts, Hosts, Run};
+use testbed::{Etcd, EtcdOnHosts, Hosts, Run, until};
 
-use crate::Scene;
+use crate::{Scene, lifeboat, stripped_binary};
 
 /// Debian builds Busybox without `flock`. This one has the options that Busybox' has.
 const BUSYBOX_FLOCK: &str = r#"#!/bin/sh
@@ -62,4 +62,32 @@ fn the_printed_script_recovers_a_host_without_lifeboat_by_tools_outside_of_sudos
     Run::of(Command::new("sh").arg(script).arg(scene.snapshot())).ok();
     scene.assert_serves_backup();
     assert!(!host.path("/var/lib/lifeboat/bin").exists());
+}
+
+#[test]
+fn doctor_works_with_busybox_and_noexec_and_leaves_nothing_even_if_killed() {
+    let scene = lose_member_on_busybox();
+    let host = &scene.hosts[0];
+    host.ssh("mount -t tmpfs -o noexec none /dev/shm");
+    let doctor = |patience: &str| {
+        let mut doctor = lifeboat().command(["doctor", "--command-timeout", patience, "--agent"]);
+        doctor.arg(stripped_binary()).arg(scene.spec());
+        doctor
+    };
+    let copies = "ls -l /proc/[0-9]*/fd/9 /dev/shm /run /tmp 2>&1 | grep lifeboat-agent || true";
+    let copies = || host.ssh(copies).stdout;
+    let wait_for_removal = || until("no copy", || copies().is_empty().then_some(()), copies);
+
+    // It waits for the member that is down.
+    let mut waiting = doctor("600s").spawn().unwrap();
+    until("the copy", || copies().contains("(deleted)").then_some(()), copies);
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
+    wait_for_removal();
+
+    host.ssh("systemctl start etcd");
+    scene.cluster.wait_until_healthy();
+    let run = Run::of(doctor("120s").args(["-w", "json"])).ok();
+    assert!(run.json()["members"][0].to_string().contains("3.6."), "{run}");
+    wait_for_removal();
 }
