@@ -23,7 +23,7 @@ use recover::{
 };
 use std::time::Instant;
 
-/// Replace one failed or corrupt member of a cluster that still has quorum
+/// Replace a failed or corrupt member of a cluster with quorum
 ///
 /// Removes the member, adds it as a learner and promotes it once it has caught up.
 /// No writes are lost, and its old data is kept. A new host needs etcd installed
