@@ -62,6 +62,16 @@ pub trait DaemonJobs: Send + Sync + 'static {
         repository: &'a str,
     ) -> BoxFuture<'a, Result<PruneResult, Failure>>;
 
+    /// Defragments the members that need it, unless that has to wait. `waited` is the time since
+    /// the first attempt.
+    fn defragment<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _waited: Duration,
+    ) -> BoxFuture<'a, Result<Defragmentation, Failure>> {
+        Box::pin(async { Ok(Defragmentation::Done(0)) })
+    }
+
     /// Records the cluster's history until `stop` is ready, if the settings ask for that. Unlike the others, it tries again by
     /// itself. It takes no base backup while `is_backup_pending` is set.
     fn capture<'a>(
@@ -90,6 +100,15 @@ pub enum CaptureUpdate {
     State(Box<CaptureSummary>),
     /// It has stopped.
     Ended,
+}
+
+/// The result of an attempt to defragment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Defragmentation {
+    /// That many members were defragmented, and the others do not need it.
+    Done(usize),
+    /// Nothing was changed, for a reason that should pass.
+    Postponed(String),
 }
 
 /// What a verification reads.

@@ -97,6 +97,8 @@ pub struct Metrics {
     pub(crate) next_run: Family<ClusterLabels, Seconds>,
     pub(crate) last_run: Family<ClusterLabels, Seconds>,
     pub(crate) running: Family<ClusterLabels, Gauge>,
+    pub(crate) last_defragmentation: Family<ClusterLabels, Seconds>,
+    pub(crate) defragmentation_failures: Family<ClusterLabels, Counter>,
     pub(crate) reloads: Counter,
     pub(crate) reload_failures: Counter,
 }
@@ -236,6 +238,16 @@ impl Metrics {
                 "Start time of the latest backup",
             ),
             running: plain(&mut r, "backup_running", "1 while a backup is running"),
+            last_defragmentation: in_seconds(
+                &mut r,
+                "defragment_last_success_timestamp",
+                "Time of the last successful defragmentation run",
+            ),
+            defragmentation_failures: plain(
+                &mut r,
+                "defragment_failures",
+                "Failed defragmentation runs",
+            ),
             reloads: plain(&mut r, "config_reloads", "Successful config reloads"),
             reload_failures: plain(&mut r, "config_reload_failures", "Rejected config reloads"),
             registry: r,
@@ -301,6 +313,12 @@ impl Metrics {
         self.running.remove(cluster);
         self.next_run.remove(cluster);
         self.last_run.remove(cluster);
+        self.forget_defragmentation(cluster);
+    }
+
+    pub(crate) fn forget_defragmentation(&self, cluster: &ClusterLabels) {
+        self.last_defragmentation.remove(cluster);
+        self.defragmentation_failures.remove(cluster);
     }
 }
 

@@ -8,6 +8,7 @@
 //! * Told to stop, a runner finishes the attempt at hand and starts no other. Told to give way to new settings, it does not
 //!   finish what only waits for a store that does not answer: the next runner of the cluster begins when this one has ended.
 
+mod defragment;
 mod outages;
 mod surveys;
 mod turns;
@@ -24,7 +25,7 @@ use crate::{
 use advice::advise;
 use futures::{
     FutureExt,
-    future::{BoxFuture, Either, join_all, join4, select},
+    future::{BoxFuture, Either, join_all, join5, select},
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -41,7 +42,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, watch};
 use turns::{RepositoryTurns, RetryLimits};
 
 /// The longest sleep between two looks at the clock.
@@ -78,6 +79,8 @@ pub struct ClusterPlan {
     pub schedule: Schedule,
     /// When backups are verified, and into how many runs all are divided.
     pub verify: Option<(Schedule, u32)>,
+    /// When members are defragmented.
+    pub defragment: Option<Schedule>,
     /// Whether to prune after each success.
     pub prune: bool,
     /// How long there may be no success.
@@ -124,6 +127,8 @@ pub struct ClusterRunner {
     directive: watch::Receiver<RunnerDirective>,
     started: Timestamp,
     capture: Option<CaptureLink>,
+    /// Backups share it; defragmentation holds it alone.
+    cluster_access: RwLock<()>,
 }
 
 impl ClusterRunner {
@@ -133,7 +138,8 @@ impl ClusterRunner {
         shared: Arc<RunnerContext>,
         directive: watch::Receiver<RunnerDirective>,
     ) -> Self {
-        Self { started: shared.clock.now(), plan, shared, directive, capture: None }
+        let cluster_access = RwLock::new(());
+        Self { started: shared.clock.now(), plan, shared, directive, capture: None, cluster_access }
     }
 
     /// Coordinates its backups with a history capture.
@@ -145,7 +151,8 @@ impl ClusterRunner {
     /// Runs until it is told to stop.
     pub async fn run(self) {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
-        join4(self.run_backups(), self.run_verifications(), surveys, self.watch()).await;
+        let (backups, defragmentations) = (self.run_backups(), self.run_defragmentations());
+        join5(backups, self.run_verifications(), surveys, self.watch(), defragmentations).await;
     }
 
     async fn wait_for_capture(&self) {
@@ -287,7 +294,9 @@ impl ClusterRunner {
     ) -> RunnerStep {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         // Who still waits for its turn when the daemon stops has begun nothing.
-        let Some(permit) = self.unless_stopped(self.shared.backups.acquire()).await else {
+        let turn =
+            async { (self.cluster_access.read().await, self.shared.backups.acquire().await) };
+        let Some((_access, permit)) = self.unless_stopped(turn).await else {
             return RunnerStep::NotBegun;
         };
         tracing::info!(%cluster, ?repositories, slot = scheduled_for.map(tracing::field::display), "backup started");

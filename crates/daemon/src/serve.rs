@@ -432,6 +432,7 @@ fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError>
             repositories: cluster.repositories.clone(),
             schedule: cluster.schedule.schedule()?,
             verify,
+            defragment: cluster.defragment.as_ref().map(|it| it.schedule()).transpose()?,
             prune: cluster.prune,
             stale_after: cluster.stale_after.map(|span| span.0),
             attempts: settings.retries.attempts,

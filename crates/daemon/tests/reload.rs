@@ -123,6 +123,7 @@ impl World {
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
             schedule: Schedule::new("@daily", "UTC").unwrap(),
             verify: Some((hourly, 7)),
+            defragment: None,
             prune: false,
             stale_after: None,
             attempts: 1,

@@ -239,6 +239,7 @@ fn plan() -> ClusterPlan {
         repositories: vec!["store".to_owned()],
         schedule: Schedule::new("*/5 * * * *", "UTC").unwrap(),
         verify: None,
+        defragment: None,
         prune: false,
         stale_after: None,
         attempts: 1000,

@@ -94,6 +94,8 @@ pub enum Request {
     Txn,
     Snapshot,
     Watch,
+    LeaseGrant,
+    LeaseRevoke,
     LeaseTimeToLive,
     AuthStatus,
     Http,
@@ -118,6 +120,8 @@ impl fmt::Display for Request {
             Self::Txn => "Txn",
             Self::Snapshot => "Snapshot",
             Self::Watch => "Watch",
+            Self::LeaseGrant => "LeaseGrant",
+            Self::LeaseRevoke => "LeaseRevoke",
             Self::LeaseTimeToLive => "LeaseTimeToLive",
             Self::AuthStatus => "AuthStatus",
             Self::Http => "an HTTP request",
@@ -172,6 +176,9 @@ pub enum Refusal {
     /// The lease of a put has expired or was revoked.
     #[error("the lease was not found")]
     LeaseNotFound,
+    /// A lease with that ID has been granted already.
+    #[error("the lease already exists")]
+    LeaseExists,
     /// Anything else, as the server put it.
     #[error("{message} ({code})")]
     Other { code: Code, message: String },
@@ -209,6 +216,7 @@ impl Refusal {
             "request is too large" => Self::TooLarge,
             // gRPC itself rejects what exceeds etcd's limit by more than 512 KiB.
             _ if text.starts_with("grpc: received message larger than max") => Self::TooLarge,
+            "lease already exists" => Self::LeaseExists,
             "requested lease not found" => Self::LeaseNotFound,
             _ => Self::Other { code: status.code(), message: message.to_owned() },
         })
@@ -438,7 +446,7 @@ impl Refusal {
             }
             Self::TooManyOperations => advise!("increase etcd's max-txn-ops setting"),
             Self::TooLarge => advise!("increase etcd's max-request-bytes setting"),
-            Self::LeaseNotFound => advise!("try again"),
+            Self::LeaseNotFound | Self::LeaseExists => advise!("try again"),
             Self::Other { .. } => advise!("check the member's log"),
         }
     }

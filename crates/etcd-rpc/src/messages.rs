@@ -26,6 +26,8 @@ calls! {
     AuthUserGetRequest => AuthItems, "/etcdserverpb.Auth/UserGet";
     AuthRoleListRequest => AuthItems, "/etcdserverpb.Auth/RoleList";
     AuthRoleGetRequest => AuthItems, "/etcdserverpb.Auth/RoleGet";
+    LeaseGrantRequest => EmptyResponse, "/etcdserverpb.Lease/LeaseGrant";
+    LeaseRevokeRequest => EmptyResponse, "/etcdserverpb.Lease/LeaseRevoke";
     LeaseTimeToLiveRequest => LeaseTimeToLiveResponse, "/etcdserverpb.Lease/LeaseTimeToLive";
     RangeRequest => RangeResponse, "/etcdserverpb.KV/Range";
     RangeAtRequest => RangeResponse, "/etcdserverpb.KV/Range";
@@ -233,6 +235,20 @@ pub struct Event {
     pub is_delete: bool,
     #[prost(bytes = "vec", tag = "2")]
     pub kv: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseGrantRequest {
+    #[prost(int64, tag = "1")]
+    pub ttl: i64,
+    #[prost(int64, tag = "2")]
+    pub id: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseRevokeRequest {
+    #[prost(int64, tag = "1")]
+    pub id: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -43,8 +43,8 @@ impl Explain for MaintenanceError {
             }
             Self::Membership(_) => advise!("specify each voting member of the cluster once"),
             Self::UnsafeRelease { .. } => advise!(
-                "upgrade to etcd 3.5.6 or later",
-                "stop one member at a time and run `etcdutl defrag --data-dir DIR` on it"
+                "upgrade etcd to its latest patch release",
+                "stop one member at a time and run `etcdutl defrag --data-dir DIR` (3.4: etcdctl)"
             ),
             Self::SendingSnapshot { .. } => advise!("try again when the backup has finished"),
             Self::DiskSpace { .. } => advise!("free disk space on that member's host"),

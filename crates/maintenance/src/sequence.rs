@@ -218,10 +218,11 @@ fn is_due(task: &Task, state: &MemberState) -> bool {
         && (free_bytes(state) >= task.min_free_bytes || blocks_disarming || is_size_stale)
 }
 
-/// In 3.5.0 to 3.5.5, a member that crashes during defragmentation applies some entries twice.
+/// After a crash during defragmentation, 3.5.0 to 3.5.5 apply some entries twice, and before 3.4.4
+/// the next one reuses the stale copy.
 fn is_unsafe_release(version: &str) -> bool {
-    let patch = version.strip_prefix("3.5.").and_then(|rest| rest.split('-').next());
-    patch.and_then(|patch| patch.parse::<u32>().ok()).is_some_and(|patch| patch < 6)
+    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|it| it.parse().ok()).collect();
+    matches!(numbers[..], [3, 4, 0..=3] | [3, 5, 0..=5])
 }
 
 /// etcd writes a copy of the data before it deletes the old file. Older releases crash if the disk

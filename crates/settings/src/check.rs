@@ -136,6 +136,10 @@ impl Problems {
 
     fn check_other_files(&mut self, settings: &Settings) {
         for cluster in &settings.clusters {
+            if let Some(dir) = cluster.defragment.as_ref().and_then(|it| it.data_dir.as_ref()) {
+                let at = format!("clusters.{}.defragment.data-dir", cluster.name);
+                self.require(dir.is_dir(), at, format_args!("{} is not a directory", name_of(dir)));
+            }
             for path in &cluster.include {
                 let at = format!("clusters.{}.include", cluster.name);
                 match path.try_exists() {
@@ -207,6 +211,16 @@ impl Problems {
         }
         if let Some(Err(error)) = cluster.verify.as_ref().map(VerifySettings::schedule) {
             self.add(format_args!("{at}.verify"), one_line(&error));
+        }
+        if let Some(defragment) = &cluster.defragment {
+            if let Err(error) = defragment.schedule() {
+                self.add(format_args!("{at}.defragment.schedule"), one_line(&error));
+            }
+            self.require(
+                defragment.member.is_some() == defragment.data_dir.is_some(),
+                format_args!("{at}.defragment.member"),
+                "member and data-dir must be set together",
+            );
         }
         self.check_connection(&at, cluster);
         self.check_history(&format!("{at}.history"), cluster);

@@ -31,6 +31,7 @@ or! {
     or_two: usize = super::default_parallel_backups();
     or_default_level: i32 = super::default_compression_level();
     or_utc: String = super::default_time_zone();
+    or_min_free: Size = super::default_min_free();
     or_info: String = super::default_log_level();
     or_five: u32 = super::Retries::default().attempts;
     or_half_minute: Span = Span::half_minute();

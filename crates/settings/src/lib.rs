@@ -131,6 +131,9 @@ pub struct ClusterSettings {
     /// for a section with only `cron`. Default: never.
     #[serde(default, deserialize_with = "short_form::verify")]
     pub verify: Option<VerifySettings>,
+    /// Scheduled [defragmentation](../backup/defragmentation.md). Default: never.
+    #[serde(default)]
+    pub defragment: Option<DefragmentSettings>,
     /// Retention policy for this cluster. Default: the repository's `retention`.
     #[serde(default)]
     pub retention: Option<Policy>,
@@ -233,6 +236,24 @@ pub struct VerifySettings {
     /// Fraction of backups verified per run: with `1/7`, seven runs cover all. Default: `1/7`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub sample: Share,
+}
+
+/// Scheduled defragmentation, one member at a time.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct DefragmentSettings {
+    /// Cron expression, in UTC unless it has a `CRON_TZ=ZONE` prefix.
+    pub schedule: String,
+    /// Skip a member with less free space than this in its database. Default: `100MiB`.
+    #[serde(default = "default_min_free", deserialize_with = "emptied::or_min_free")]
+    pub min_free: Size,
+    /// etcd name of the member on this host. The daemon then defragments only that member. Requires
+    /// `data-dir`. Default: all members, without checking their disk space.
+    #[serde(default)]
+    pub member: Option<String>,
+    /// That member's data directory, to check its disk space.
+    #[serde(default)]
+    pub data_dir: Option<PathBuf>,
 }
 
 /// What to do when members disagree on HashKV.
@@ -493,6 +514,15 @@ impl VerifySettings {
     }
 }
 
+impl DefragmentSettings {
+    /// The times at which defragmentation is due. A missed one is not run later.
+    pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
+        let mut schedule = Schedule::new(&self.schedule, &default_time_zone())?;
+        schedule.catch_up = false;
+        Ok(schedule)
+    }
+}
+
 impl HookEvent {
     /// The name in settings and in the event's JSON.
     pub fn name(self) -> &'static str {
@@ -608,6 +638,10 @@ fn default_compression_level() -> i32 {
 
 fn default_time_zone() -> String {
     "UTC".to_owned()
+}
+
+fn default_min_free() -> Size {
+    Size::new(100 << 20)
 }
 
 fn default_log_level() -> String {

@@ -32,6 +32,8 @@ pub struct ClusterSummary {
     pub next_backups: Vec<Zoned>,
     /// When the next verification begins; none if there is none.
     pub next_verification: Option<Zoned>,
+    /// When the next defragmentation starts, if it is scheduled.
+    pub next_defragmentation: Option<Zoned>,
     /// Where its history goes, and how soon; none if none is recorded.
     pub history: Option<String>,
     /// Where its backups go, and how long they stay there.
@@ -90,10 +92,8 @@ impl Settings {
             let starts = slots.filter_map(|slot| slot.checked_add(delay).ok());
             next_backups.extend(starts.take(2).map(|at| at.to_zoned(schedule.zone().clone())));
         }
-        let next_verification = cluster.verify.as_ref().and_then(|verify| {
-            let schedule = verify.schedule().ok()?;
-            Some(schedule.after(now)?.to_zoned(schedule.zone().clone()))
-        });
+        let next = |it: crate::Schedule| Some(it.after(now)?.to_zoned(it.zone().clone()));
+        let next_verification = cluster.verify.as_ref().and_then(|it| next(it.schedule().ok()?));
         let repositories = cluster.repositories.iter().map(|name| KeptBackups {
             repository: name.clone(),
             keeps: match self.retention(cluster, name) {
@@ -105,6 +105,10 @@ impl Settings {
             name: cluster.name.to_string(),
             next_backups,
             next_verification,
+            next_defragmentation: cluster
+                .defragment
+                .as_ref()
+                .and_then(|it| next(it.schedule().ok()?)),
             history: cluster.history.as_ref().zip(cluster.history_repository()).map(
                 |(history, repository)| {
                     format!(
@@ -243,6 +247,9 @@ impl fmt::Display for SettingsSummary {
             let verified =
                 cluster.next_verification.as_ref().map_or("never".to_owned(), format_start);
             writeln!(f, "  next verify   {verified}")?;
+            if let Some(start) = &cluster.next_defragmentation {
+                writeln!(f, "  next defrag   {}", format_start(start))?;
+            }
             if let Some(history) = &cluster.history {
                 writeln!(f, "  history       {history}")?;
             }

@@ -479,6 +479,7 @@ fn with_setting(section: &str, line: &str) -> String {
         "Timetable" => yaml(|y| y.replace("* *'}", &format!("* *', {line}}}"))),
         "History" => in_cluster(&format!("history: {{{line}}}")),
         "Verify" => in_cluster(&format!("verify: {{cron: '@daily', {line}}}")),
+        "Defragment" => in_cluster(&format!("defragment: {{schedule: '@daily', {line}}}")),
         "Repository" => yaml(|y| format!("{y}  {line}\n")),
         "Policy" => yaml(|y| format!("{y}  retention: {{{line}}}\n")),
         "Retries" | "Http" | "Log" => {
@@ -511,6 +512,22 @@ fn defaults_are_what_the_reference_says() {
         checked += 1;
     }
     assert!(checked > 20, "{checked}");
+}
+
+#[test]
+fn the_defragment_section_is_validated() {
+    let find = |line| {
+        let problems = Settings::parse(&with_setting("Cluster", line)).unwrap().check();
+        let places = problems.iter().filter_map(|problem| problem.at.split_once(".defragment"));
+        places.map(|(_, setting)| setting.to_owned()).collect::<Vec<_>>()
+    };
+    assert!(find("defragment:").is_empty());
+    assert!(find("defragment: {schedule: '@daily', member: a, data-dir: /}").is_empty());
+    assert_eq!(find("defragment: {schedule: often, member: a}"), [".schedule", ".member"]);
+    assert_eq!(
+        find("defragment: {schedule: '@daily', member: a, data-dir: /absent}"),
+        [".data-dir"]
+    );
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! The real work: crates `backup` and `repository`, as the settings say.
 
+mod defragment;
 mod history;
 
 use super::{
-    BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Failure,
-    FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd,
-    VerificationResult, VerifyScope,
+    BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
+    Failure, FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
+    TargetEnd, VerificationResult, VerifyScope,
     watching::{EventRecorder, WatchedFacts},
 };
 use crate::{capture::BASE_PATIENCE, known::KnownRepositories};
@@ -389,6 +390,14 @@ impl DaemonJobs for LiveJobs {
         progress: Arc<BackupProgress>,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         self.backup(order, progress).boxed()
+    }
+
+    fn defragment<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        waited: Duration,
+    ) -> BoxFuture<'a, Result<Defragmentation, Failure>> {
+        self.defragment(cluster, waited).boxed()
     }
 
     fn verify<'a>(

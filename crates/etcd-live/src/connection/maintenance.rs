@@ -2,7 +2,10 @@
 
 use super::Connection;
 use crate::{Alarm, AlarmKind, LiveError, Request};
-use etcd_rpc::{AlarmChangeRequest, AlarmType, CompactionRequest, DefragmentRequest};
+use etcd_rpc::{
+    AlarmChangeRequest, AlarmType, CompactionRequest, DefragmentRequest, LeaseGrantRequest,
+    LeaseRevokeRequest,
+};
 use units::Revision;
 
 impl Connection {
@@ -18,6 +21,17 @@ impl Connection {
     pub async fn defragment(&self) -> Result<(), LiveError> {
         let reply = self.client.call(DefragmentRequest {});
         reply.await.map(drop).map_err(|status| self.peer.failed(Request::Defragment, status))
+    }
+
+    /// Grants a lease with a chosen ID for `ttl` seconds. etcd rejects an ID that is in use, so
+    /// this is a lock that needs no key.
+    pub async fn grant_lease(&self, id: i64, ttl: i64) -> Result<(), LiveError> {
+        self.ask(Request::LeaseGrant, LeaseGrantRequest { ttl, id }).await.map(drop)
+    }
+
+    /// Revokes a lease, which deletes its keys.
+    pub async fn revoke_lease(&self, id: i64) -> Result<(), LiveError> {
+        self.ask(Request::LeaseRevoke, LeaseRevokeRequest { id }).await.map(drop)
     }
 
     /// Disarms an alarm. One that is not active is ignored.

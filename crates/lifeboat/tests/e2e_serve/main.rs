@@ -7,6 +7,7 @@
 
 mod access;
 mod check;
+mod defragment;
 mod history;
 mod life;
 mod pair;

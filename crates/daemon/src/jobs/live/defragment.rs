@@ -1,0 +1,124 @@
+//! One attempt to defragment a cluster, under a lock that all of its daemons share.
+//!
+//! The lock is an etcd lease with a fixed ID, because the daemons may have no store in common.
+
+use super::LiveJobs;
+use crate::jobs::{Defragmentation, Failure, FailureReason};
+use advice::{Advice, advise};
+use etcd_live::{Connection, Connector, Endpoint, LiveError, Refusal, members_of, one_line};
+use maintenance::{Event, MaintenanceError, Task};
+use repository::ClusterName;
+use std::time::Duration;
+
+const LOCK_ID: i64 = i64::from_be_bytes(*b"lifeboat");
+const LOCK_TTL_SECONDS: i64 = 45 * 60;
+/// Well below the TTL, so the lock needs no renewal.
+const RUN_TIMEOUT: Duration = Duration::from_mins(30);
+/// How long to wait for each member that is ahead in the order. It may have no daemon.
+const TURN_TIMEOUT: Duration = Duration::from_mins(5);
+
+impl LiveJobs {
+    pub(super) async fn defragment(
+        &self,
+        cluster: &ClusterName,
+        waited: Duration,
+    ) -> Result<Defragmentation, Failure> {
+        let settings = self.cluster(cluster)?;
+        let Some(section) = &settings.defragment else { return Ok(Defragmentation::Done(0)) };
+        let (connector, endpoints) = self.connect(settings)?;
+        let (members, connections) = match connect_to_voters(&connector, &endpoints).await {
+            Ok(voters) => voters,
+            Err(error) => return postpone_or_fail(&error),
+        };
+        let own = members.iter().position(|name| Some(name) == section.member.as_ref());
+        if let Some(name) = section.member.as_ref().filter(|_| own.is_none()) {
+            let error = format!("{name:?} is not one of the voting members {members:?}");
+            return Err(failure(error, advise!("correct the cluster's `defragment.member`")));
+        }
+        let lock = &connections[own.unwrap_or(0)];
+        if let Err(error) = lock.grant_lease(LOCK_ID, LOCK_TTL_SECONDS).await {
+            return postpone_or_fail(&error);
+        }
+
+        let min_free_bytes = section.min_free.bytes();
+        let task = Task { members, compact_to: None, min_free_bytes, disarm_no_space: false };
+        let ask = |at: usize, operation| {
+            let connection = &connections[at];
+            let data_dir = section.data_dir.as_deref().filter(|_| own == Some(at));
+            async move { maintenance::perform(connection, data_dir, &operation).await }
+        };
+        let log = |event: Event| match event.is_warning() {
+            true => tracing::warn!(%cluster, "{event}"),
+            false => tracing::info!(%cluster, "{event}"),
+        };
+        let run = async {
+            let due = maintenance::list_due(&task, ask).await?;
+            let ahead = (0..).zip(&due).find(|(_, at)| own == Some(**at)).map_or(0, |it| it.0);
+            if waited < TURN_TIMEOUT * ahead {
+                let reason = format!("member {} goes first", task.members[due[0]]);
+                return Ok(Defragmentation::Postponed(reason));
+            }
+            let report = maintenance::run_on(&task, own, ask, log).await?;
+            Ok(Defragmentation::Done(report.members.iter().filter(|it| it.defragmented).count()))
+        };
+        let Ok(result) = tokio::time::timeout(RUN_TIMEOUT, run).await else {
+            let error = "it did not finish within 30 minutes".to_owned();
+            return Err(failure(error, advise!("run `lifeboat doctor`")));
+        };
+        // After a failed request etcd may still be defragmenting, so the lock is left to expire.
+        if !matches!(result, Err(MaintenanceError::Failed { .. }))
+            && let Err(error) = lock.revoke_lease(LOCK_ID).await
+        {
+            tracing::warn!(%cluster, error = one_line(&error), "cannot release the defragmentation lock; it expires by itself");
+        }
+        result.map_err(|error| Failure::from(&error))
+    }
+}
+
+/// Connects to an advertised URL of each voting member. The health check finds any that has none.
+async fn connect_to_voters(
+    connector: &Connector,
+    endpoints: &[Endpoint],
+) -> Result<(Vec<String>, Vec<Connection>), LiveError> {
+    let (mut names, mut connections) = (Vec::new(), Vec::new());
+    let members = members_of(connector, endpoints).await?.members;
+    for member in members.into_iter().filter(|member| !member.is_learner) {
+        let mut result = None;
+        for url in member.client_urls.iter().filter_map(|url| url.parse().ok()) {
+            if result.insert(connector.connect(&url).await).is_ok() {
+                break;
+            }
+        }
+        if let Some(connection) = result.transpose()? {
+            names.push(member.name);
+            connections.push(connection);
+        }
+    }
+    if connections.is_empty() { Err(LiveError::NoEndpoints) } else { Ok((names, connections)) }
+}
+
+/// A member that another daemon is defragmenting accepts connections, but times out.
+fn postpone_or_fail(error: &LiveError) -> Result<Defragmentation, Failure> {
+    match (error, error.refusal()) {
+        (_, Some(Refusal::LeaseExists)) => Ok(Defragmentation::Postponed(format!(
+            "another daemon, or a failed run, holds the lock (etcd lease {LOCK_ID:x})"
+        ))),
+        (LiveError::TimedOut { .. }, _) | (_, Some(Refusal::NoAgreement(_))) => {
+            Ok(Defragmentation::Postponed(one_line(error)))
+        }
+        (LiveError::Unreachable { .. }, _) => Err(failure(
+            one_line(error),
+            advise!(
+                "all voting members must be running, and reachable at their advertised client URLs"
+            ),
+        )),
+        (_, Some(Refusal::Other { .. })) => {
+            Err(failure(one_line(error), advise!("run `lifeboat doctor`")))
+        }
+        _ => Err(Failure::from(error)),
+    }
+}
+
+fn failure(error: String, advice: Advice) -> Failure {
+    Failure { reason: FailureReason::Cluster, error, advice, retryable: false }
+}
