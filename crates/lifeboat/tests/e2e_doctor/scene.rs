@@ -140,7 +140,9 @@ impl Scene {
                 cluster.join(","),
                 flags.join(" "),
             );
-            fs::write(format!("{service}.command"), command).unwrap();
+            // A member that was just launched may be about to read the file.
+            fs::write(format!("{service}.new"), command).unwrap();
+            fs::rename(format!("{service}.new"), format!("{service}.command")).unwrap();
             if !Path::new(&service).exists() {
                 write_script(Path::new(&service), SERVICE);
             }
