@@ -5,18 +5,30 @@ use crate::{
     member::{StoppedMember, UseLog},
 };
 use bolt::Mapped;
-use etcd_raftfiles::wal::{Segment, SegmentName};
+use etcd_raftfiles::wal::{EndKind, Records, Segment, SegmentName};
 use jiff::Timestamp;
 use rustix::fs::{FlockOperation, OFlags, flock};
 use std::{
     fs::{self, File},
-    io,
+    io::{self, Read},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     str::FromStr,
 };
 
-/// A member's files. While this lives, no etcd can open the database.
+/// A segment has about 64 MB.
+const LATEST_SEGMENTS: usize = 3;
+const COPY_STEP_BYTES: u64 = 1 << 20;
+
+/// How much of the WAL is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WalExtent {
+    All,
+    /// The latest segments, without most of the preallocated space after the last record.
+    Latest,
+}
+
+/// A member's files. Unless they were opened unlocked, no etcd can open the database meanwhile.
 pub(crate) struct MemberFiles {
     pub(crate) database_path: PathBuf,
     pub(crate) database: Option<Mapped>,
@@ -26,6 +38,8 @@ pub(crate) struct MemberFiles {
     pub(crate) received: Vec<(PathBuf, Mapped)>,
     pub(crate) log_dir: PathBuf,
     segments: Vec<(SegmentName, Mapped)>,
+    /// A copy of the last segment, which is read instead of its mapping.
+    tail: Option<Vec<u8>>,
 }
 
 impl MemberFiles {
@@ -34,17 +48,45 @@ impl MemberFiles {
         if files.is_running {
             return Err(OfflineError::InUse { path: files.database_path });
         }
-        for mapped in files.database.iter().chain(files.segments.iter().map(|(_, mapped)| mapped)) {
+        files.prefetch(member)?;
+        Ok(files)
+    }
+
+    pub(crate) fn prefetch(&self, member: &StoppedMember) -> Result<(), OfflineError> {
+        for mapped in self.database.iter().chain(self.segments.iter().map(|(_, mapped)| mapped)) {
             mapped.prefetch().map_err(read_error(&member.data_dir))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn open(member: &StoppedMember) -> Result<Self, OfflineError> {
+        Self::map(member, true)
+    }
+
+    /// Opens the files without a lock, so that etcd can start or run.
+    pub(crate) fn open_unlocked(
+        member: &StoppedMember,
+        extent: WalExtent,
+    ) -> Result<Self, OfflineError> {
+        let mut files = Self::map(member, false)?;
+        if extent == WalExtent::Latest {
+            files.segments.drain(..files.segments.len().saturating_sub(LATEST_SEGMENTS));
+        }
+        // A starting etcd truncates the last segment, and reading its mapping would then be fatal.
+        if let Some((name, _)) = files.segments.last() {
+            let path = files.log_dir.join(name.to_string());
+            let tail = open_if_there(&path)?.map(|file| copy_segment(&file, *name, extent));
+            files.tail = Some(tail.transpose().map_err(read_error(&path))?.unwrap_or_default());
         }
         Ok(files)
     }
 
-    pub(crate) fn open(member: &StoppedMember) -> Result<Self, OfflineError> {
+    fn map(member: &StoppedMember, locks: bool) -> Result<Self, OfflineError> {
         let (database_path, log_dir) = (member.database(), member.log_dir());
         let file = open_if_there(&database_path)?;
         // The mapping keeps the file open, and with it the lock. Some network file systems have no locks.
-        let lock = file.as_ref().map(|file| flock(file, FlockOperation::NonBlockingLockShared));
+        let lock = file.as_ref().filter(|_| locks);
+        let lock = lock.map(|file| flock(file, FlockOperation::NonBlockingLockShared));
         let database =
             file.as_ref().map(Mapped::open).transpose().map_err(read_error(&database_path))?;
         let (mut segments, mut received) = (Vec::new(), Vec::new());
@@ -67,7 +109,7 @@ impl MemberFiles {
             return Err(OfflineError::NotADataDir { path: member.data_dir.clone() });
         }
         let is_running = lock == Some(Err(rustix::io::Errno::WOULDBLOCK));
-        Ok(Self { database_path, database, is_running, received, log_dir, segments })
+        Ok(Self { database_path, database, is_running, received, log_dir, segments, tail: None })
     }
 
     /// The bytes of the database; none if it is missing, or changes while it is read.
@@ -80,7 +122,12 @@ impl MemberFiles {
         if self.segments.is_empty() {
             return Err(OfflineError::NoLog { path: self.log_dir.clone() });
         }
-        Ok(self.segments.iter().map(|(name, bytes)| Segment { name: *name, bytes }).collect())
+        let mut segments: Vec<_> =
+            self.segments.iter().map(|(name, bytes)| Segment { name: *name, bytes }).collect();
+        if let Some((last, tail)) = segments.last_mut().zip(self.tail.as_ref()) {
+            last.bytes = tail;
+        }
+        Ok(segments)
     }
 
     /// For each segment, the index of its last entry and when it was last written. The last one ends at the greatest index.
@@ -95,6 +142,25 @@ impl MemberFiles {
             self.segments.iter().map(|(name, _)| modified_at(&self.log_dir.join(name.to_string())));
         ends.zip(times).filter_map(|(end, time)| Some((end, time?))).collect()
     }
+}
+
+fn copy_segment(file: &File, name: SegmentName, extent: WalExtent) -> io::Result<Vec<u8>> {
+    let (mut bytes, mut may_stop) = (Vec::new(), extent == WalExtent::Latest);
+    while file.take(COPY_STEP_BYTES).read_to_end(&mut bytes)? > 0 {
+        if may_stop && bytes.ends_with(&[0; 4096]) {
+            // Zeros can also be part of a value. The records are checked only once.
+            let segments = [Segment { name, bytes: &bytes }];
+            let end = Records::new(&segments).ok().and_then(|mut records| {
+                records.by_ref().take_while(Result::is_ok).for_each(drop);
+                records.end()
+            });
+            if end.is_some_and(|end| end.kind == EndKind::Zeros) {
+                break;
+            }
+            may_stop = false;
+        }
+    }
+    Ok(bytes)
 }
 
 pub(crate) fn modified_at(path: &Path) -> Option<Timestamp> {

@@ -19,6 +19,7 @@ mod glance;
 mod key_search;
 mod log;
 mod member;
+mod outline;
 mod point;
 pub mod repair;
 mod report;
@@ -36,6 +37,7 @@ pub use etcd_apply::{Doubt, GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
 pub use glance::{Glance, glance};
 pub use key_search::{DeletionMark, KeySearch};
 pub use member::{BackupSupply, StoppedMember, UseLog};
+pub use outline::{Outline, StoreOutline, V2Outline, WalOutline, outline};
 pub use point::{HistoryPoint, NotAPoint, PointError};
 pub use report::{
     BaseOrigin, DatabaseCheck, Disagreement, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,

@@ -17,7 +17,7 @@ pub use exchange::OutdatedRepair;
 
 use crate::{
     error::OfflineError,
-    files::MemberFiles,
+    files::{MemberFiles, WalExtent, modified_at},
     glance::glance,
     log::MemberLog,
     member::StoppedMember,
@@ -110,15 +110,7 @@ pub fn repair(
     let RepairOptions { aside_dir, dry_run, on_finding, on_plan, interrupted } = options;
     let folders = Folders::lock(member, aside_dir, dry_run)?;
     let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
-    let mut search = Search::new(member, &sources)?;
-    search.log.iter_mut().for_each(MemberLog::end_with_own_entries);
-    let Some(log) = &search.log else {
-        // A salvage skips a WAL that cannot be read, but a repair needs the member's identity.
-        let unreadable = MemberLog::read(&sources.files, &[]).err();
-        return Err(unreadable.unwrap_or(OfflineError::NoLog { path: member.log_dir() }).into());
-    };
-    let found = search.find_state(on_finding)?;
-    let (mut plan, new_files) = decide(member, log, found, search.newest_index())?;
+    let (mut plan, new_files) = examine(member, &sources, on_finding)?;
     plan.kept_in = folders.next_old_folder()?;
     let Some((database, new_log)) = new_files else {
         on_plan(&plan);
@@ -152,6 +144,44 @@ pub fn repair(
     drop(sources);
     exchange.commit()?;
     Ok(plan)
+}
+
+/// Runs the check of [`repair`], and returns the plan and whether a repair is needed. The plan has
+/// no sizes or paths.
+///
+/// This takes no lock, so it does not delay an etcd that starts. If etcd keeps writing to the
+/// database, and no check finds it intact, the error is [`RepairError::Busy`].
+pub fn check(member: &StoppedMember) -> Result<(RepairPlan, bool), RepairError> {
+    let check_once = || {
+        let sources = Sources::new(member, MemberFiles::open_unlocked(member, WalExtent::All)?)?;
+        sources.files.prefetch(member)?;
+        let (plan, new_files) = examine(member, &sources, &mut drop)?;
+        Ok((plan, new_files.is_some()))
+    };
+    for _ in 0..2 {
+        let before = modified_at(&member.database());
+        let result = check_once();
+        if matches!(result, Ok((_, false))) || modified_at(&member.database()) == before {
+            return result;
+        }
+    }
+    Err(RepairError::Busy { path: member.database() })
+}
+
+fn examine<'a>(
+    member: &'a StoppedMember,
+    sources: &'a Sources,
+    on_finding: &mut dyn FnMut(Finding),
+) -> Result<(RepairPlan, Option<NewFiles<'a>>), RepairError> {
+    let mut search = Search::new(member, sources)?;
+    search.log.iter_mut().for_each(MemberLog::end_with_own_entries);
+    let Some(log) = &search.log else {
+        // A salvage skips a WAL that cannot be read, but a repair needs the member's identity.
+        let unreadable = MemberLog::read(&sources.files, &[]).err();
+        return Err(unreadable.unwrap_or(OfflineError::NoLog { path: member.log_dir() }).into());
+    };
+    let found = search.find_state(on_finding)?;
+    decide(member, log, found, search.newest_index())
 }
 
 /// Puts back the files that the last repair has replaced, and keeps the files that they replace.

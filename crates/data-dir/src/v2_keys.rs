@@ -3,7 +3,10 @@
 
 use crate::{files::list_names, log::MemberLog, member::StoppedMember};
 use etcd_apply::{V2_KEYS_ROOT, V2Write};
-use etcd_raftfiles::snap::{self, SnapName};
+use etcd_raftfiles::{
+    raftpb::Snapshot,
+    snap::{self, SnapName},
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -11,10 +14,7 @@ use std::collections::BTreeSet;
 /// that have expired or were deleted conditionally may still be listed.
 pub(crate) fn list_v2_keys(member: &StoppedMember, log: Option<&MemberLog<'_>>) -> Vec<String> {
     let mut keys = BTreeSet::new();
-    let names = list_names::<SnapName>(&member.snap_dir()).unwrap_or_default();
-    let latest = names.iter().rev().find_map(|name| {
-        snap::parse(&std::fs::read(member.snap_dir().join(name.to_string())).ok()?).ok()
-    });
+    let latest = read_latest_snapshot(member);
     let index = latest.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
     if let Some(store) =
         latest.and_then(|latest| serde_json::from_slice::<Value>(&latest.data?).ok())
@@ -34,6 +34,14 @@ pub(crate) fn list_v2_keys(member: &StoppedMember, log: Option<&MemberLog<'_>>) 
         }
     }
     keys.into_iter().collect()
+}
+
+/// Returns the latest readable raft snapshot.
+pub(crate) fn read_latest_snapshot(member: &StoppedMember) -> Option<Snapshot> {
+    let names = list_names::<SnapName>(&member.snap_dir()).unwrap_or_default();
+    names.iter().rev().find_map(|name| {
+        snap::parse(&std::fs::read(member.snap_dir().join(name.to_string())).ok()?).ok()
+    })
 }
 
 /// The JSON parser limits the depth of the recursion.

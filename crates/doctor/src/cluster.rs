@@ -278,7 +278,8 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
 /// Rebuilds the cluster from the member with the latest data.
 pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
     let running = seen.responding().max_by_key(|(_, state)| state.applied_index);
-    let stopped = || seen.members.iter().filter_map(|it| Some((it, it.data.last_index()?)));
+    let own = || seen.members.iter().filter(|it| !crate::data::is_foreign(seen, it));
+    let stopped = || own().filter_map(|it| Some((it, it.data.last_index()?)));
     let latest =
         running.map(|(member, state)| (member, state.applied_index)).into_iter().chain(stopped());
     match latest.max_by_key(|(_, index)| *index) {
@@ -287,7 +288,7 @@ pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step 
                 "{condition}, rebuild the cluster from the data of {} (see docs/runbook.md)",
                 member.name
             ),
-            seen.recover_command("run", &format!("--from-member {}", quote(&member.name))),
+            seen.recover_command("run", &format!("--from-member {}", quote(member.etcd_name()))),
         ),
         None => {
             let restore = seen.restore_cluster();

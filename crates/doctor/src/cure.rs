@@ -11,7 +11,10 @@ impl Observations {
     pub(crate) fn replace_member(&self, member: &MemberFacts) -> Vec<Step> {
         let listed = self.listed_members().iter().find(|listed| member.is(listed));
         let own_name = member.local.as_ref().and_then(|local| local.name.as_deref());
-        let name = own_name.or(listed.map(|it| it.name.as_str())).filter(|name| !name.is_empty());
+        let name = own_name
+            .or(member.data.name())
+            .or(listed.map(|it| it.name.as_str()))
+            .filter(|name| !name.is_empty());
         let name = name.map_or("MEMBER".to_owned(), quote);
         let replace = self.recover_command("replace", &name);
         let text = "replace the member; no writes are lost, and its old data is kept";

@@ -1,30 +1,237 @@
 //! What a member's data directory holds.
 
+mod startup;
+mod versions;
+
 use crate::{
+    Diagnosis,
     facts::{MemberFacts, Observations},
-    finding::Finding,
+    files,
+    finding::{Cause, Finding, Step},
+    live::{FaultKind, ListedMember},
+    local::LocalMember,
 };
+use data_dir::{
+    OfflineError, Outline, StoppedMember, StoreOutline, WalOutline, outline,
+    repair::{RepairError, check},
+};
+use etcd_live::one_line;
+use jiff::Timestamp;
+use recover::quote;
 use serde::{Deserialize, Serialize};
+use std::{io::ErrorKind, path::Path};
+
+pub(crate) use startup::is_foreign;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct DataFacts {}
+pub(crate) struct DataFacts {
+    contents: Contents,
+    members: Vec<ListedMember>,
+    damage: Option<Damage>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+enum Contents {
+    #[default]
+    NotRead,
+    /// The error.
+    Unreadable(String),
+    /// There is neither a database nor a WAL.
+    Nothing,
+    Data(Box<Outline>),
+}
+
+/// What the check of `lifeboat repair` found.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Damage {
+    kind: DamageKind,
+    reasons: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum DamageKind {
+    /// `repair` rebuilds the data.
+    Repairable,
+    /// `repair` rebuilds the data, but writes may be missing.
+    RepairableWithLoss,
+    /// One of several members has lost WAL entries.
+    LostEntries,
+    /// The WAL alone cannot rebuild the database.
+    NeedsBase,
+    /// The WAL is missing, unreadable, or of another member.
+    NoWal,
+}
 
 impl DataFacts {
     /// The member list in the data.
-    pub(crate) fn members(&self) -> &[crate::live::ListedMember] {
-        &[]
+    pub(crate) fn members(&self) -> &[ListedMember] {
+        &self.members
     }
 
-    /// The index of its last raft entry, if the data is intact and of this cluster.
+    /// The index of its last raft entry, if the data is intact.
     pub(crate) fn last_index(&self) -> Option<u64> {
-        None
+        let is_usable = self.damage.as_ref().is_none_or(|it| it.kind == DamageKind::Repairable);
+        self.wal().filter(|_| is_usable && !self.is_empty()).map(|wal| wal.last_index)
+    }
+
+    /// The member's name, as its data records it.
+    pub(crate) fn name(&self) -> Option<&str> {
+        let id = self.wal()?.member;
+        let own = self.members.iter().find(|listed| listed.id == id && !listed.name.is_empty());
+        own.map(|own| own.name.as_str())
+    }
+
+    fn outline(&self) -> Option<&Outline> {
+        if let Contents::Data(outline) = &self.contents { Some(outline) } else { None }
+    }
+
+    fn wal(&self) -> Option<&WalOutline> {
+        self.outline()?.wal.as_ref()
+    }
+
+    fn store(&self) -> Option<&StoreOutline> {
+        self.outline()?.store.as_ref()
+    }
+
+    fn is_empty(&self) -> bool {
+        matches!(self.contents, Contents::Nothing) || self.outline().is_some_and(|it| it.is_empty)
     }
 }
 
+fn locate(member: &MemberFacts) -> Option<StoppedMember> {
+    let local = member.local.as_ref()?;
+    Some(StoppedMember::new(local.data_dir.as_ref()?, local.wal_dir.clone()))
+}
+
+/// The data directory, for messages.
+fn directory(member: &MemberFacts) -> String {
+    locate(member).map(|files| files.data_dir.display().to_string()).unwrap_or_default()
+}
+
+/// Whether etcd has responded, if only to reject the user.
+fn has_responded(member: &MemberFacts) -> bool {
+    let fault = member.live.as_ref().and_then(|live| live.fault.as_ref());
+    member.state().is_some() || fault.is_some_and(|fault| fault.kind == FaultKind::Denied)
+}
+
 /// Reads what takes no pass over the database. etcd may be running.
-pub(crate) fn read(_member: &mut MemberFacts) {}
+pub(crate) fn read(member: &mut MemberFacts) {
+    let Some(files) = locate(member) else {
+        return member.unchecked.push("its data: the data directory is unknown".to_owned());
+    };
+    member.data.contents = match outline(&files) {
+        Ok(outline) => Contents::Data(outline.into()),
+        Err(error @ OfflineError::NotADataDir { .. }) => {
+            let is_running = has_responded(member);
+            member.unchecked.extend(is_running.then(|| format!("its data: {error}")));
+            Contents::Nothing
+        }
+        Err(error) => {
+            let is_denied = matches!(&error, OfflineError::Io { source, .. }
+                if source.kind() == ErrorKind::PermissionDenied);
+            let hint = if is_denied { "; run as root" } else { "" };
+            member.unchecked.push(format!("its data: {}{hint}", one_line(&error)));
+            Contents::Unreadable(one_line(&error))
+        }
+    };
+    let stored = member.data.store().into_iter().flat_map(|store| store.members.clone());
+    let members = stored.map(|it| ListedMember {
+        id: it.id,
+        name: it.name,
+        peer_urls: it.peer_urls,
+        client_urls: it.client_urls,
+        is_learner: it.is_learner,
+    });
+    member.data.members = members.collect();
+}
 
 /// Checks every page and WAL record of a member that does not respond.
-pub(crate) fn verify(_member: &mut MemberFacts) {}
+pub(crate) fn verify(member: &mut MemberFacts) {
+    let Some(files) = locate(member).filter(|_| member.data.outline().is_some()) else { return };
+    if member.live.is_none() {
+        member.unchecked.push("etcd itself was not queried, only its files".to_owned());
+    }
+    if member.data.is_empty() || has_responded(member) {
+        return;
+    }
+    let (kind, reasons) = match check(&files) {
+        Ok((plan, false)) => {
+            let doubt = plan.state.disagreement.filter(|_| !plan.state.is_exact());
+            return member.unchecked.extend(doubt.map(|doubt| format!("its data: {doubt}")));
+        }
+        Ok((plan, true)) => {
+            let state = plan.state;
+            let kind = match state.is_exact() {
+                true => DamageKind::Repairable,
+                false => DamageKind::RepairableWithLoss,
+            };
+            let database = state.passed_over.into_iter().take(1);
+            let loss = state.loss.map(|loss| loss.to_string());
+            let reasons = database.chain(state.log_damage).chain(plan.snapshot_fault).chain(loss);
+            (kind, reasons.collect())
+        }
+        Err(RepairError::LostEntries { why, .. }) => (DamageKind::LostEntries, vec![why]),
+        Err(RepairError::State(OfflineError::NoState { tried, .. })) => {
+            (DamageKind::NeedsBase, tried)
+        }
+        Err(RepairError::State(error @ OfflineError::Database { .. })) => {
+            (DamageKind::NeedsBase, vec![one_line(&error)])
+        }
+        Err(RepairError::State(
+            error @ (OfflineError::NoLog { .. } | OfflineError::Wal { .. }),
+        )) => (DamageKind::NoWal, vec![one_line(&error)]),
+        Err(_) if member.data.store().is_some_and(|store| store.is_removed) => return,
+        Err(error) => {
+            let why = one_line(&error);
+            return member.unchecked.push(format!("the integrity of its data: {why}"));
+        }
+    };
+    member.data.damage = Some(Damage { kind, reasons });
+}
 
-pub(crate) fn diagnose(_seen: &Observations, _findings: &mut Vec<Finding>) {}
+pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    startup::diagnose(seen, findings);
+    versions::warn_of_upgrades(seen, findings);
+    if seen.reference().is_none() {
+        report_stored_alarms(seen, findings);
+    }
+}
+
+/// Diagnoses a data directory whose integrity the caller checks. Queries no member and no service.
+pub fn diagnose_directory(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Finding> {
+    let mut member = MemberFacts::of_local(LocalMember::of_directory(data_dir, wal_dir));
+    files::read(&mut member);
+    read(&mut member);
+    let mut doctor_command = format!("lifeboat doctor {}", quote(&data_dir.to_string_lossy()));
+    doctor_command
+        .extend(wal_dir.map(|dir| format!(" --wal-dir {}", quote(&dir.to_string_lossy()))));
+    let (now, members) = (Timestamp::now(), vec![member]);
+    Diagnosis::of(&Observations { now, members, doctor_command, ..Observations::default() })
+        .findings
+}
+
+/// The alarms outlast a restart. With a running member, other rules report them.
+fn report_stored_alarms(seen: &Observations, findings: &mut Vec<Finding>) {
+    let usable = seen.members.iter().filter(|member| !is_foreign(seen, member));
+    let latest = usable.filter_map(|it| Some((it, it.data.store()?, it.data.last_index()?)));
+    let Some((member, store, _)) = latest.max_by_key(|(.., index)| *index) else { return };
+    let evidence = |alarm: &str, error: &str| {
+        [format!("{} has the alarm {alarm}: writes fail with `{error}`", directory(member))]
+    };
+    if store.has_space_alarm {
+        let fix = "compact, defragment and disarm the alarm (add --endpoints if etcd is not found)";
+        findings.push(
+            Finding::new(Cause::DatabaseFull, "the database has reached its quota")
+                .evidence(evidence("NOSPACE", "database space exceeded"))
+                .cure([member.start(), seen.doctor_fix(fix)]),
+        );
+    }
+    if store.has_corruption_alarm {
+        let compare = "start all members, and run `lifeboat doctor` with their --endpoints or a cluster file to find the one that differs";
+        findings.push(
+            Finding::new(Cause::DataDiffers, "etcd has found that members hold different data")
+                .evidence(evidence("CORRUPT", "corrupt cluster"))
+                .cure([Step::manual(compare)]),
+        );
+    }
+}

@@ -326,7 +326,7 @@ impl Examination {
 }
 
 impl MemberFacts {
-    fn of_local(local: LocalMember) -> Self {
+    pub(crate) fn of_local(local: LocalMember) -> Self {
         let directory = || local.data_dir.as_ref().map(|dir| dir.display().to_string());
         let name = local.name.clone().or_else(directory).unwrap_or_default();
         Self { name, unchecked: local.unchecked.clone(), local: Some(local), ..Self::default() }

@@ -62,6 +62,12 @@ impl MemberFacts {
         self.live.as_ref().is_some_and(LiveFacts::is_serving)
     }
 
+    /// The name by which `recover` knows it, also if only its data directory was examined.
+    pub(crate) fn etcd_name(&self) -> &str {
+        let is_unnamed = self.local.as_ref().is_some_and(|local| local.name.is_none());
+        self.data.name().filter(|_| is_unnamed).unwrap_or(&self.name)
+    }
+
     /// Whether this is the listed member.
     pub(crate) fn is(&self, listed: &ListedMember) -> bool {
         let endpoint = self.live.as_ref().map(|live| live.endpoint.as_str());

@@ -8,6 +8,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
+    /// The specified directory holds no etcd data.
+    NotDataDirectory,
     /// The file system of the data is full.
     DiskFull,
     /// The file system of the data is mounted read-only.

@@ -30,6 +30,7 @@ mod process;
 mod remote;
 mod request;
 
+pub use data::diagnose_directory;
 pub use diagnosis::{Diagnosis, MemberSummary};
 pub use examine::{Examination, ExamineError, Scope};
 pub use finding::{Cause, Finding, Severity, Step};

@@ -44,6 +44,30 @@ pub fn apply<'a>(
     Ok(state.finish(entries))
 }
 
+/// Applies only the entries that change members, versions or alarms. This takes no pass over the
+/// keys, and the result must not be written as a database.
+///
+/// # Errors
+/// When the database is damaged.
+pub fn apply_cluster_changes<'a>(
+    db: &Db<'a>,
+    entries: Entries<'a>,
+) -> Result<Applied<'a>, ApplyError> {
+    use Request::{Alarm, ClusterMemberAttrSet, ClusterVersionSet, ConfChange, V2};
+    let mut state = StateMachine::new(db, &Interest::default())?;
+    for entry in entries.iter() {
+        match Request::of(&entry) {
+            // Two kinds of alarm make writes doubtful, but not the list of alarms.
+            Ok(Alarm(alarm)) => _ = state.alarms.apply(&alarm),
+            Ok(ConfChange(_) | ClusterMemberAttrSet(_) | ClusterVersionSet(_) | V2(_)) => {
+                state.apply(&entry)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(state.finish(entries))
+}
+
 /// The revision of the store in a database: that of its last record, or of its last compaction if that is greater.
 ///
 /// # Errors

@@ -61,7 +61,7 @@ mod witnesses;
 
 pub use align::align_with_log;
 pub use applied::{Applied, GUESSED_TTL_SECONDS};
-pub use apply::{apply, consistent_index, read_revision};
+pub use apply::{apply, apply_cluster_changes, consistent_index, read_revision};
 pub use change::Change;
 pub use compare::{Comparison, Mismatch, compare_with_replay};
 pub use database::{DatabaseFile, WriteError, empty_database};

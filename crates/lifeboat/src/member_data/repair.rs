@@ -1,14 +1,16 @@
 use super::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state};
 use crate::{
     context::CommandContext,
+    doctor::render_finding,
     interrupt::Interrupt,
     output::{self, Format, humanize_bytes},
     report::Failure,
 };
 use data_dir::repair::{
-    LaterWrites, OutdatedRepair, RepairOptions, RepairPlan, UndoReport, find_outdated_repair,
-    repair, undo_repair,
+    LaterWrites, OutdatedRepair, RepairError, RepairOptions, RepairPlan, UndoReport,
+    find_outdated_repair, repair, undo_repair,
 };
+use doctor::{Cause, Finding, Severity, diagnose_directory};
 use std::path::PathBuf;
 use units::Revision;
 
@@ -70,6 +72,8 @@ struct RepairJson<'a> {
     database_bytes: Option<u64>,
     log_bytes: Option<u64>,
     kept_in: Option<String>,
+    /// What else `lifeboat doctor` finds in the directory.
+    findings: &'a [Finding],
     #[serde(flatten)]
     state: StateJson,
 }
@@ -92,17 +96,43 @@ impl RepairArgs {
         let interrupt = Interrupt::watch()?;
         let (on_finding, on_plan, interrupted) =
             (&mut print_first_findings(), &mut report_plan, &|| interrupt.is_requested());
-        let plan = repair(
-            &member,
-            RepairOptions { aside_dir, dry_run, on_finding, on_plan, interrupted },
-        )?;
+        let plan =
+            repair(&member, RepairOptions { aside_dir, dry_run, on_finding, on_plan, interrupted })
+                .map_err(|error| self.explain(error))?;
+        let findings = self.diagnose();
         output::print_result(&match context.format {
-            Format::Json => self.render_json(&plan),
-            _ => self.render_text(&plan),
+            Format::Json => self.render_json(&plan, &findings),
+            _ => {
+                let has_fault = findings.iter().any(|it| it.severity == Severity::Fault);
+                let mut text = self.render_text(&plan, has_fault);
+                text.extend(findings.iter().map(|it| format!("\n{}", render_finding(it))));
+                text
+            }
         })
     }
 
-    fn render_text(&self, plan: &RepairPlan) -> String {
+    fn diagnose(&self) -> Vec<Finding> {
+        diagnose_directory(&self.data_dir, self.wal_dir.as_deref())
+    }
+
+    /// An emptied or removed member looks damaged to a repair, but needs a different cure.
+    fn explain(&self, error: RepairError) -> Failure {
+        use data_dir::OfflineError::{NoLog, NoState};
+        let may_mislead = matches!(
+            error,
+            RepairError::State(NoLog { .. } | NoState { .. }) | RepairError::NotAMember { .. }
+        );
+        let failure = Failure::from(error);
+        let findings = if may_mislead { self.diagnose() } else { Vec::new() };
+        let is_cause =
+            |it: &&Finding| matches!(it.cause, Cause::MemberEmptied | Cause::MemberRemoved);
+        let Some(cause) = findings.iter().find(is_cause) else { return failure };
+        stderr_line!("{}", render_finding(cause));
+        let message = format!("cannot repair the member: {}", cause.summary);
+        Failure::new(failure.exit, message, "follow the steps above")
+    }
+
+    fn render_text(&self, plan: &RepairPlan, has_fault: bool) -> String {
         let (dir, kept_in, revision) =
             (self.data_dir.display(), plan.kept_in.display(), plan.state.revision);
         let member = format!("member {} ({}) in {dir}", plan.member.name, plan.member.id);
@@ -111,9 +141,14 @@ impl RepairArgs {
                 "Nothing was changed: {member} keeps its database, at revision {revision}. See the warning above.\n"
             );
         }
+        if plan.database_bytes.is_none() && has_fault {
+            return format!(
+                "Nothing was changed: {member}, at revision {revision}, has a fault that a repair does not fix.\n"
+            );
+        }
         if plan.database_bytes.is_none() {
             return format!(
-                "Nothing to repair: {member} is intact, at revision {revision}.\nIf etcd does not start, check its flags, its certificates and the free disk space.\n"
+                "Nothing to repair: {member} is intact, at revision {revision}.\nIf etcd does not start, run `lifeboat doctor` on its host.\n"
             );
         }
         let state = match (plan.state.is_exact(), plan.state.point) {
@@ -135,12 +170,13 @@ impl RepairArgs {
                 " Then restart its clients, such as kube-apiserver: they may have seen writes that no longer exist."
             }
         };
+        let next = if has_fault { "Fix the faults below" } else { "Start etcd now" };
         format!(
-            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo restores them.\nStart etcd now, and take a backup.{clients}\n"
+            "Repaired {member}: {state}.\nThe old files are in {kept_in}; --undo restores them.\n{next}, and take a backup.{clients}\n"
         )
     }
 
-    fn render_json(&self, plan: &RepairPlan) -> String {
+    fn render_json(&self, plan: &RepairPlan, findings: &[Finding]) -> String {
         let result = match (plan.database_bytes, self.dry_run) {
             (None, _) => "sound",
             (_, true) => "planned",
@@ -156,6 +192,7 @@ impl RepairArgs {
             database_bytes: plan.database_bytes,
             log_bytes: plan.log_bytes,
             kept_in: plan.database_bytes.map(|_| plan.kept_in.display().to_string()),
+            findings,
             state: StateJson::from(&plan.state),
         })
     }

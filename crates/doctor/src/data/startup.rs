@@ -1,0 +1,245 @@
+//! Why the data of a member that does not respond keeps it from starting.
+
+use super::{Contents, DamageKind, directory, has_responded, locate, versions};
+use crate::{
+    cluster::rebuild_from_member,
+    diagnosis::is_explained,
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step},
+    live::ListedMember,
+};
+use etcd_schema::ClusterId;
+use recover::quote;
+
+/// A finding, and whether its cure continues with new data for the member.
+enum Fault {
+    Curable(Finding),
+    DataLost(Finding),
+}
+
+pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    let down = seen.members.iter().filter(|member| !is_running(seen, member));
+    let faults: Vec<_> = down
+        .filter_map(|member| {
+            let fault = check_empty(seen, member, findings)
+                .or_else(|| check_cluster(seen, member))
+                .or_else(|| check_removal(seen, member))
+                .or_else(|| check_damage(seen, member))
+                .or_else(|| versions::check_binary(seen, member).map(Fault::Curable))?;
+            Some((member, fault))
+        })
+        .collect();
+    let is_lost_voter = |(member, fault): &&(&MemberFacts, Fault)| {
+        matches!(fault, Fault::DataLost(it) if it.cause != Cause::MemberRemoved)
+            && find_listed(seen, member).is_none_or(|listed| !listed.is_learner)
+    };
+    let lost = faults.iter().filter(is_lost_voter).count();
+    let voters = match seen.listed_members().iter().filter(|listed| !listed.is_learner).count() {
+        0 if seen.cluster_file.is_some() => Some(seen.members.len()),
+        0 => None,
+        voters => Some(voters),
+    };
+    let is_quorum_lost =
+        seen.has_quorum() != Some(true) && voters.is_some_and(|voters| lost * 2 >= voters);
+    for (member, fault) in faults {
+        findings.push(match fault {
+            Fault::Curable(finding) => finding,
+            Fault::DataLost(finding) if is_quorum_lost => {
+                finding.cure([rebuild_from_member(seen, "as no quorum of members has its data")])
+            }
+            Fault::DataLost(finding) => {
+                let alone = "if it is the only member, restore a backup instead (docs/runbook.md)";
+                let is_size_unknown = voters.is_none() && seen.has_quorum() != Some(true);
+                let alone = is_size_unknown.then(|| Step::manual(alone));
+                finding.cure(seen.replace_member(member)).cure(alone)
+            }
+        });
+    }
+}
+
+/// Whether its etcd runs, even if its own endpoint is unknown or out of reach.
+fn is_running(seen: &Observations, member: &MemberFacts) -> bool {
+    // A directory without an endpoint may be a copy of a running member's.
+    let listed = member.live.as_ref().and(find_listed(seen, member));
+    let is_own = |id| member.data.wal().is_some_and(|wal| wal.member == id);
+    has_responded(member)
+        || listed.is_some_and(|it| is_own(it.id) && seen.is_linked(it.id) == Some(true))
+}
+
+fn find_listed<'s>(seen: &'s Observations, member: &MemberFacts) -> Option<&'s ListedMember> {
+    let listed = || seen.listed_members().iter();
+    let by_id = member.data.wal().and_then(|wal| listed().find(|it| it.id == wal.member));
+    by_id.or_else(|| listed().find(|it| member.is(it) || member.data.name() == Some(&it.name)))
+}
+
+fn check_empty(seen: &Observations, member: &MemberFacts, earlier: &[Finding]) -> Option<Fault> {
+    let dir = directory(member);
+    let is_lone_directory = member.live.is_none() && seen.cluster_file.is_none();
+    let is_unexplained = !is_explained(earlier, member);
+    let (state, error) = match &member.data.contents {
+        Contents::Unreadable(error) if is_lone_directory && is_unexplained => {
+            let finding = Finding::about(member, Cause::AccessDenied, "cannot be read");
+            let step = Step::manual("run as root or as its owner; otherwise check its disk");
+            return Some(Fault::Curable(finding.evidence([error.clone()]).cure([step])));
+        }
+        Contents::Nothing if is_lone_directory => {
+            let finding =
+                Finding::about(member, Cause::NotDataDirectory, "is not an etcd data directory");
+            return Some(Fault::Curable(
+                finding.evidence([format!("{dir} has neither member/snap/db nor a WAL")]).cure([
+                    Step::manual("specify etcd's --data-dir, which is the parent of `member`"),
+                    Step::manual("if it was emptied, run `lifeboat doctor` with a cluster file"),
+                ]),
+            ));
+        }
+        Contents::Nothing => ("has neither a database nor a WAL", None),
+        Contents::Data(outline) if outline.is_empty => match outline.wal {
+            None => ("has an empty database and no WAL", Some("has already been bootstrapped")),
+            Some(_) => ("has only the files of a first start", Some("tocommit … is out of range")),
+        },
+        _ => return None,
+    };
+    let mut evidence = vec![format!("{dir} {state}")];
+    let mut cure = vec![Step::manual(
+        "first check that its volume is mounted, and that its data or WAL is not in another directory",
+    )];
+    // A member publishes its client URLs when it has joined its cluster.
+    let lists = seen.members.iter().filter(|it| !it.data.is_empty()).map(|it| it.data.members());
+    let is_cluster_known = seen.reference().is_some() || lists.flatten().next().is_some();
+    if is_cluster_known {
+        let listed = find_listed(seen, member);
+        let has_joined = listed.is_some_and(|listed| !listed.client_urls.is_empty());
+        if !has_joined && (listed.is_some() || !is_lone_directory) {
+            return None;
+        }
+        evidence.extend(listed.map(|it| format!("the cluster knows it as member {}", it.id)));
+    } else {
+        // A founding member waits for its peers, and `recover replace` writes only a WAL.
+        let outline = member.data.outline();
+        let is_waiting = member.data.wal().is_some_and(|wal| wal.last_index > 0)
+            || outline.is_some_and(|outline| !outline.has_database);
+        if is_waiting || !is_unexplained {
+            return None;
+        }
+        cure.push(Step::manual("if it is new and has never held data, only start it"));
+    }
+    evidence
+        .extend(error.map(|error| format!("in an existing cluster, etcd fails with `{error}`")));
+    let finding = Finding::about(member, Cause::MemberEmptied, "has no data");
+    Some(Fault::DataLost(finding.evidence(evidence).cure(cure)))
+}
+
+fn cluster_of(member: &MemberFacts) -> Option<ClusterId> {
+    member.state().map(|state| state.cluster_id).or(member.data.wal().map(|wal| wal.cluster))
+}
+
+/// The ID of a cluster with more members here than the member's own.
+fn find_larger_cluster(seen: &Observations, member: &MemberFacts) -> Option<ClusterId> {
+    let size = |id: ClusterId| {
+        let serving = seen.serving().filter(|(_, state)| state.cluster_id == id);
+        let examined = seen.members.iter().filter(|it| cluster_of(it) == Some(id)).count();
+        serving.map(|(_, state)| state.members.len()).fold(examined, usize::max)
+    };
+    let largest = seen.members.iter().filter_map(cluster_of).max_by_key(|id| size(*id))?;
+    (size(largest) > size(cluster_of(member)?)).then_some(largest)
+}
+
+/// Whether the member's data is of another cluster than that of most members.
+pub(crate) fn is_foreign(seen: &Observations, member: &MemberFacts) -> bool {
+    find_larger_cluster(seen, member).is_some()
+}
+
+fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
+    let (own, theirs) = (cluster_of(member)?, find_larger_cluster(seen, member)?);
+    // One host may run members of unrelated clusters.
+    if seen.cluster_file.is_none() && find_listed(seen, member).is_none() {
+        return None;
+    }
+    let revision = |it: &MemberFacts| {
+        it.state().map(|state| state.revision).or(it.data.store().map(|store| store.revision))
+    };
+    let others = seen.members.iter().filter(|it| cluster_of(it) == Some(theirs));
+    let finding =
+        Finding::about(member, Cause::OtherCluster, "has the data of a different cluster")
+            .evidence([
+                format!("{} has cluster ID {own}, and the others {theirs}", directory(member)),
+                "etcd logs `cluster ID mismatch`".to_owned(),
+            ]);
+    if revision(member) <= others.filter_map(revision).max() {
+        return Some(Fault::DataLost(finding));
+    }
+    // The majority may be the part that started empty.
+    let name = member.etcd_name();
+    let text = format!(
+        "{name} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it"
+    );
+    let plan = seen.recover_command("plan", &format!("--from-member {}", quote(name)));
+    Some(Fault::Curable(finding.cure([Step::run(text, plan)])))
+}
+
+fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
+    let wal = member.data.wal()?;
+    let serving = seen.serving().filter(|(_, state)| state.cluster_id == wal.cluster);
+    let is_listed = serving.map(|(_, state)| state.members.iter().any(|it| it.id == wal.member));
+    // The files were read later, and the member may have been added in between.
+    let is_list_current = wal.last_index > 0
+        && seen.serving().any(|(_, state)| state.applied_index >= wal.last_membership_change);
+    let source = match is_listed.reduce(|one, other| one || other) {
+        Some(false) if is_list_current => "the cluster's member list does not have",
+        None if member.data.store()?.is_removed => "its data records the removal of",
+        _ => return None,
+    };
+    Some(Fault::DataLost(
+        Finding::about(member, Cause::MemberRemoved, "was removed from the cluster")
+            .evidence([
+                format!("{source} its member ID {}", wal.member),
+                "etcd stops with `the member has been permanently removed from the cluster`".into(),
+            ])
+            .cure([Step::manual("if that was intended, disable its etcd; otherwise continue")]),
+    ))
+}
+
+fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
+    let (damage, files) = (member.data.damage.as_ref()?, locate(member)?);
+    let (wal, store) = (member.data.wal(), member.data.store());
+    let is_behind = damage.kind == DamageKind::LostEntries
+        && wal
+            .zip(store)
+            .is_some_and(|(wal, db)| !wal.is_damaged && wal.last_index < db.applied_index);
+    let finding = match is_behind {
+        true => Finding::about(member, Cause::MemberBehind, "has lost the end of its WAL"),
+        false => Finding::about(member, Cause::DataDamaged, "has damaged data"),
+    };
+    let error = is_behind.then(|| "etcd can fail with `tocommit … is out of range`".to_owned());
+    let finding = finding.evidence(damage.reasons.iter().cloned()).evidence(error);
+    let mut repair = format!("lifeboat repair {}", quote(&directory(member)));
+    let wal_dir = files.wal_dir.map(|dir| quote(&dir.to_string_lossy()));
+    repair.extend(wal_dir.map(|dir| format!(" --wal-dir {dir}")));
+    let in_place = |text| [member.stop(), Step::run(text, &repair).on(member), member.start()];
+    let is_alone = seen.listed_members().len() == 1;
+    Some(match damage.kind {
+        DamageKind::Repairable => Fault::Curable(
+            finding.cure(in_place("rebuild the data; no writes are lost, and the old files are kept")),
+        ),
+        DamageKind::RepairableWithLoss => Fault::Curable(finding.cure(in_place(
+            "rebuild the data; writes may be missing, so first try --dry-run with --repo or --base",
+        ))),
+        DamageKind::LostEntries => Fault::DataLost(finding),
+        DamageKind::NeedsBase if seen.has_quorum() == Some(true) => Fault::DataLost(finding),
+        DamageKind::NeedsBase => Fault::DataLost(finding.cure([Step::manual(format!(
+            "to lose no writes, stop etcd and run `{repair}` with --repo URL or --base FILE, or without a backup try --salvage; continue only if that fails"
+        ))])),
+        DamageKind::NoWal => {
+            let finding = finding.cure([Step::manual(
+                "if its WAL is in another directory, specify that; otherwise continue",
+            )]);
+            if !is_alone || store.is_none() {
+                return Some(Fault::DataLost(finding));
+            }
+            let name = member.data.members.first().map_or(&member.name, |own| &own.name);
+            let from = format!("--from-member {} --db-only", quote(name));
+            let text = "rebuild the member from its database, which may lack the latest writes";
+            Fault::Curable(finding.cure([Step::run(text, seen.recover_command("run", &from))]))
+        }
+    })
+}
