@@ -76,26 +76,31 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             quota.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
         ))
     };
+    let fix = |text| {
+        let first = (!seen.can_defragment()).then(|| {
+            Step::manual("all members must serve and be reachable: start those that are down, remove lost ones with `etcdctl member remove ID`, or pass a cluster file")
+        });
+        first.into_iter().chain([seen.doctor_fix(text)])
+    };
     if seen.responding().any(|(_, state)| state.has_alarm("NOSPACE")) {
-        let fix = seen.doctor_fix("compact, defragment each member and disarm the alarm");
+        let fix = fix("compact, defragment each member and disarm the alarm");
         findings.push(
             Finding::new(Cause::DatabaseFull, "the database has reached its quota")
                 .evidence([
                     "alarm NOSPACE is active: writes fail with `database space exceeded`".into()
                 ])
                 .evidence(sizes(|_| true))
-                .cure([fix, raise_quota()]),
+                .cure(fix.chain([raise_quota()])),
         );
     } else if !near_quota.is_empty() {
         let summary = format!("the database has used over {QUOTA_WARNING_PERCENT}% of its quota");
-        let cure = [seen.doctor_fix("compact, and defragment each member"), raise_quota()];
+        let cure = fix("compact, and defragment each member").chain([raise_quota()]);
         findings
             .push(Finding::new(Cause::QuotaNearlyReached, summary).evidence(near_quota).cure(cure));
     } else if !fragmented.is_empty() {
         let finding =
             Finding::new(Cause::Fragmented, "over half of the database file is free space");
-        findings
-            .push(finding.evidence(fragmented).cure([seen.doctor_fix("defragment each member")]));
+        findings.push(finding.evidence(fragmented).cure(fix("defragment each member")));
     }
     for (member, state) in seen.responding() {
         findings.extend(check_disk(member, &state.load));
@@ -133,4 +138,38 @@ fn check_heartbeats(seen: &Observations, member: &MemberFacts, load: &Load) -> O
         .evidence([format!("{late} late heartbeats in the {minutes:.0} minutes since its start")])
         .cure([Step::manual("check its disk latency and CPU load, or raise --heartbeat-interval")])
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::live::LiveFacts;
+
+    fn causes(load: Load) -> Vec<Cause> {
+        let state = Some(MemberState { load, ..MemberState::default() });
+        let live = Some(LiveFacts { state, ..LiveFacts::default() });
+        let seen = Observations {
+            now: jiff::Timestamp::from_second(6000).unwrap(),
+            members: vec![MemberFacts { live, ..MemberFacts::default() }],
+            ..Observations::default()
+        };
+        let mut findings = Vec::new();
+        diagnose(&seen, &mut findings);
+        findings.iter().map(|finding| finding.cause).collect()
+    }
+
+    #[test]
+    fn only_sustained_slowness_and_much_free_space_are_reported() {
+        let idle = Load { started_unix_seconds: Some(0.0), ..Load::default() };
+        assert_eq!(causes(Load { fsyncs: 100.0, slow_fsyncs: 10.0, ..idle }), []);
+        assert_eq!(causes(Load { fsyncs: 1e6, slow_fsyncs: 500.0, ..idle }), []);
+        assert_eq!(causes(Load { fsyncs: 1e4, slow_fsyncs: 500.0, ..idle }), [Cause::SlowDisk]);
+        assert_eq!(causes(Load { late_heartbeats: 60.0, ..idle }), []);
+        assert_eq!(causes(Load { late_heartbeats: 600.0, ..idle }), [Cause::SlowHeartbeats]);
+        assert_eq!(causes(Load { file_bytes: 50 << 20, used_bytes: 1, ..idle }), []);
+        assert_eq!(
+            causes(Load { file_bytes: 500 << 20, used_bytes: 1, ..idle }),
+            [Cause::Fragmented]
+        );
+    }
 }

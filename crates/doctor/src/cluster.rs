@@ -14,7 +14,10 @@ pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
     for member in &seen.members {
         let foreign = member.state().filter(|state| state.cluster_id != reference.cluster_id);
         if let Some(state) = foreign.filter(|_| !is_explained(findings, member)) {
-            findings.push(report_other_cluster(seen, member, state, reference));
+            let finding = report_other_cluster(seen, member, state, reference);
+            if findings.iter().all(|earlier| earlier.summary != finding.summary) {
+                findings.push(finding);
+            }
         }
     }
     findings.extend(compare_hashes(seen));
@@ -31,11 +34,19 @@ fn report_other_cluster(
         let (id, revision) = (state.cluster_id, state.revision);
         format!("cluster ID {id} has {}, at revision {revision}", names.join(", "))
     };
-    let is_expected =
-        seen.cluster_file.is_some() || reference.members.iter().any(|listed| member.is(listed));
-    let cure = if !is_expected {
-        vec![Step::manual("specify the endpoints of one cluster")]
-    } else if state.revision > reference.revision {
+    // The name is not enough: Kubernetes' cluster for events often has the same names.
+    let endpoint = member.live.as_ref().map_or("", |live| &live.endpoint);
+    let own = state.members.iter().find(|listed| listed.id == state.id);
+    let is_listed = |listed: &ListedMember| {
+        listed.has_client_url(endpoint) || own.is_some_and(|own| own.peer_urls == listed.peer_urls)
+    };
+    let is_expected = reference.members.len() > 1 && reference.members.iter().any(is_listed);
+    if !is_expected && seen.cluster_file.is_none() {
+        return Finding::new(Cause::OtherCluster, "the endpoints belong to different clusters")
+            .evidence([describe(state), describe(reference)])
+            .cure([Step::manual("specify the endpoints of one cluster")]);
+    }
+    let cure = if state.revision > reference.revision {
         // The majority may be the part that started empty.
         let text = format!(
             "{} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it",
@@ -112,7 +123,7 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
         )
         .cure([Step::run(
             "start any member that is down, then compare them again",
-            seen.doctor_command.clone(),
+            seen.invocation.command.clone(),
         )]),
     };
     vec![finding.evidence(evidence)]

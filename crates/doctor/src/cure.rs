@@ -28,9 +28,11 @@ impl Observations {
 
     /// Rebuilds the cluster from a backup.
     pub(crate) fn restore_cluster(&self) -> Step {
+        let backup =
+            self.invocation.backup_flags.as_deref().unwrap_or("--backup REPOSITORY_OR_FILE");
         Step::run(
             "restore the latest backup (see docs/runbook.md)",
-            self.recover_command("run", ""),
+            self.recover_command("run", backup),
         )
     }
 
@@ -63,7 +65,7 @@ impl Observations {
 
     /// Applies the safe fixes.
     pub(crate) fn doctor_fix(&self, text: &str) -> Step {
-        Step::run(text, format!("{} --fix", self.doctor_command))
+        Step::run(text, format!("{} --fix", self.invocation.command))
     }
 }
 

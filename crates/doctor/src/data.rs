@@ -4,7 +4,7 @@ mod startup;
 mod versions;
 
 use crate::{
-    Diagnosis,
+    Diagnosis, Invocation,
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Step},
@@ -202,12 +202,11 @@ pub fn diagnose_directory(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Findin
     let mut member = MemberFacts::of_local(LocalMember::of_directory(data_dir, wal_dir));
     files::read(&mut member);
     read(&mut member);
-    let mut doctor_command = format!("lifeboat doctor {}", quote(&data_dir.to_string_lossy()));
-    doctor_command
-        .extend(wal_dir.map(|dir| format!(" --wal-dir {}", quote(&dir.to_string_lossy()))));
+    let mut command = format!("lifeboat doctor {}", quote(&data_dir.to_string_lossy()));
+    command.extend(wal_dir.map(|dir| format!(" --wal-dir {}", quote(&dir.to_string_lossy()))));
     let (now, members) = (Timestamp::now(), vec![member]);
-    Diagnosis::of(&Observations { now, members, doctor_command, ..Observations::default() })
-        .findings
+    let invocation = Invocation { command, ..Invocation::default() };
+    Diagnosis::of(&Observations { now, members, invocation, ..Observations::default() }).findings
 }
 
 /// The alarms outlast a restart. With a running member, other rules report them.

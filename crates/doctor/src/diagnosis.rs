@@ -4,12 +4,13 @@ use crate::{
     address, capacity, certificates, cluster, data,
     facts::{MemberFacts, Observations},
     files,
-    finding::{Cause, Finding, Severity},
+    finding::{Cause, Finding, Severity, Step},
     logs, objects,
 };
 use advice::FailureKind;
 use jiff::Timestamp;
 use serde::Serialize;
+use status::StatusReport;
 
 /// The result of an examination.
 #[derive(Clone, Debug, Serialize)]
@@ -73,6 +74,23 @@ impl Diagnosis {
             members: seen.members.iter().map(MemberSummary::of).collect(),
             findings,
             unchecked,
+        }
+    }
+
+    /// Adds a warning if the cluster is not protected. `status` has the repository's report and
+    /// the command that prints it, or why there is none.
+    pub fn add_backup_status(&mut self, status: Result<(StatusReport, String), String>) {
+        match status {
+            Err(why) => self.unchecked.push(format!("backups: {why}")),
+            Ok((report, _)) if report.protected => {}
+            Ok((report, command)) => {
+                let problems = report.clusters.iter().flat_map(|cluster| &cluster.attention);
+                let problems = problems.filter(|it| it.severity == status::Severity::Problem);
+                let finding = Finding::new(Cause::NoRecentBackup, "the backups need attention")
+                    .evidence(problems.map(|problem| problem.message.clone()))
+                    .cure([Step::run("follow the hints of", command)]);
+                self.findings.push(finding);
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 use crate::{
     Diagnosis, data,
     facts::{MemberFacts, Observations},
-    live::{ListedMember, LiveFacts, Watch},
+    live::{ListedMember, LiveFacts, Watch, address},
     local::LocalMember,
     objects::ObjectFacts,
     remote::Remote,
@@ -24,9 +24,13 @@ use tokio::time::{Instant, timeout_at};
 /// What to examine.
 #[derive(Debug)]
 pub enum Scope {
-    /// The etcds of this host, and the other members of their cluster. The options are used
-    /// instead of the host's certificates if they name any.
-    ThisHost(ConnectOptions),
+    /// The etcd of this host, and the other members of its cluster.
+    ThisHost {
+        /// How to connect. Unless they name certificates, those of the host are used.
+        options: ConnectOptions,
+        /// If there are any, these are examined, and the host's etcd only if it is among them.
+        endpoints: Vec<Endpoint>,
+    },
     /// These endpoints and the other members of their cluster, and a data directory.
     Endpoints {
         /// How to connect.
@@ -45,6 +49,17 @@ pub enum Scope {
         /// The binary that is run on the hosts.
         program: PathBuf,
     },
+}
+
+/// How doctor was called. Cures repeat parts of it.
+#[derive(Clone, Debug, Default)]
+pub struct Invocation {
+    /// The command line, without secrets.
+    pub command: String,
+    /// The flags with which `recover` finds the repository, if one is configured.
+    pub backup_flags: Option<String>,
+    /// How long a member may take to serve a request.
+    pub patience: Duration,
 }
 
 /// Why nothing could be examined.
@@ -83,41 +98,54 @@ impl Explain for ExamineError {
 }
 
 /// How a member is reached.
-enum Site {
+pub(crate) enum Site {
     Here(Option<Connector>),
     /// A host, with its index in the cluster file.
     Ssh(usize, Box<ResolvedHost>),
+}
+
+impl Site {
+    pub(crate) fn connector(&self) -> Option<&Connector> {
+        match self {
+            Self::Here(connector) => connector.as_ref(),
+            Self::Ssh(..) => None,
+        }
+    }
 }
 
 /// The observations about a cluster, and the means to reach its members again.
 pub struct Examination {
     pub(crate) seen: Observations,
     /// One per member.
-    sites: Vec<Site>,
+    pub(crate) sites: Vec<Site>,
     remote: Option<Remote>,
     patience: Duration,
 }
 
 impl Examination {
-    /// Examines the members. `command` is the command line to repeat in cures, and `on_waiting` is
-    /// called for each endpoint that is retried.
+    /// Examines the members. `on_waiting` is called for each endpoint that is retried.
     pub async fn run(
         scope: &Scope,
-        command: &str,
-        patience: Duration,
+        invocation: &Invocation,
         on_waiting: &dyn Fn(&str),
     ) -> Result<Self, ExamineError> {
-        let seen = Observations { doctor_command: command.to_owned(), ..Observations::default() };
+        let seen = Observations { invocation: invocation.clone(), ..Observations::default() };
+        let patience = invocation.patience;
         let mut examination = Self { seen, sites: Vec::new(), remote: None, patience };
         let mut started = Instant::now();
         match scope {
-            Scope::ThisHost(options) => {
+            Scope::ThisHost { options, endpoints } => {
                 let found = timeout_at(started + patience, LocalMember::discover()).await;
-                let found = found.unwrap_or_default();
-                if found.is_empty() {
+                let mut found = found.unwrap_or_default();
+                found.retain(|local| {
+                    endpoints.is_empty() || endpoints.iter().any(|it| listens_on(local, it))
+                });
+                let mut others = endpoints.clone();
+                others.retain(|endpoint| !found.iter().any(|local| listens_on(local, endpoint)));
+                if found.is_empty() && others.is_empty() {
                     return Err(ExamineError::NoEtcd);
                 }
-                examination.examine_here(found, options, &[], on_waiting).await?;
+                examination.examine_here(found, options, &others, on_waiting).await?;
             }
             Scope::Endpoints { options, endpoints, directory } => {
                 let mut locals = Vec::new();
@@ -331,6 +359,15 @@ impl MemberFacts {
         let name = local.name.clone().or_else(directory).unwrap_or_default();
         Self { name, unchecked: local.unchecked.clone(), local: Some(local), ..Self::default() }
     }
+}
+
+/// Whether the endpoint is a client URL of the member, or its port on the loopback interface.
+fn listens_on(local: &LocalMember, endpoint: &Endpoint) -> bool {
+    let endpoint = endpoint.to_string();
+    let Some((host, port)) = address(&endpoint).rsplit_once(':') else { return false };
+    let is_loopback = ["127.0.0.1", "localhost", "[::1]"].contains(&host);
+    let mut own = local.client_urls.iter().filter_map(|url| address(url).rsplit_once(':'));
+    own.any(|(own_host, own_port)| own_port == port && (is_loopback || own_host == host))
 }
 
 /// Adds the response of an endpoint, unless it is another address of a known member.

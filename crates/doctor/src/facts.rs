@@ -1,6 +1,7 @@
 //! Everything that was observed. The rules read nothing else.
 
 use crate::{
+    Invocation,
     address::AddressFacts,
     certificates::CertificateFacts,
     data::DataFacts,
@@ -22,8 +23,7 @@ pub(crate) struct Observations {
     pub(crate) members: Vec<MemberFacts>,
     /// The cluster file, if the hosts were examined over SSH.
     pub(crate) cluster_file: Option<PathBuf>,
-    /// The command line of this examination, without secrets.
-    pub(crate) doctor_command: String,
+    pub(crate) invocation: Invocation,
     pub(crate) objects: ObjectFacts,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
@@ -122,6 +122,14 @@ impl Observations {
         let voters = self.listed_members().iter().filter(|listed| !listed.is_learner).count();
         let voters = if voters == 0 { self.members.len() } else { voters };
         (failed > 0 && failed * 2 >= voters).then_some(false)
+    }
+
+    /// Whether every member serves, so that one at a time can pause.
+    pub(crate) fn can_defragment(&self) -> bool {
+        let serves = |listed: &ListedMember| {
+            self.responding().any(|(member, state)| state.id == listed.id && member.is_serving())
+        };
+        self.reference().is_some_and(|state| state.members.iter().all(serves))
     }
 
     /// Whether a serving member has a connection to this peer. Unknown without metrics.

@@ -22,6 +22,8 @@ mod examine;
 mod facts;
 mod files;
 mod finding;
+mod fix;
+mod health;
 mod live;
 mod local;
 mod logs;
@@ -32,6 +34,8 @@ mod request;
 
 pub use data::diagnose_directory;
 pub use diagnosis::{Diagnosis, MemberSummary};
-pub use examine::{Examination, ExamineError, Scope};
+pub use examine::{Examination, ExamineError, Invocation, Scope};
 pub use finding::{Cause, Finding, Severity, Step};
+pub use fix::{FixError, FixPlan};
+pub use health::EndpointState;
 pub use request::answer_request;

@@ -128,7 +128,8 @@ impl ListedMember {
     }
 }
 
-fn address(url: &str) -> &str {
+/// A URL without its scheme.
+pub(crate) fn address(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
@@ -221,7 +222,10 @@ impl Watch<'_> {
         }
         let read = async {
             let connection = self.connector.connect(&endpoint).await?;
-            let state = read_state(&connection).await?;
+            // A proxy may never respond to plain HTTP.
+            let metrics = timeout(limit(retries) / 2, connection.read_metrics());
+            let metrics = async { metrics.await.ok().and_then(Result::ok).unwrap_or_default() };
+            let state = read_state(&connection, metrics).await?;
             Ok(Progress::Responded(Box::new(connection), Box::new(state)))
         };
         let progress = match timeout(limit(retries), read).await {
@@ -248,10 +252,12 @@ async fn check_quorum(at: usize, connection: Connection, retries: u32) -> (usize
     (at, progress)
 }
 
-async fn read_state(connection: &Connection) -> Result<MemberState, LiveError> {
-    let (status, list, metrics) =
-        tokio::join!(connection.status(), connection.members(), connection.read_metrics());
-    let (status, metrics) = (status?, metrics.unwrap_or_default());
+pub(crate) async fn read_state(
+    connection: &Connection,
+    metrics: impl Future<Output = Metrics>,
+) -> Result<MemberState, LiveError> {
+    let (status, list, metrics) = tokio::join!(connection.status(), connection.members(), metrics);
+    let status = status?;
     // A learner rejects MemberList.
     let list = if status.is_learner { list.unwrap_or_default() } else { list? };
     let members = list.members.into_iter().map(|member| ListedMember {
@@ -300,7 +306,7 @@ pub(crate) async fn read_hash(
     Ok(DataHash { revision, compact_revision, hash })
 }
 
-fn classify(error: &LiveError) -> LiveFault {
+pub(crate) fn classify(error: &LiveError) -> LiveFault {
     let kind = match error {
         _ if error.is_denied() => FaultKind::Denied,
         LiveError::Tls { .. } | LiveError::Setup(_) => FaultKind::Tls,

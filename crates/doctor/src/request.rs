@@ -3,12 +3,13 @@
 use crate::{
     address, certificates, data,
     facts::MemberFacts,
-    files,
+    files::{self, OwnerFix},
     live::{self, Watch},
     local::LocalMember,
     logs, objects,
 };
 use etcd_live::{ConnectOptions, Connection, Connector, Credentials, Endpoint, one_line};
+use maintenance::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{path::PathBuf, time::Duration};
@@ -35,6 +36,8 @@ pub(crate) struct Envelope {
 pub(crate) enum Request {
     Hash { endpoint: String, revision: Revision },
     Objects { endpoint: String, limit: Duration },
+    Maintain { endpoint: String, data_dir: Option<PathBuf>, operation: Operation },
+    FixOwner(OwnerFix),
 }
 
 impl Request {
@@ -48,6 +51,13 @@ impl Request {
                 let deadline = Instant::now() + *limit;
                 Ok(to_value(&objects::read(&connect(connector, endpoint).await?, deadline).await))
             }
+            Self::Maintain { endpoint, data_dir, operation } => {
+                let connection = connect(connector, endpoint).await?;
+                Ok(to_value(
+                    &maintenance::perform(&connection, data_dir.as_deref(), operation).await?,
+                ))
+            }
+            Self::FixOwner(fix) => fix.apply().map(|()| Value::Null),
         }
     }
 }

@@ -410,6 +410,7 @@ mod tests {
             "cluster-health",
             "init",
             "backup",
+            "doctor",
             "undelete",
             "history capture",
             "diff",

@@ -170,6 +170,12 @@ impl ConnectionArgs {
         !self.endpoints.is_empty() || self.discovery_srv.is_some()
     }
 
+    /// Whether a variable names endpoints.
+    pub(crate) fn has_endpoint_variable(&self) -> bool {
+        let settings = ConnectionSettings::of_process(self);
+        ["endpoints", "discovery-srv"].iter().any(|name| settings.find(name, None).is_some())
+    }
+
     /// Returns the first flag that was given and sets how to connect, rather than where.
     pub(crate) fn find_option_flag(&self) -> Option<&'static str> {
         let flags = [

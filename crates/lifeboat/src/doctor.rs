@@ -1,16 +1,22 @@
 //! `doctor`: why etcd is down or at risk, and what cures it.
 
+mod backups;
 mod render;
 
 pub(crate) use render::render_finding;
 
 use crate::{
+    backups::{RepositoryArgs, connect_as_configured},
+    confirm::confirm,
     context::CommandContext,
-    output::{self, Format},
+    interrupt::Interrupt,
+    output::{self, Format, escape_to_one_line},
     report::{Exit, Failure},
 };
-use doctor::{Diagnosis, Examination, Scope};
+use backups::Backups;
+use doctor::{Diagnosis, Examination, ExamineError, Invocation, Scope};
 use recover::{quote, spec::ClusterSpec};
+use repository::ClusterName;
 use std::{path::PathBuf, time::Duration};
 
 /// How long a member may take to serve a request, unless `--command-timeout` is set.
@@ -31,6 +37,26 @@ pub(crate) struct DoctorArgs {
     #[arg(value_name = "DIR|CLUSTER.yaml")]
     target: Option<PathBuf>,
 
+    /// Apply the safe fixes: compact, defragment, disarm NOSPACE, correct the files' owner
+    #[arg(long)]
+    fix: bool,
+
+    /// Show the plan of --fix, without changing anything
+    #[arg(long, short = 'n', requires = "fix")]
+    dry_run: bool,
+
+    /// Skip the confirmation prompt
+    #[arg(long, requires = "fix")]
+    yes: bool,
+
+    /// Do not take a backup before the fixes
+    #[arg(long, requires = "fix")]
+    no_backup: bool,
+
+    /// Cluster name in the repository or the config file [env: LIFEBOAT_CLUSTER]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterName>,
+
     /// WAL directory of that data directory [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", requires = "target")]
     wal_dir: Option<PathBuf>,
@@ -42,6 +68,35 @@ pub(crate) struct DoctorArgs {
     /// Answer a JSON request from stdin (internal)
     #[arg(long, hide = true, exclusive = true)]
     answer: bool,
+
+    #[command(flatten)]
+    repository: RepositoryArgs,
+}
+
+/// The JSON result.
+#[derive(serde::Serialize)]
+struct Outcome {
+    /// After the fixes, if any were applied.
+    #[serde(flatten)]
+    diagnosis: Diagnosis,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fix: Option<FixOutcome>,
+}
+
+#[derive(serde::Serialize)]
+struct FixOutcome {
+    actions: Vec<String>,
+    applied: bool,
+}
+
+/// One run of the command.
+struct Doctor<'a> {
+    args: &'a DoctorArgs,
+    context: &'a CommandContext,
+    scope: Scope,
+    /// A broken config file must not stop a diagnosis.
+    backups: Result<Option<Backups>, Failure>,
+    invocation: Invocation,
 }
 
 impl DoctorArgs {
@@ -50,48 +105,203 @@ impl DoctorArgs {
             return answer(context);
         }
         let scope = self.choose_scope(context)?;
-        let patience = context.connection.given_command_timeout()?.unwrap_or(PATIENCE);
-        let on_waiting = |endpoint: &str| info_line!("waiting for {endpoint}");
-        let diagnosis = context.block_on(async {
-            let examination =
-                Examination::run(&scope, &repeat_command(), patience, &on_waiting).await?;
-            let diagnosis = examination.diagnose();
-            examination.close().await;
-            Ok(diagnosis)
-        })?;
-        print(context, &diagnosis)
+        let backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
+        let invocation = Invocation {
+            command: repeat_command(),
+            backup_flags: backups.iter().flatten().next().map(|it| it.flags("--backup")),
+            patience: context.connection.given_command_timeout()?.unwrap_or(PATIENCE),
+        };
+        let mut doctor = Doctor { args: &self, context, scope, backups, invocation };
+        if self.cluster.is_some() && matches!(doctor.scope, Scope::ThisHost { .. }) {
+            doctor.backups = Ok(doctor.backups?);
+            doctor.use_configured_endpoints()?;
+        }
+        let outcome = context.block_on(doctor.run())?;
+        if context.format == Format::Json {
+            output::print_result(&output::to_json_line(&outcome))?;
+        }
+        outcome.diagnosis.failure().map_or(Ok(()), |kind| {
+            let summary = outcome.diagnosis.faults().next().map(|fault| fault.summary.clone());
+            Err(Failure {
+                exit: kind.into(),
+                error: summary.unwrap_or_default().into(),
+                help: None,
+            })
+        })
     }
 
     fn choose_scope(&self, context: &CommandContext) -> Result<Scope, Failure> {
         let connection = &context.connection;
         if let Some(file) = self.target.as_ref().filter(|target| !target.is_dir()) {
+            if !file.try_exists().unwrap_or(true) {
+                let help =
+                    "specify a cluster file or a data directory, or no path to examine this host";
+                return Err(Failure::new(
+                    Exit::Usage,
+                    format!("{} not found", file.display()),
+                    help,
+                ));
+            }
             let program = self.agent.clone().map_or_else(std::env::current_exe, Ok)?;
-            return Ok(Scope::Hosts {
-                spec: ClusterSpec::load(file)?.into(),
-                file: file.clone(),
-                program,
-            });
+            let spec = ClusterSpec::load(file)?.into();
+            return Ok(Scope::Hosts { spec, file: file.clone(), program });
         }
         let options = connection.connect_options()?;
-        let has_endpoints = connection.names_endpoints() || connection.listed_cluster()?.is_some();
-        let endpoints = if has_endpoints { connection.endpoints()? } else { Vec::new() };
         let directory = self.target.clone().map(|data_dir| (data_dir, self.wal_dir.clone()));
-        Ok(match directory {
-            None if !has_endpoints => Scope::ThisHost(options),
-            directory => Scope::Endpoints { options, endpoints, directory },
+        Ok(if connection.names_endpoints() {
+            Scope::Endpoints { options, endpoints: connection.endpoints()?, directory }
+        } else if directory.is_some() {
+            Scope::Endpoints { options, endpoints: Vec::new(), directory }
+        } else {
+            // Variables are often set in the shell of an etcd host, and must not hide the host.
+            let endpoints = if connection.has_endpoint_variable() {
+                connection.endpoints()?
+            } else {
+                Vec::new()
+            };
+            Scope::ThisHost { options, endpoints }
         })
     }
 }
 
-fn print(context: &CommandContext, diagnosis: &Diagnosis) -> Result<(), Failure> {
-    output::print_result(&match context.format {
-        Format::Json => output::to_json_line(diagnosis),
-        _ => render::render(diagnosis),
-    })?;
-    diagnosis.failure().map_or(Ok(()), |kind| {
-        let summary = diagnosis.faults().next().map(|fault| fault.summary.clone());
-        Err(Failure { exit: kind.into(), error: summary.unwrap_or_default().into(), help: None })
-    })
+impl Doctor<'_> {
+    async fn run(&mut self) -> Result<Outcome, Failure> {
+        let (examination, diagnosis) = match self.examine().await {
+            Err(ExamineError::NoEtcd) if self.use_configured_endpoints()? => self.examine().await?,
+            examined => examined?,
+        };
+        let fix = async {
+            self.print(&render::render(&diagnosis))?;
+            if self.args.fix {
+                self.fix(&examination, &diagnosis).await.map(Some)
+            } else {
+                Ok(None)
+            }
+        };
+        let fix = fix.await;
+        examination.close().await;
+        let fix = fix?;
+        if !fix.as_ref().is_some_and(|fix| fix.applied) {
+            return Ok(Outcome { diagnosis, fix });
+        }
+        let (examination, diagnosis) = self.examine().await?;
+        examination.close().await;
+        self.print(&format!("\n{}", render::render(&diagnosis)))?;
+        Ok(Outcome { diagnosis, fix })
+    }
+
+    /// Examines the cluster of the config file, if there is one.
+    fn use_configured_endpoints(&mut self) -> Result<bool, Failure> {
+        let Some(cluster) = self.backups.iter().flatten().find_map(Backups::settings) else {
+            return Ok(false);
+        };
+        let (connector, endpoints) = connect_as_configured(cluster)?;
+        self.scope =
+            Scope::Endpoints { options: connector.options().clone(), endpoints, directory: None };
+        Ok(true)
+    }
+
+    async fn examine(&self) -> Result<(Examination, Diagnosis), ExamineError> {
+        let on_waiting = |endpoint: &str| info_line!("waiting for {endpoint}");
+        let status = async {
+            let backups = match &self.backups {
+                Ok(Some(backups)) => backups,
+                Ok(None) => return Err("no repository is configured".to_owned()),
+                Err(failure) => return Err(describe(failure)),
+            };
+            let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
+            let report = read.map_err(|_| "the repository did not respond in time")?;
+            Ok((report.map_err(|failure| describe(&failure))?, backups.status_command()))
+        };
+        let (examination, status) =
+            tokio::join!(Examination::run(&self.scope, &self.invocation, &on_waiting), status);
+        let examination = examination?;
+        let mut diagnosis = examination.diagnose();
+        diagnosis.add_backup_status(status);
+        Ok((examination, diagnosis))
+    }
+
+    async fn fix(
+        &self,
+        examination: &Examination,
+        diagnosis: &Diagnosis,
+    ) -> Result<FixOutcome, Failure> {
+        let plan = examination.plan_fixes(diagnosis);
+        let mut outcome = FixOutcome { actions: plan.actions.clone(), applied: false };
+        if plan.actions.is_empty() {
+            self.print("\nNothing was changed: no safe fix applies.\n")?;
+            return Ok(outcome);
+        }
+        let without_backup = |failure: &Failure| Failure {
+            exit: failure.exit,
+            error: format!("cannot take a backup, so nothing was changed: {}", one_line(failure))
+                .into(),
+            help: Some(format!(
+                "{}, or pass --no-backup",
+                failure.help.as_deref().unwrap_or("retry")
+            )),
+        };
+        let backups = match &self.backups {
+            _ if self.args.no_backup => Err("--no-backup was passed"),
+            _ if examination.serving_cluster().is_none() => Err("etcd is down"),
+            Ok(backups) => backups.as_ref().ok_or("no repository is configured"),
+            Err(failure) => return Err(without_backup(failure)),
+        };
+        let backup = backups.is_ok().then(|| "take a backup".to_owned());
+        outcome.actions.splice(0..0, backup);
+        let lines = (1..)
+            .zip(&outcome.actions)
+            .map(|(n, it)| format!("  {n}. {}\n", escape_to_one_line(it)));
+        let plan_text = format!("\nPlan:\n{}", lines.collect::<String>());
+        match self.context.format {
+            Format::Json => stderr_text!("{plan_text}"),
+            _ => self.print(&plan_text)?,
+        }
+        if let Err(why) = backups {
+            stderr_line!("warning: no backup is taken first, because {why}");
+        }
+        if self.args.dry_run {
+            self.print("Nothing was changed.\n")?;
+            return Ok(outcome);
+        }
+        if !self.args.yes {
+            confirm()?;
+        }
+        let interrupt = Interrupt::watch()?;
+        if let Ok(backups) = backups {
+            let taken = backups.take(self.context, examination, &interrupt).await;
+            if interrupt.is_requested() {
+                return Err(Failure::interrupted());
+            }
+            taken.map_err(|failure| without_backup(&failure))?;
+        }
+        let apply =
+            async { Ok(examination.apply(&plan, &|progress| info_line!("{progress}")).await?) };
+        interrupt.cut_short(apply).await.map_err(|failure| match failure.exit {
+            Exit::Interrupted => Failure::new(
+                Exit::Interrupted,
+                "interrupted; a member completes a defragmentation that it has started",
+                "rerun the command to continue",
+            ),
+            _ => failure,
+        })?;
+        self.print("Fixed: all steps of the plan are done.\n")?;
+        Ok(FixOutcome { applied: true, ..outcome })
+    }
+
+    /// Prints text, unless the result is JSON.
+    fn print(&self, text: &str) -> Result<(), Failure> {
+        if self.context.format == Format::Json { Ok(()) } else { output::print_result(text) }
+    }
+}
+
+fn one_line(failure: &Failure) -> String {
+    etcd_live::one_line(&*failure.error).replace("\ncaused by", "")
+}
+
+fn describe(failure: &Failure) -> String {
+    let help = failure.help.iter().map(|help| format!("; {help}"));
+    one_line(failure) + &help.collect::<String>()
 }
 
 fn answer(context: &CommandContext) -> Result<(), Failure> {
@@ -115,7 +325,7 @@ fn repeat_command() -> String {
         let mut value =
             || value.map(str::to_owned).or_else(|| arguments.next()).unwrap_or_default();
         match flag {
-            "--fix" | "--yes" | "--dry-run" | "-n" | "--json" => {}
+            "--fix" | "--yes" | "--no-backup" | "--dry-run" | "-n" | "--json" => {}
             "--password" | "-w" | "--write-out" => drop(value()),
             "--user" => {
                 words.push(format!("--user {}", quote(value().split(':').next().unwrap_or(""))));

@@ -62,7 +62,7 @@ fn render_overview(root: &Command) -> String {
         + &render_names(header, "As in etcdctl and etcdutl", &ETCD_COMMANDS)
         + &render_names(header, "Other commands", &others)
         + &render_names(header, "Global flags", &["--json", "-w FORMAT", "--quiet", "--version"])
-        + "\nRun `lifeboat COMMAND --help` for a command's flags and an example."
+        + "Run `lifeboat COMMAND --help` for a command's flags and an example."
 }
 
 fn render_names(header: &Style, title: &str, names: &[&str]) -> String {

@@ -155,6 +155,33 @@ impl BackupArgs {
         context.block_on(made::make_backups(context, &jobs, &interrupt))
     }
 
+    /// The backup that another command takes first. `source` is used unless the config file has
+    /// the cluster and the repository.
+    pub(crate) fn default_job(
+        repository: &RepositoryArgs,
+        config: Option<&Settings>,
+        cluster: &ClusterName,
+        source: impl FnOnce() -> Result<Source, Failure>,
+    ) -> Result<Job, Failure> {
+        use clap::{Args, FromArgMatches};
+        // A scheduled backup may be running.
+        let defaults =
+            Self::augment_args(clap::Command::new("")).get_matches_from(["", "--wait=300s"]);
+        let defaults = Self::from_arg_matches(&defaults).expect("the arguments are valid");
+        let args = Self { repos: repository.repo.iter().cloned().collect(), ..defaults };
+        let configured = config.and_then(|config| Some((config, config.cluster(cluster)?)));
+        let has_repo = |(_, cluster): &(_, &ClusterSettings)| {
+            args.repos.iter().all(|repo| cluster.repositories.contains(repo))
+        };
+        if let Some((config, cluster)) = configured.filter(has_repo) {
+            return args.configured_job(config, cluster);
+        }
+        let targets = vec![args.encoding.make_target(repository.place()?, false)?];
+        let options = args
+            .options(Options { spool_dir: settings::spool_folder(config), ..Options::default() });
+        Ok(Job { cluster: cluster.clone(), source: source()?, targets, options })
+    }
+
     /// The backup that the flags describe.
     ///
     /// A file of settings, if there is one, still says what its names of repositories mean.

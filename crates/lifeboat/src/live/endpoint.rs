@@ -44,9 +44,7 @@ impl EndpointArgs {
                 EndpointCommand::Status(_) => {
                     status::run(context.style, &connector, &endpoints).await
                 }
-                EndpointCommand::Health(_) => {
-                    health::run(context.style, &connector, &endpoints).await
-                }
+                EndpointCommand::Health(_) => health::run(context, &connector, &endpoints).await,
                 EndpointCommand::HashKv(args) => args.run(context, &connector, &endpoints).await,
             }
         })

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use doctor::{Cause, Diagnosis, EndpointState};
 use etcd_live::{AlarmKind, Connector, Endpoint, Health, LiveError, one_line};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
+use crate::context::{CommandContext, InvokedAs};
 use crate::etcd_version::EtcdVersion::V3_5;
 use crate::output::{self, Format, Style, format_go_duration, is_default, quote, to_json_line};
 use crate::report::{Exit, Failure, help};
@@ -16,6 +18,7 @@ const HEADERS: [&str; 4] = ["endpoint", "health", "took", "error"];
 ///
 /// Performs a linearizable read and checks for alarms. A read that is denied
 /// still shows that the cluster has quorum. Fails unless all are healthy.
+/// `lifeboat doctor` finds the cause.
 ///
 /// Example:
 ///   lifeboat endpoint health --cluster
@@ -28,6 +31,9 @@ pub(super) struct CheckedEndpoint {
     pub(super) endpoint: Endpoint,
     pub(super) took: Duration,
     pub(super) result: Result<Health, LiveError>,
+    state: EndpointState,
+    /// Whether the other endpoints list it as a member, but it serves another cluster.
+    is_foreign: bool,
 }
 
 impl CheckedEndpoint {
@@ -35,6 +41,7 @@ impl CheckedEndpoint {
     pub(super) fn fault(&self) -> Option<String> {
         match &self.result {
             Err(error) => Some(one_line(error)),
+            Ok(_) if self.is_foreign => Some("it belongs to a different cluster".to_owned()),
             Ok(health) if health.alarms.is_empty() => None,
             Ok(health) => Some(describe_alarms(&health.alarms)),
         }
@@ -57,11 +64,13 @@ struct HealthJson {
 }
 
 pub(super) async fn run(
-    style: Style,
+    context: &CommandContext,
     connector: &Connector,
     endpoints: &[Endpoint],
 ) -> Result<(), Failure> {
+    let style = context.style;
     let mut checked = check_each(connector, endpoints).await;
+    let causes = diagnose(&mut checked, context.invoked_as);
     let imitates_3_4 = style.is_before(V3_5);
     if imitates_3_4 {
         // etcdctl 3.4 does not ask for alarms.
@@ -77,7 +86,25 @@ pub(super) async fn run(
             stderr_line!("{endpoint} is unhealthy: failed to commit proposal: {fault}");
         }
     }
+    for cause in causes {
+        stderr_line!("warning: {cause}");
+    }
     require_healthy(&checked)
+}
+
+/// Returns the faults of the cluster that the single results do not show. Under etcdctl's name, the
+/// results stay as they are.
+fn diagnose(checked: &mut [CheckedEndpoint], invoked_as: InvokedAs) -> Vec<String> {
+    let checks = checked.iter().map(|one| (&one.endpoint, &one.state, one.result.as_ref().err()));
+    let diagnosis = Diagnosis::of_health_check(checks);
+    let foreign = diagnosis.faults().filter(|fault| fault.cause == Cause::OtherCluster);
+    let foreign: Vec<_> = foreign.filter_map(|fault| fault.member.clone()).collect();
+    for one in checked.iter_mut().filter(|_| invoked_as == InvokedAs::Lifeboat) {
+        one.is_foreign = foreign.contains(&one.endpoint.to_string());
+    }
+    let shown = [Cause::OtherCluster, Cause::MemberNeverStarted, Cause::NoQuorum];
+    let causes = diagnosis.faults().filter(|fault| shown.contains(&fault.cause));
+    causes.map(|fault| format!("{} ({})", fault.summary, fault.evidence.join("; "))).collect()
 }
 
 pub(super) async fn check_each(
@@ -96,9 +123,12 @@ pub(super) async fn check_each(
 
 async fn check_endpoint(connector: &Connector, endpoint: Endpoint) -> CheckedEndpoint {
     let begun = Instant::now();
-    let result = async { connector.connect(&endpoint).await?.health().await }.await;
+    let (result, state) = match connector.connect(&endpoint).await {
+        Ok(connection) => tokio::join!(connection.health(), EndpointState::read(&connection)),
+        Err(error) => (Err(error), EndpointState::default()),
+    };
     let took = result.as_ref().map_or_else(|_| begun.elapsed(), |health| health.took);
-    CheckedEndpoint { endpoint, took, result }
+    CheckedEndpoint { endpoint, took, result, state, is_foreign: false }
 }
 
 fn faults(checked: &[CheckedEndpoint]) -> impl Iterator<Item = (&Endpoint, String)> {
@@ -112,8 +142,9 @@ fn require_healthy(checked: &[CheckedEndpoint]) -> Result<(), Failure> {
     }
     let errors = || checked.iter().filter_map(|checked| checked.result.as_ref().err());
     let silent = errors().count() == checked.len() && errors().all(LiveError::is_unreachable);
-    let alarms = "free space and disarm NOSPACE alarms; replace members with CORRUPT alarms";
-    let help = errors().next().map_or_else(|| alarms.to_owned(), help);
+    let hint = errors().find(|error| !matches!(error, LiveError::TimedOut { .. }));
+    let hint: String = hint.map(|error| format!("{}, or ", help(error))).unwrap_or_default();
+    let help = format!("{hint}find the cause with `lifeboat doctor` and the same flags");
     let exit = if silent { Exit::Unreachable } else { Exit::Failed };
     let message = format!("unhealthy cluster: {unhealthy} of {} endpoints", checked.len());
     Err(Failure::new(exit, message, help))
@@ -170,7 +201,8 @@ mod tests {
     fn checked(alarms: Vec<AlarmKind>) -> CheckedEndpoint {
         let took = Duration::from_micros(1_500);
         let endpoint = "127.0.0.1:2379".parse().unwrap();
-        CheckedEndpoint { endpoint, took, result: Ok(Health { took, alarms }) }
+        let (result, state) = (Ok(Health { took, alarms }), EndpointState::default());
+        CheckedEndpoint { endpoint, took, result, state, is_foreign: false }
     }
 
     #[test]

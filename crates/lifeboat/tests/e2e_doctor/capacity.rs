@@ -1,1 +1,86 @@
-//! Faults of the capacity.
+//! A full database, the warnings that precede it, and `--fix`.
+
+use crate::scene::{Scene, on_both};
+use testbed::{Etcd, until};
+
+const QUOTA: &str = "--quota-backend-bytes=4000000";
+
+/// Writes 100 kB at a time until `is_done`, or until etcd refuses. `key` may use the counter `$n`.
+fn fill(scene: &Scene, key: &str, is_done: impl Fn() -> bool) {
+    let mut keys = 0..;
+    let put = || {
+        let put = format!(
+            "n={}; seq 20000 | etcdctl {} put {key}",
+            keys.next().unwrap(),
+            scene.endpoints()
+        );
+        (scene.shell(&put).stderr.contains("space exceeded") || is_done()).then_some(())
+    };
+    until("a full database", put, || scene.log(0));
+}
+
+#[test]
+fn a_full_database_is_backed_up_compacted_and_defragmented() {
+    on_both(|version| {
+        let scene = Scene::start(version, 3, &[QUOTA]);
+        fill(&scene, "key", || false);
+        // One release is fixed over SSH, and the other through an endpoint.
+        let target = if version == Etcd::V3_5 {
+            "c.yaml".to_owned()
+        } else {
+            format!("--endpoints {} --cluster c", scene.client_url(1))
+        };
+        let arguments = format!("{target} --repo ./repo --command-timeout 120s");
+        let finding = scene.diagnose(&arguments, "database_full");
+
+        let fix = format!("lifeboat doctor {arguments} --fix");
+        let plan = scene.shell(&format!("{fix} --dry-run")).code_is(1);
+        assert!(plan.stdout.contains("1. take a backup\n  2. compact to revision"), "{plan}");
+        scene.shell(&format!("{fix} </dev/null")).code_is(5);
+        assert!(!scene.path("repo").exists());
+
+        scene.cure(&finding);
+        scene.assert_cured();
+        let value = scene.client().etcdctl(["get", "key", "--print-value-only"]).stdout;
+        assert!(value.contains("\n20000\n"));
+        scene.shell("lifeboat verify --repo ./repo --cluster c").ok();
+    });
+}
+
+#[test]
+fn nothing_is_fixed_if_the_backup_fails_and_live_keys_need_a_larger_quota() {
+    let scene = Scene::start(Etcd::V3_7, 1, &[QUOTA]);
+    fill(&scene, "key$n", || false);
+    let fix = format!("lifeboat doctor {} --command-timeout 120s --fix --yes", scene.endpoints());
+    let failed = scene.shell(&format!("{fix} --cluster c --repo ./c.yaml/repo"));
+    assert_ne!(failed.stderr_has(&["nothing was changed", "--no-backup"]).code, Some(0));
+    scene.client().etcdctl(["get", "probe", "--rev=2"]);
+
+    let run =
+        scene.shell(&fix).stderr_has(&["no repository is configured", "--quota-backend-bytes"]);
+    assert_ne!(run.code, Some(0));
+    assert!(scene.client().etcdctl(["alarm", "list"]).stdout.contains("NOSPACE"));
+}
+
+#[test]
+fn a_nearly_full_database_and_a_missing_backup_are_warnings() {
+    let scene = Scene::start(Etcd::V3_5, 1, &["--quota-backend-bytes=8000000"]);
+    let config = format!(
+        "repositories: [{{name: r, url: {}}}]\nclusters: [{{name: c, endpoints: ['{}'], repositories: [r], schedule: '@hourly'}}]\n",
+        scene.path("repo").display(),
+        scene.client_url(0)
+    );
+    std::fs::write(scene.path("lifeboat.yaml"), config).unwrap();
+    let arguments = "--config lifeboat.yaml --cluster c --command-timeout 120s";
+    scene.diagnose(arguments, "no_recent_backup");
+
+    let db = scene.data_dir(0).join("member/snap/db");
+    fill(&scene, "key", || {
+        let status = scene.client().etcdctl(["endpoint", "status", "-w", "json"]).json();
+        status[0]["Status"]["dbSize"].as_u64().unwrap() > 6_500_000
+    });
+    scene.cure(&scene.diagnose(arguments, "quota_nearly_reached"));
+    let report = scene.shell(&format!("lifeboat doctor {arguments} -w json")).ok().json();
+    assert_eq!(report["findings"], serde_json::json!([]));
+    assert!(db.metadata().unwrap().len() < 1_000_000);
+}

@@ -1,6 +1,13 @@
 //! Faults of the membership and the quorum.
 
 use crate::scene::{Scene, on_both};
+use std::{
+    io::{BufRead, BufReader},
+    process::Stdio,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
+use testbed::{Etcd, Port, until};
 
 #[test]
 fn a_member_of_another_cluster_is_replaced() {
@@ -13,7 +20,121 @@ fn a_member_of_another_cluster_is_replaced() {
         scene.launch(2);
         scene.wait_for_write(2);
         assert_eq!(scene.diagnose(&scene.endpoints(), "other_cluster")["member"], "m3");
+
+        let health = format!("endpoint health {} --command-timeout 60s", scene.endpoints());
+        let ours = scene.shell(&format!("lifeboat {health}")).code_is(1);
+        assert_eq!(
+            ours.stderr_has(&["a different cluster"]).stdout.matches("is healthy").count(),
+            2
+        );
+        let as_etcdctl =
+            scene.shell(&format!("ln -s bin/lifeboat etcdctl && ./etcdctl {health}")).ok();
+        assert_eq!(as_etcdctl.stdout.matches("is healthy").count(), 3);
+
         scene.cure(&scene.diagnose("c.yaml", "other_cluster"));
         scene.assert_cured();
     });
+}
+
+#[test]
+fn a_lost_quorum_is_restored_from_the_survivor() {
+    on_both(|version| {
+        let scene = Scene::start(version, 3, &[]);
+        scene.client().put("kept", "yes");
+        scene.wait_for_write(0);
+        scene.kill(2);
+        assert_eq!(scene.diagnose(&scene.endpoints(), "member_down")["member"], "m3");
+
+        scene.kill(1);
+        let health = scene.shell(&format!("lifeboat endpoint health {}", scene.endpoints()));
+        health.code_is(4).stderr_has(&["the cluster has no quorum", "lifeboat doctor"]);
+        // One endpoint is enough, as its member list has the others.
+        scene.diagnose(&format!("--endpoints {}", scene.client_url(0)), "no_quorum");
+        scene.cure(&scene.diagnose("c.yaml", "no_quorum"));
+        scene.assert_cured();
+        assert_eq!(scene.client().etcdctl(["get", "kept", "--print-value-only"]).stdout, "yes\n");
+    });
+}
+
+#[test]
+fn a_member_that_never_started_is_removed() {
+    on_both(|version| {
+        let peer = Port::take();
+        let add = |scene: &Scene| {
+            let url = format!("--peer-urls=http://127.0.0.1:{}", peer.number);
+            // etcd refuses until the members have been connected for some seconds.
+            let is_added = || {
+                let run = scene.client().try_etcdctl(["member", "add", "new", &url]);
+                run.code == Some(0) || run.stderr.contains("Peer URLs already exists")
+            };
+            until("the new member", || is_added().then_some(()), || scene.log(0));
+        };
+        // With three members, the quorum survives. With one, it does not.
+        let scenes = [3, 1].map(|members| Scene::start(version, members, &[]));
+        for scene in scenes.iter().rev() {
+            add(scene);
+            scene.cure(&scene.diagnose("c.yaml", "member_never_started"));
+            scene.assert_cured();
+        }
+    });
+}
+
+#[test]
+fn members_that_hang_do_not_hang_doctor() {
+    let scene = Scene::start(Etcd::V3_7, 3, &[]);
+    scene.signal(2, "STOP");
+    scene.wait_for_write(0);
+    let finding = scene.diagnose(&scene.endpoints(), "member_down");
+    assert_eq!(finding["summary"], "m3 does not respond");
+    scene.signal(0, "STOP");
+    scene.signal(1, "STOP");
+    let run = scene.shell("lifeboat doctor c.yaml").code_is(4);
+    assert!(run.stdout.contains("FAULT: the cluster has no quorum"), "{run}");
+}
+
+#[test]
+fn healthy_clusters_have_no_finding_under_load_or_in_a_rolling_restart() {
+    Etcd::for_each_release(|version| {
+        let scene = Scene::start(version, 3, &[]);
+        let doctor =
+            format!("lifeboat doctor {} --command-timeout 120s -w json", scene.endpoints());
+        let is_done = AtomicBool::new(false);
+        let reports = thread::scope(|threads| {
+            threads.spawn(|| {
+                for number in (0..2000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                    scene.client().try_etcdctl(["put", &format!("k{}", number % 50), "v"]);
+                }
+            });
+            let mut reports = vec![scene.shell(&doctor).stdout];
+            for index in 0..3 {
+                scene.stop(index);
+                let mut command = scene.command(&doctor);
+                let mut child =
+                    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+                let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+                let waiting = format!("waiting for {}", scene.client_url(index));
+                assert!(lines.any(|line| line.unwrap() == waiting));
+                scene.launch(index);
+                reports.push(String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap());
+            }
+            is_done.store(true, Ordering::Relaxed);
+            reports
+        });
+        for report in reports {
+            let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+            assert_eq!(report["findings"], serde_json::json!([]), "{version:?}");
+            assert_eq!(report["has_quorum"], true);
+            assert_eq!(report["members"].as_array().unwrap().len(), 3, "{report}");
+        }
+    });
+}
+
+#[test]
+fn two_unrelated_clusters_get_no_advice_to_replace_a_member() {
+    let [one, other] = [(); 2].map(|()| Scene::start(Etcd::V3_7, 1, &[]));
+    let endpoints = format!("--endpoints {},{}", one.client_url(0), other.client_url(0));
+    let finding = one.diagnose(&endpoints, "other_cluster");
+    assert!(finding["cure"][0]["command"].is_null(), "{finding}");
+    let health = one.shell(&format!("lifeboat endpoint health {endpoints} --command-timeout 60s"));
+    health.ok().stderr_has(&["the endpoints belong to different clusters"]);
 }

@@ -1,0 +1,129 @@
+//! The safe fixes: the owner of the files, and compaction, defragmentation and disarming.
+
+use crate::{
+    Cause, Diagnosis, Examination, capacity::FRAGMENTED_BYTES_MIN, files::OwnerFix,
+    request::Request,
+};
+use advice::{Advice, Explain, FailureKind, advise};
+use etcd_live::Connector;
+use etcd_schema::ClusterId;
+use maintenance::{MaintenanceError, Task};
+
+/// What `--fix` would do.
+#[derive(Debug, Default)]
+pub struct FixPlan {
+    /// With the index of each member.
+    owners: Vec<(usize, OwnerFix)>,
+    /// With the indexes of the task's members.
+    maintenance: Option<(Vec<usize>, Task)>,
+    /// One line per action.
+    pub actions: Vec<String>,
+}
+
+/// Why a fix was not completed.
+#[derive(Debug, thiserror::Error)]
+pub enum FixError {
+    /// The owner or the mode of a file could not be changed.
+    #[error("cannot fix the files of {member}: {why}")]
+    Owner {
+        /// The member.
+        member: String,
+        /// The file and the system's error.
+        why: String,
+    },
+    /// Compaction or defragmentation failed, or was not safe.
+    #[error(transparent)]
+    Maintenance(#[from] MaintenanceError),
+}
+
+impl Explain for FixError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::Owner { .. } => FailureKind::Failed,
+            Self::Maintenance(error) => error.kind(),
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::Owner { .. } => advise!("run as root"),
+            Self::Maintenance(error) => error.advice(),
+        }
+    }
+}
+
+impl Examination {
+    /// Plans the safe fixes for the findings.
+    pub fn plan_fixes(&self, diagnosis: &Diagnosis) -> FixPlan {
+        let mut plan = FixPlan::default();
+        let findings = |cause| diagnosis.findings.iter().filter(move |it| it.cause == cause);
+        for (at, member) in self.seen.members.iter().enumerate() {
+            let is_found =
+                findings(Cause::WrongOwner).any(|it| it.member.as_ref() == Some(&member.name));
+            if let Some(fix) = member.files.owner_fix().filter(|_| is_found) {
+                plan.actions.push(format!("{}: {}", member.name, fix.describe()));
+                plan.owners.push((at, fix));
+            }
+        }
+
+        let has = |cause| findings(cause).next().is_some();
+        let is_full = has(Cause::DatabaseFull);
+        let compacts = is_full || has(Cause::QuotaNearlyReached);
+        if !(compacts || has(Cause::Fragmented)) || !self.seen.can_defragment() {
+            return plan;
+        }
+        let revision = self.seen.responding().map(|(_, state)| state.revision).min();
+        let members = self.seen.members.iter().enumerate();
+        let (indexes, names): (Vec<_>, Vec<_>) = members
+            .filter(|(_, member)| member.is_serving())
+            .map(|(at, member)| (at, member.name.clone()))
+            .unzip();
+        let task = Task {
+            members: names,
+            compact_to: revision.filter(|_| compacts),
+            min_free_bytes: if compacts { 0 } else { FRAGMENTED_BYTES_MIN },
+            disarm_no_space: is_full,
+        };
+        plan.actions.extend(task.compact_to.map(|revision| {
+            format!("compact to revision {revision}: earlier versions of keys are discarded")
+        }));
+        plan.actions.push(format!(
+            "defragment {}, one at a time and the leader last: each pauses meanwhile",
+            task.members.join(", ")
+        ));
+        plan.actions.extend(is_full.then(|| "disarm the NOSPACE alarm".to_owned()));
+        plan.maintenance = Some((indexes, task));
+        plan
+    }
+
+    /// Applies the plan. Running it again after an interruption is safe.
+    pub async fn apply(&self, plan: &FixPlan, on_progress: &dyn Fn(&str)) -> Result<(), FixError> {
+        let members = &self.seen.members;
+        for (at, fix) in &plan.owners {
+            let failed = |why| FixError::Owner { member: members[*at].name.clone(), why };
+            self.ask::<()>(*at, Request::FixOwner(fix.clone())).await.map_err(failed)?;
+        }
+        let Some((indexes, task)) = &plan.maintenance else { return Ok(()) };
+        let ask = |index: usize, operation| {
+            let member = &members[indexes[index]];
+            let endpoint =
+                member.live.as_ref().map(|live| live.endpoint.clone()).unwrap_or_default();
+            let data_dir = member.local.as_ref().and_then(|local| local.data_dir.clone());
+            self.ask(indexes[index], Request::Maintain { endpoint, data_dir, operation })
+        };
+        maintenance::run(task, ask, |event| on_progress(&event.to_string())).await?;
+        Ok(())
+    }
+
+    /// The cluster that serves, for a backup: its ID, and the endpoints of its serving members.
+    pub fn serving_cluster(&self) -> Option<(ClusterId, Vec<&str>)> {
+        let endpoints = self.seen.serving().filter_map(|(member, _)| member.live.as_ref());
+        let id = self.seen.serving().next()?.1.cluster_id;
+        Some((id, endpoints.map(|live| live.endpoint.as_str()).collect()))
+    }
+
+    /// The connector with which members were queried, unless that was done over SSH.
+    pub fn connector(&self) -> Option<&Connector> {
+        self.sites.iter().find_map(|site| site.connector())
+    }
+}

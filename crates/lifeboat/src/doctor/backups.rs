@@ -1,0 +1,161 @@
+//! The repository of the examined cluster: its last backup, and a new one before a fix.
+
+use crate::{
+    backups::{
+        BackupArgs, RepositoryArgs, Show, find_configured_cluster, load_settings,
+        read_cluster_setting, report_waiting, setting,
+    },
+    context::CommandContext,
+    interrupt::Interrupt,
+    report::{Exit, Failure},
+};
+use backup::Source;
+use doctor::{Examination, Scope};
+use etcd_live::{Connector, Endpoint, members_of, one_line};
+use recover::quote;
+use repository::ClusterName;
+use settings::{ClusterSettings, Settings};
+use status::{StatusOptions, StatusReport, StatusSource, read_status};
+
+/// Where the backups of the examined cluster are.
+pub(super) struct Backups {
+    repository: RepositoryArgs,
+    config: Option<Settings>,
+    cluster: ClusterName,
+}
+
+impl Backups {
+    /// Returns `None` if no repository is configured for the cluster in `scope`.
+    pub(super) fn find(
+        flags: &RepositoryArgs,
+        cluster: Option<&ClusterName>,
+        scope: &Scope,
+    ) -> Result<Option<Self>, Failure> {
+        let mut cluster =
+            cluster.cloned().map_or_else(read_cluster_setting, |name| Ok(Some(name)))?;
+        let is_named = cluster.is_some();
+        let mut repo = setting(flags.repo.as_deref(), "LIFEBOAT_REPO");
+        if let Scope::Hosts { spec, .. } = scope {
+            let backup = spec.backup.clone().unwrap_or_default();
+            cluster =
+                cluster.or(backup.cluster.unwrap_or(spec.cluster.clone()).to_string().parse().ok());
+            repo = repo.or(backup.repo);
+        }
+        let config = load_settings(flags.config.as_deref())?;
+        let configured = config.iter().flat_map(|config| &config.clusters);
+        let mut matching = configured.filter(|configured| match (&cluster, scope) {
+            (Some(name), _) => configured.name == *name,
+            (None, Scope::Endpoints { endpoints, .. } | Scope::ThisHost { endpoints, .. })
+                if !endpoints.is_empty() =>
+            {
+                let own =
+                    configured.endpoints.iter().filter_map(|url| url.parse::<Endpoint>().ok());
+                own.into_iter().any(|endpoint| endpoints.contains(&endpoint))
+            }
+            (None, _) => true,
+        });
+        let cluster = match (matching.next(), matching.next(), cluster, &config) {
+            (Some(only), None, ..) => only.name.clone(),
+            (.., Some(name), _) if repo.is_some() => name,
+            (.., Some(name), Some(config)) if is_named => {
+                find_configured_cluster(config, &name)?.name.clone()
+            }
+            (Some(_), Some(_), ..) => return Err(ask_for_cluster()),
+            _ if repo.is_some() => return Err(ask_for_cluster()),
+            _ => return Ok(None),
+        };
+        let repository = RepositoryArgs { repo, config: flags.config.clone() };
+        Ok(Some(Self { repository, config, cluster }))
+    }
+
+    /// The cluster's section in the config file.
+    pub(super) fn settings(&self) -> Option<&ClusterSettings> {
+        self.config.as_ref()?.cluster(&self.cluster)
+    }
+
+    /// The flags with which another command finds the repository.
+    pub(super) fn flags(&self, repo_flag: &str) -> String {
+        let config = self.repository.config.iter().map(|file| ("--config", file.to_string_lossy()));
+        let repo = self.repository.repo.iter().map(|repo| (repo_flag, repo.into()));
+        let flags: Vec<_> =
+            config.chain(repo).map(|(flag, it)| format!("{flag} {}", quote(&it))).collect();
+        flags.join(" ")
+    }
+
+    pub(super) fn status_command(&self) -> String {
+        format!("lifeboat status --cluster {} {}", self.cluster, self.flags("--repo"))
+            .trim_end()
+            .to_owned()
+    }
+
+    pub(super) async fn read_status(&self) -> Result<StatusReport, Failure> {
+        let sources = match (&self.config, self.settings()) {
+            (Some(config), Some(cluster)) if self.repository.repo.is_none() => {
+                let named = cluster.repositories.iter().filter_map(|name| config.repository(name));
+                named.map(|each| StatusSource::configured(config, each, report_waiting())).collect()
+            }
+            _ => vec![StatusSource::unconfigured(self.repository.place()?.store)],
+        };
+        let options = StatusOptions { clusters: vec![self.cluster.clone()], stale_after: None };
+        Ok(read_status(sources, &options).await)
+    }
+
+    /// Backs up the examined cluster. One repository that has the backup is enough.
+    pub(super) async fn take(
+        &self,
+        context: &CommandContext,
+        examination: &Examination,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        let Some((id, endpoints)) = examination.serving_cluster() else { return Ok(()) };
+        let source = || {
+            let connector = match examination.connector() {
+                Some(connector) => connector.clone(),
+                None => Connector::new(context.connection.connect_options()?)?,
+            };
+            let endpoints = endpoints.iter().filter_map(|url| url.parse().ok()).collect();
+            Ok(Source::Live { connector, endpoints })
+        };
+        let job =
+            BackupArgs::default_job(&self.repository, self.config.as_ref(), &self.cluster, source)?;
+        // The config file, or a loopback URL of a cluster file, may lead to another cluster.
+        if let Source::Live { connector, endpoints } = &job.source {
+            let found = members_of(connector, endpoints).await?.header.cluster_id;
+            if found != id {
+                let message =
+                    format!("{} has cluster ID {found}, but {id} was examined", self.cluster);
+                return Err(Failure::new(Exit::Refused, message, "pass the right --cluster"));
+            }
+        }
+        let names: Vec<_> = job.targets.iter().map(|target| target.name.clone()).collect();
+        let report = backup::run(&job, &Show::new(names).watcher(), interrupt.wait()).await?;
+        let mut errors = Vec::new();
+        for target in &report.results {
+            match &target.result {
+                Ok(manifest) => info_line!("backed up to {} as {}", target.name, manifest.id),
+                Err(error) => {
+                    errors.push(format!("no backup in {}: {}", target.name, one_line(error)));
+                }
+            }
+        }
+        match report.failure() {
+            Some(kind) if errors.len() == report.results.len() => Err(Failure::new(
+                kind.into(),
+                errors.join("; "),
+                "take a backup with `lifeboat backup`",
+            )),
+            _ => {
+                errors.iter().for_each(|error| stderr_line!("warning: {error}"));
+                Ok(())
+            }
+        }
+    }
+}
+
+fn ask_for_cluster() -> Failure {
+    Failure::new(
+        Exit::Usage,
+        "cannot tell which cluster's backups are meant",
+        "pass --cluster NAME",
+    )
+}
