@@ -4,9 +4,9 @@ use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    live::{self, FaultKind, ListedMember, MemberState},
+    live::{FaultKind, ListedMember, MemberState},
 };
-use recover::{DataHash, HashVote, quote};
+use recover::{HashVote, quote};
 
 /// Finds running members that hold other data than the rest.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
@@ -65,10 +65,8 @@ fn report_other_cluster(
 /// The CORRUPT alarm does not reliably name the member, so the majority of hashes decides.
 fn compare_hashes(seen: &Observations) -> Vec<Finding> {
     let has_alarm = seen.responding().any(|(_, state)| state.has_alarm("CORRUPT"));
-    let hashes = seen.responding().filter_map(|(member, _)| {
-        let live::DataHash { revision, compact_revision, hash } = member.live.as_ref()?.hash?;
-        Some((member, DataHash { revision, compact_revision, hash }))
-    });
+    let hashes =
+        seen.responding().filter_map(|(member, _)| Some((member, member.live.as_ref()?.hash?)));
     let hashes: Vec<_> = hashes.collect();
     let members = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
     let vote = HashVote::count(&hashes.iter().map(|(_, hash)| *hash).collect::<Vec<_>>(), members);

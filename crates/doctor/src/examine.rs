@@ -3,12 +3,13 @@
 //! The limits are multiples of the patience, which is 5 s by default. Members have 1 to serve a
 //! request, their files are read until 1.5, and the data of the cluster is checked until 1.8.
 
+mod contents;
+
 use crate::{
     Diagnosis, data,
     facts::{MemberFacts, Observations},
     live::{ListedMember, LiveFacts, Watch, address},
     local::LocalMember,
-    objects::ObjectFacts,
     remote::Remote,
     request::{Envelope, Request, in_thread, read_host_facts},
 };
@@ -132,7 +133,7 @@ impl Examination {
         let seen = Observations { invocation: invocation.clone(), ..Observations::default() };
         let patience = invocation.patience;
         let mut examination = Self { seen, sites: Vec::new(), remote: None, patience };
-        let mut started = Instant::now();
+        let started = Instant::now();
         match scope {
             Scope::ThisHost { options, endpoints } => {
                 let found = timeout_at(started + patience, LocalMember::discover()).await;
@@ -164,8 +165,8 @@ impl Examination {
             }
         }
         // Copying the binary or verifying a large database may have used up the time.
-        started = started.max(Instant::now() - patience * 3 / 2);
-        examination.check_data(started + patience * 9 / 5).await;
+        let deadline = (started + patience * 9 / 5).max(Instant::now() + patience / 5);
+        examination.check_contents(deadline).await;
         examination.seen.now = Timestamp::now();
         Ok(examination)
     }
@@ -261,65 +262,6 @@ impl Examination {
         };
         self.seen.members = join_all(hosts.iter().map(examine)).await;
         self.sites = hosts.into_iter().map(|(index, host)| Site::Ssh(index, host.into())).collect();
-    }
-
-    /// Compares the members' hashes, and decodes the Kubernetes objects.
-    async fn check_data(&mut self, deadline: Instant) {
-        let seen = &self.seen;
-        let serving: Vec<_> = seen.serving().collect();
-        let has_alarm = serving.iter().any(|(_, state)| state.has_alarm("CORRUPT"));
-        let is_cheap = serving.iter().all(|(_, state)| state.is_cheap_to_hash);
-        let revision = serving.iter().map(|(_, state)| state.revision).min().unwrap_or_default();
-        let positions = seen.members.iter().enumerate();
-        let targets: Vec<_> = positions
-            .filter(|(_, member)| serving.iter().any(|(it, _)| std::ptr::eq(*it, *member)))
-            .filter_map(|(at, member)| Some((at, member.live.as_ref()?.endpoint.clone())))
-            .collect();
-
-        // Hashing blocks a member's writes, so the members take turns, unless an alarm blocks them.
-        let compares = has_alarm || is_cheap && targets.len() > 1;
-        let mut hashes = Vec::new();
-        let hash = async {
-            for (at, endpoint) in targets.iter().filter(|_| compares) {
-                let ask = self.ask(*at, Request::Hash { endpoint: endpoint.clone(), revision });
-                let hash = if has_alarm { Ok(ask.await) } else { timeout_at(deadline, ask).await };
-                hashes.push((*at, hash.unwrap_or_else(|_| Err("no response in time".to_owned()))));
-            }
-        };
-        let decode = async {
-            let (at, endpoint) = targets.first()?.clone();
-            let limit =
-                deadline.saturating_duration_since(Instant::now()).min(self.patience) * 3 / 4;
-            let ask = self.ask::<ObjectFacts>(at, Request::Objects { endpoint, limit });
-            Some(
-                timeout_at(deadline, ask)
-                    .await
-                    .unwrap_or_else(|_| Err("no response in time".into())),
-            )
-        };
-        let ((), objects) = tokio::join!(hash, decode);
-
-        let seen = &mut self.seen;
-        if !compares && targets.len() > 1 {
-            seen.unchecked.push(
-                "whether the members hold the same data: at this size, `lifeboat endpoint hashkv --cluster` blocks writes for a moment".to_owned(),
-            );
-        }
-        for (at, hash) in hashes {
-            let MemberFacts { live, unchecked, .. } = &mut seen.members[at];
-            match (hash, live) {
-                (Ok(hash), Some(live)) => live.hash = Some(hash),
-                (hash, _) => {
-                    unchecked.extend(hash.err().map(|why| format!("the hash of its data: {why}")));
-                }
-            }
-        }
-        match objects {
-            Some(Ok(objects)) => seen.objects = objects,
-            Some(Err(why)) => seen.unchecked.push(format!("Kubernetes objects: {why}")),
-            None => {}
-        }
-        seen.unchecked.extend(seen.objects.unchecked.clone());
     }
 
     /// Performs a request near a member.

@@ -8,7 +8,7 @@ use etcd_live::{
 };
 use etcd_schema::{ClusterId, MemberId};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
-use recover::quote;
+use recover::{DataHash, quote};
 use serde::{Deserialize, Serialize};
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -82,14 +82,6 @@ pub(crate) struct ListedMember {
     pub(crate) peer_urls: Vec<String>,
     pub(crate) client_urls: Vec<String>,
     pub(crate) is_learner: bool,
-}
-
-/// A member's HashKV. Hashes are comparable only if the compact revisions are equal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DataHash {
-    pub(crate) revision: Revision,
-    pub(crate) compact_revision: Revision,
-    pub(crate) hash: u32,
 }
 
 impl LiveFacts {
@@ -302,7 +294,8 @@ pub(crate) async fn read_hash(
     connection: &Connection,
     revision: Revision,
 ) -> Result<DataHash, LiveError> {
-    let HashKv { hash, compact_revision, .. } = connection.hash_kv(revision).await?;
+    let HashKv { hash, compact_revision, header, .. } = connection.hash_kv(revision).await?;
+    let revision = if revision == Revision::UNSET { header.revision } else { revision };
     Ok(DataHash { revision, compact_revision, hash })
 }
 

@@ -1,0 +1,97 @@
+//! The checks that read the data of serving members.
+
+use super::Examination;
+use crate::{objects::ObjectFacts, request::Request};
+use recover::DataHash;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+use units::Revision;
+
+impl Examination {
+    /// Compares the members' hashes, and decodes the Kubernetes objects.
+    pub(super) async fn check_contents(&mut self, deadline: Instant) {
+        let (hashes, objects) =
+            tokio::join!(self.read_hashes(deadline), self.read_objects(deadline));
+        let seen = &mut self.seen;
+        match hashes {
+            Ok(hashes) => {
+                for (at, hash) in hashes {
+                    let member = &mut seen.members[at];
+                    match hash {
+                        Ok(hash) => member.live.get_or_insert_default().hash = Some(hash),
+                        Err(why) => member.unchecked.push(format!("the hash of its data: {why}")),
+                    }
+                }
+            }
+            Err(why) => {
+                seen.unchecked.push(format!("whether the members hold the same data: {why}"))
+            }
+        }
+        match objects {
+            Ok(objects) => seen.objects = objects,
+            Err(why) => seen.unchecked.push(format!("Kubernetes objects: {why}")),
+        }
+        seen.unchecked.extend(seen.objects.unchecked.clone());
+    }
+
+    /// Returns each hash with the index of its member, or why none is computed.
+    async fn read_hashes(
+        &self,
+        deadline: Instant,
+    ) -> Result<Vec<(usize, Result<DataHash, String>)>, &'static str> {
+        let states: Vec<_> = self.seen.serving().map(|(_, state)| state).collect();
+        let has_alarm = states.iter().any(|state| state.has_alarm("CORRUPT"));
+        let revision = if has_alarm {
+            // The alarm blocks writes, so the revisions must be equal too.
+            Revision::UNSET
+        } else if states.len() < 2 {
+            return Ok(Vec::new());
+        } else if !states.iter().all(|state| state.is_cheap_to_hash) {
+            return Err(
+                "at this size, that blocks writes; run `lifeboat endpoint hashkv --cluster` at a quiet time",
+            );
+        } else if states.iter().any(|state| state.version != states[0].version) {
+            return Err("they run different versions of etcd, whose hashes can differ");
+        } else {
+            states.iter().map(|state| state.revision).min().unwrap_or_default()
+        };
+        // Hashing blocks a member, so they take turns. With the alarm, the result is worth any wait.
+        let mut hashes = Vec::new();
+        for (at, endpoint) in self.list_serving() {
+            let request = Request::Hash { endpoint, revision };
+            let hash = if has_alarm {
+                self.ask(at, request).await
+            } else {
+                self.ask_until(deadline, at, request).await
+            };
+            hashes.push((at, hash));
+        }
+        Ok(hashes)
+    }
+
+    async fn read_objects(&self, deadline: Instant) -> Result<ObjectFacts, String> {
+        let Some((at, endpoint)) = self.list_serving().next() else {
+            return Ok(ObjectFacts::default());
+        };
+        let limit = deadline.saturating_duration_since(Instant::now()).min(self.patience) * 3 / 4;
+        self.ask_until(deadline, at, Request::Objects { endpoint, limit }).await
+    }
+
+    /// The index and the endpoint of each serving voter.
+    fn list_serving(&self) -> impl Iterator<Item = (usize, String)> {
+        self.seen.serving().filter_map(|(member, _)| {
+            let at = self.seen.members.iter().position(|other| std::ptr::eq(other, member))?;
+            Some((at, member.live.as_ref()?.endpoint.clone()))
+        })
+    }
+
+    async fn ask_until<T: DeserializeOwned>(
+        &self,
+        deadline: Instant,
+        member: usize,
+        request: Request,
+    ) -> Result<T, String> {
+        let response = timeout_at(deadline, self.ask(member, request)).await;
+        response.unwrap_or_else(|_| Err("no response in time".to_owned()))
+    }
+}
