@@ -157,9 +157,8 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         let evidence = format!("no member is connected to {}", listed.peer_urls.join(", "));
         findings.push(finding.evidence([evidence]).cure(start_or_replace(seen, &member)));
     }
-    // Without a member list, the failed endpoints may be wrong, or a part of the cluster.
-    let is_cluster_known = seen.listed_members().len() > 1 || seen.cluster_file.is_some();
-    if has_quorum == Some(false) && is_cluster_known && seen.members.len() > 1 {
+    // For a single member, the finding about that member says it all.
+    if has_quorum == Some(false) && seen.listed_members().len() != 1 && seen.members.len() > 1 {
         findings.push(report_no_quorum(seen, findings));
     }
 }

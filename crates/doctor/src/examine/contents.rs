@@ -24,7 +24,7 @@ impl Examination {
                 }
             }
             Err(why) => {
-                seen.unchecked.push(format!("whether the members hold the same data: {why}"))
+                seen.unchecked.push(format!("whether the members hold the same data: {why}"));
             }
         }
         match objects {

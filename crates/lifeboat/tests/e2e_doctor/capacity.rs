@@ -49,8 +49,11 @@ fn a_full_database_is_backed_up_compacted_and_defragmented() {
 
 #[test]
 fn nothing_is_fixed_if_the_backup_fails_and_live_keys_need_a_larger_quota() {
-    let scene = Scene::start(Etcd::V3_7, 1, &[QUOTA]);
+    let mut scene = Scene::start(Etcd::V3_7, 1, &[QUOTA]);
     fill(&scene, "key$n", || false);
+    scene.stop(0);
+    scene.members[0].flags.push("--quota-backend-bytes=1000000".to_owned());
+    scene.launch(0);
     let fix = format!("lifeboat doctor {} --command-timeout 120s --fix --yes", scene.endpoints());
     let failed = scene.shell(&format!("{fix} --cluster c --repo ./c.yaml/repo"));
     assert_ne!(failed.stderr_has(&["nothing was changed", "--no-backup"]).code, Some(0));
