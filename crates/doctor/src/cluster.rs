@@ -171,7 +171,7 @@ fn list_unqueried(seen: &Observations) -> impl Iterator<Item = &ListedMember> {
 
 /// Whether the member is connected to its peers, but its advertised client URL is of no use here,
 /// as behind a port forward or a load balancer.
-fn is_out_of_reach(seen: &Observations, member: &MemberFacts) -> bool {
+pub(crate) fn is_out_of_reach(seen: &Observations, member: &MemberFacts) -> bool {
     let listed = seen.listed_members().iter().find(|listed| member.is(listed));
     member.live.as_ref().is_some_and(|live| live.is_discovered && live.state.is_none())
         && listed.is_some_and(|listed| seen.is_linked(listed.id) == Some(true))
@@ -201,10 +201,8 @@ fn report_failure(
         FaultKind::Denied => about(Cause::AccessDenied, "rejects this user").cure([Step::manual(
             "specify a user with the root role: --user, or etcd.user in a cluster file",
         )]),
-        FaultKind::Tls => about(Cause::AccessDenied, "cannot be queried with these certificates")
-            .cure([Step::manual(
-                "check the URL's scheme, the CA, and the client certificate and key",
-            )]),
+        // `certificates` reports these, once for all members.
+        FaultKind::Tls => return None,
         // The finding about the quorum covers it.
         FaultKind::Stalled if has_quorum == Some(false) && seen.listed_members().len() > 1 => {
             return None;

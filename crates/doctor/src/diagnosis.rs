@@ -56,6 +56,7 @@ impl Diagnosis {
             cluster::diagnose_data,
             logs::diagnose,
             cluster::diagnose_availability,
+            certificates::diagnose_access,
         ] {
             diagnose(seen, &mut findings);
         }

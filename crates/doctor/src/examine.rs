@@ -241,6 +241,10 @@ impl Examination {
         for live in others {
             add_response(&mut members, live, &listed);
         }
+        for member in &mut members {
+            let own = listed.iter().find(|listed| member.is(listed));
+            member.certificates.peer_urls = own.map(|it| it.peer_urls.clone()).unwrap_or_default();
+        }
 
         let (connector, deadline) = (connector.ok(), deadline + self.patience / 2);
         let reads = members.iter_mut().map(|it| read_host_facts(it, connector.as_ref(), deadline));

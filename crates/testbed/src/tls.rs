@@ -31,7 +31,8 @@ impl Certificates {
         made.authority("foreign-ca");
         made.signed("server", "/CN=lifeboat-test-server", SERVER);
         made.signed("client", "/CN=root", CLIENT);
-        made.expired("expired", "/CN=root");
+        made.request("expired", "/CN=root");
+        made.sign_for_period("expired", "ca", CLIENT, ["20200101000000Z", "20200102000000Z"]);
         made
     }
 
@@ -67,6 +68,18 @@ impl Certificates {
         self.pair("expired")
     }
 
+    /// Signs `NAME.pem` with `CA.pem`, or with itself, and returns it in PEM. An existing key is
+    /// kept. `extensions` are lines for openssl, and the period has times like `20200101000000Z`.
+    pub fn issue(&self, name: &str, ca: &str, extensions: &str, period: [&str; 2]) -> String {
+        let (certificate, key) = self.pair(name);
+        if !key.exists() {
+            self.key(name);
+        }
+        self.openssl(&format!("req -new -key {name}-key.pem -subj /CN={name} -out {name}.csr"));
+        self.sign_for_period(name, ca, extensions, period);
+        std::fs::read_to_string(certificate).expect("openssl has written it")
+    }
+
     fn pair(&self, name: &str) -> (PathBuf, PathBuf) {
         (self.folder.join(format!("{name}.pem")), self.folder.join(format!("{name}-key.pem")))
     }
@@ -88,18 +101,20 @@ impl Certificates {
     }
 
     /// `openssl x509` makes no certificate of the past; `openssl ca` does, and wants a database.
-    fn expired(&self, name: &str, subject: &str) {
-        self.request(name, subject);
+    fn sign_for_period(&self, name: &str, ca: &str, extensions: &str, [start, end]: [&str; 2]) {
         self.write("index.txt", "");
         self.write(
             "ca.conf",
-            "[ca]\ndefault_ca=d\n[d]\ndatabase=index.txt\nrand_serial=yes\nnew_certs_dir=.\n\
-             default_md=sha256\npolicy=p\nx509_extensions=x\n[p]\ncommonName=supplied\n\
-             [x]\nextendedKeyUsage=clientAuth\n",
+            &format!(
+                "[ca]\ndefault_ca=d\n[d]\ndatabase=index.txt\nrand_serial=yes\nnew_certs_dir=.\n\
+                 default_md=sha256\npolicy=p\nx509_extensions=x\n[p]\ncommonName=supplied\n\
+                 [x]\n{extensions}\n"
+            ),
         );
+        let issuer = if name == ca { "-selfsign".to_owned() } else { format!("-cert {ca}.pem") };
         self.openssl(&format!(
-            "ca -batch -notext -config ca.conf -cert ca.pem -keyfile ca-key.pem -in {name}.csr \
-             -startdate 20200101000000Z -enddate 20200102000000Z -out {name}.pem"
+            "ca -batch -notext -config ca.conf {issuer} -keyfile {ca}-key.pem -in {name}.csr \
+             -startdate {start} -enddate {end} -out {name}.pem"
         ));
     }
 
