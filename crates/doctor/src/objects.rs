@@ -68,6 +68,7 @@ async fn scan(connection: &Connection, facts: &mut ObjectFacts) -> Result<(), Li
             for live in page {
                 let kind = catalog.locate(&live.key).map(|object| object.resource.kind.as_str());
                 if let Some(reason) = find_defect(&live.value, kind)
+                    && !kind.is_some_and(|kind| is_tolerated(&live.value, kind))
                     && let Ok(key) = str::from_utf8(&live.key)
                     && (kind.is_some() || is_served(connection, &catalog, key).await?)
                 {
@@ -126,6 +127,15 @@ fn find_defect(value: &[u8], kind: Option<&str>) -> Option<String> {
         Ok(false) => Some(DecodeError::NotAnObject.to_string()),
         Err(DecodeError::Encrypted) => None,
         Err(error) => Some(error.to_string()),
+    }
+}
+
+/// For a built-in kind, kube-apiserver also accepts YAML, and JSON without a type.
+fn is_tolerated(value: &[u8], kind: &str) -> bool {
+    match serde_json::from_slice::<serde_json::Map<_, _>>(value) {
+        Ok(object) => object.get("kind").is_none_or(|named| named == kind),
+        Err(_) => str::from_utf8(value)
+            .is_ok_and(|text| text.lines().any(|line| line.strip_prefix("kind: ") == Some(kind))),
     }
 }
 

@@ -55,6 +55,8 @@ fn the_last_good_version_is_put_back_byte_for_byte() {
             ("/k8s/a/secrets/default/s", b"k8s:enc:aescbc:v1:key1:\xff", ""),
             ("/k8s/a/novelties/n", &object("Novelty", "n"), ""),
             ("/k8s/a/example.com/gadgets/g", b"has no CRD", ""),
+            ("/k8s/a/configmaps/default/json", b"{}", ""),
+            ("/k8s/a/configmaps/default/yaml", b"apiVersion: v1\nkind: ConfigMap\n", ""),
             ("/k8s/a/health", b"ok", ""),
             ("/app/namespaces/default", b"plain", ""),
             ("/app/pods/default/p", b"plain", ""),
