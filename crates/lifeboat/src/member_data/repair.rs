@@ -143,7 +143,7 @@ impl RepairArgs {
         }
         if plan.database_bytes.is_none() && has_fault {
             return format!(
-                "Nothing was changed: {member}, at revision {revision}, has a fault that a repair does not fix.\n"
+                "Nothing to repair, but {member}, at revision {revision}, has another fault.\n"
             );
         }
         if plan.database_bytes.is_none() {
