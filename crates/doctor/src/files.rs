@@ -9,6 +9,7 @@ pub(crate) use owner::OwnerFix;
 use crate::{
     facts::{MemberFacts, Observations},
     finding::Finding,
+    live::LiveFacts,
     local::LocalMember,
 };
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,8 @@ pub(crate) fn read(member: &mut MemberFacts) {
     let Some(layout) = Layout::of(local) else { return };
     let mut facts = FileFacts { is_in_use: member.state().is_some(), ..FileFacts::default() };
     if !facts.is_in_use {
-        (facts.is_in_use, facts.holders) = locks::read(&layout, &mut member.unchecked);
+        let has_failed = member.live.as_ref().is_some_and(LiveFacts::has_failed);
+        (facts.is_in_use, facts.holders) = locks::read(&layout, has_failed, &mut member.unchecked);
     }
     let user = local.owner.as_deref();
     if !facts.is_in_use {

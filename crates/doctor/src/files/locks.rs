@@ -18,7 +18,11 @@ pub(super) struct Holder {
 }
 
 /// Returns whether the member's etcd holds the locks, and which other processes do.
-pub(super) fn read(layout: &Layout, unchecked: &mut Vec<String>) -> (bool, Vec<Holder>) {
+pub(super) fn read(
+    layout: &Layout,
+    has_failed: bool,
+    unchecked: &mut Vec<String>,
+) -> (bool, Vec<Holder>) {
     let database = layout.snap.join("db");
     let segments = list(&layout.wal).into_iter().filter(|name| name.ends_with(".wal"));
     let paths = [database.clone()].into_iter().chain(segments.map(|name| layout.wal.join(name)));
@@ -48,8 +52,8 @@ pub(super) fn read(layout: &Layout, unchecked: &mut Vec<String>) -> (bool, Vec<H
     let holds = |process: &Process, on_database: bool| {
         locks.iter().any(|it| it.process == *process && (it.file == database) == on_database)
     };
-    // An etcd for which another one waits is a stray.
-    let is_contended = waiting.iter().any(|process| !holds(process, true));
+    // If the member has failed, an etcd for which another one waits is a stray.
+    let is_contended = has_failed && waiting.iter().any(|process| !holds(process, true));
     // A program that embeds etcd may have any name, but it holds both locks.
     let is_own = |it: &Process| {
         !is_contended && (it.is_etcd() || holds(it, true) && holds(it, false) && !it.is_tool())
@@ -57,6 +61,7 @@ pub(super) fn read(layout: &Layout, unchecked: &mut Vec<String>) -> (bool, Vec<H
     if locks.iter().any(|it| is_own(&it.process)) {
         return (true, Vec::new());
     }
+    locks.retain(|it| it.process.pid != std::process::id());
     locks.sort_by_key(|it| (it.process.pid, it.file != database));
     locks.dedup_by_key(|it| it.process.pid);
     (false, locks)

@@ -114,7 +114,7 @@ impl Disk {
         let lacks = |bytes, inodes| {
             self.free_bytes < bytes || self.free_inodes.is_some_and(|it| it < inodes)
         };
-        let is_running = member.files.is_in_use || member.state().is_some();
+        let is_running = member.files.is_in_use && !has_failed;
         let needed = self.database_bytes + RESERVE_BYTES;
         let (cause, predicate, why) = if lacks(SEGMENT_BYTES, INODES_MIN) && !is_running {
             (

@@ -2,6 +2,7 @@
 
 use crate::scene::{Scene, on_both};
 use std::{
+    net::TcpStream,
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
@@ -148,7 +149,12 @@ fn a_changed_peer_address_is_cured_by_updating_the_member_list() {
             scene.kill(index);
             std::mem::replace(&mut scene.members[index].peer, Port::take())
         });
-        (0..3).for_each(|index| scene.launch(index));
+        for index in 0..3 {
+            scene.launch(index);
+            let listens =
+                || TcpStream::connect(("127.0.0.1", scene.members[index].peer.number)).ok();
+            until("the new peer port", listens, || scene.log(index));
+        }
         scene.cure(&scene.diagnose("c.yaml", "peer_address_changed"));
         scene.assert_cured();
     });

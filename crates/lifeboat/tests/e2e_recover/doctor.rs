@@ -28,8 +28,18 @@ fn doctor_explains_a_failed_unit_on_its_host_and_over_ssh() {
         let report = host.ssh("lifeboat doctor --command-timeout 120s -w json").json();
         assert_eq!(report["findings"], json!([]));
         assert_eq!(report["members"].as_array().unwrap().len(), 3, "{report}");
+        report
     };
-    assert_healthy();
+    assert_eq!(assert_healthy()["unchecked"], json!([]));
+
+    host.ssh(&format!(
+        "systemd-run --unit=events --property=Type=notify {} --data-dir=/events --unsafe-no-fsync \
+         --listen-peer-urls=http://127.0.0.1:2381 --listen-client-urls=http://127.0.0.1:4002 \
+         --advertise-client-urls=http://127.0.0.1:4002",
+        scene.cluster.server_on_host()
+    ));
+    assert!(assert_healthy()["unchecked"].to_string().contains("`lifeboat doctor /events`"));
+    host.ssh("systemctl stop events");
 
     host.ssh(&format!(
         "systemctl stop etcd && cp -a {data} /old && chown root {data}/member/snap/db"
