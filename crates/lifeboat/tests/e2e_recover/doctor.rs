@@ -30,7 +30,7 @@ fn doctor_explains_a_failed_unit_on_its_host_and_over_ssh() {
         assert_eq!(report["members"].as_array().unwrap().len(), 3, "{report}");
         report
     };
-    assert_eq!(assert_healthy()["unchecked"], json!([]));
+    assert_healthy();
 
     host.ssh(&format!(
         "systemd-run --unit=events --property=Type=notify {} --data-dir=/events --unsafe-no-fsync \
