@@ -4,12 +4,21 @@ use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    live::{FaultKind, ListedMember, MemberState},
+    live::{FaultKind, ListedMember, LiveFacts, MemberState},
 };
 use recover::{HashVote, quote};
 
 /// Finds running members that hold other data than the rest.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
+    for member in seen.members.iter().filter(|member| seen.is_reinitialised(member)) {
+        let finding =
+            Finding::about(member, Cause::OtherCluster, "has started a new, different cluster");
+        let evidence = "a stopped member has the data of a larger cluster, at a higher revision";
+        let cure = [member.stop(), Step::manual("start the other members")];
+        findings.push(
+            finding.evidence([evidence.to_owned()]).cure(cure).cure(seen.replace_member(member)),
+        );
+    }
     let Some(reference) = seen.reference() else { return };
     for member in &seen.members {
         let foreign = member.state().filter(|state| state.cluster_id != reference.cluster_id);
@@ -157,6 +166,10 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         let evidence = format!("no member is connected to {}", listed.peer_urls.join(", "));
         findings.push(finding.evidence([evidence]).cure(start_or_replace(seen, &member)));
     }
+    if seen.members.iter().all(|member| member.state().is_some_and(|state| state.is_learner)) {
+        let finding = Finding::new(Cause::AccessDenied, "a learner cannot report on its cluster");
+        findings.push(finding.cure([Step::manual("specify the endpoint of a voting member")]));
+    }
     // For a single member, the finding about that member says it all.
     if has_quorum == Some(false) && seen.listed_members().len() != 1 && seen.members.len() > 1 {
         findings.push(report_no_quorum(seen, findings));
@@ -173,7 +186,12 @@ fn list_unqueried(seen: &Observations) -> impl Iterator<Item = &ListedMember> {
 /// as behind a port forward or a load balancer.
 pub(crate) fn is_out_of_reach(seen: &Observations, member: &MemberFacts) -> bool {
     let listed = seen.listed_members().iter().find(|listed| member.is(listed));
-    member.live.as_ref().is_some_and(|live| live.is_discovered && live.state.is_none())
+    let hangs =
+        |live: &LiveFacts| live.fault.as_ref().is_some_and(|it| it.kind == FaultKind::Hangs);
+    member
+        .live
+        .as_ref()
+        .is_some_and(|live| live.is_discovered && live.state.is_none() && !hangs(live))
         && listed.is_some_and(|listed| seen.is_linked(listed.id) == Some(true))
 }
 
@@ -214,7 +232,7 @@ fn report_failure(
                 )])
                 .cure(examine_host)
         }
-        FaultKind::Silent => about(Cause::MemberDown, "does not respond")
+        FaultKind::Silent | FaultKind::Hangs => about(Cause::MemberDown, "does not respond")
             .cure([Step::manual("check its host, disk and network; restart etcd if it hangs")])
             .cure(examine_host),
         FaultKind::Refused => about(Cause::MemberDown, "is down")
@@ -283,22 +301,24 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
 
 /// Rebuilds the cluster from the member with the latest data.
 pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
-    let running = seen.responding().max_by_key(|(_, state)| state.applied_index);
-    let own = || seen.members.iter().filter(|it| !crate::data::is_foreign(seen, it));
-    let stopped = || own().filter_map(|it| Some((it, it.data.last_index()?)));
-    let latest =
-        running.map(|(member, state)| (member, state.applied_index)).into_iter().chain(stopped());
-    match latest.max_by_key(|(_, index)| *index) {
-        Some((member, _)) => Step::run(
-            format!(
-                "{condition}, rebuild the cluster from the data of {} (see docs/runbook.md)",
-                member.name
-            ),
-            seen.recover_command("run", &format!("--from-member {}", quote(member.etcd_name()))),
-        ),
-        None => {
+    let has_data = |member: &&MemberFacts| {
+        seen.responding().any(|(running, _)| running.name == member.name)
+            || member.data.last_index().is_some() && !crate::data::is_foreign(seen, member)
+    };
+    let survivors: Vec<_> = seen.members.iter().filter(has_data).collect();
+    // `recover` compares the raft terms and indexes of the data itself.
+    let (source, name) = match survivors[..] {
+        [] => {
             let restore = seen.restore_cluster();
-            Step { text: format!("{condition}, {}", restore.text), ..restore }
+            return Step { text: format!("{condition}, {}", restore.text), ..restore };
         }
-    }
+        [only] if seen.cluster_file.is_some() => {
+            (format!("the data of {}", only.name), only.etcd_name())
+        }
+        _ => ("the latest surviving data".to_owned(), "newest"),
+    };
+    Step::run(
+        format!("{condition}, rebuild the cluster from {source} (see docs/runbook.md)"),
+        seen.recover_command("run", &format!("--from-member {}", quote(name))),
+    )
 }

@@ -41,7 +41,8 @@ impl Observations {
         let (file, discover) = match &self.cluster_file {
             Some(file) => (quote(&file.to_string_lossy()), String::new()),
             None => {
-                ("cluster.yaml".to_owned(), format!("--cluster etcd --discover {}", self.hosts()))
+                let name = self.invocation.cluster.as_deref().unwrap_or("etcd");
+                ("cluster.yaml".to_owned(), format!("--cluster {name} --discover {}", self.hosts()))
             }
         };
         let words = ["lifeboat recover", command, &file, arguments, &discover];

@@ -74,6 +74,11 @@ impl DataFacts {
         self.wal().filter(|_| is_usable && !self.is_empty()).map(|wal| wal.last_index)
     }
 
+    /// Its cluster, and the revision of its database.
+    pub(crate) fn position(&self) -> Option<(etcd_schema::ClusterId, units::Revision)> {
+        Some((self.wal()?.cluster, self.store()?.revision))
+    }
+
     /// The member's name, as its data records it.
     pub(crate) fn name(&self) -> Option<&str> {
         let id = self.wal()?.member;

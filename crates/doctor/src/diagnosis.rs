@@ -87,9 +87,10 @@ impl Diagnosis {
             Ok((report, command)) => {
                 let problems = report.clusters.iter().flat_map(|cluster| &cluster.attention);
                 let problems = problems.filter(|it| it.severity == status::Severity::Problem);
-                let finding = Finding::new(Cause::NoRecentBackup, "the backups need attention")
-                    .evidence(problems.map(|problem| problem.message.clone()))
-                    .cure([Step::run("follow the hints of", command)]);
+                let finding =
+                    Finding::new(Cause::NoRecentBackup, "the cluster's backups need attention")
+                        .evidence(problems.map(|problem| problem.message.clone()))
+                        .cure([Step::run("follow the hints of", command)]);
                 self.findings.push(finding);
             }
         }

@@ -59,6 +59,8 @@ pub struct Invocation {
     pub command: String,
     /// The flags with which `recover` finds the repository, if one is configured.
     pub backup_flags: Option<String>,
+    /// The cluster's name in that repository.
+    pub cluster: Option<String>,
     /// How long a member may take to serve a request.
     pub patience: Duration,
 }
@@ -69,6 +71,9 @@ pub enum ExamineError {
     /// This host has no etcd.
     #[error("found no etcd on this host")]
     NoEtcd,
+    /// Reading this host's units and files took too long.
+    #[error("this host did not respond in time while searching for etcd")]
+    HostHangs,
     /// The connection flags are unusable.
     #[error(transparent)]
     Live(#[from] LiveError),
@@ -82,7 +87,7 @@ impl Explain for ExamineError {
         match self {
             Self::NoEtcd => FailureKind::Settings,
             Self::Live(error) => error.kind(),
-            Self::Ssh(_) => FailureKind::Failed,
+            Self::HostHangs | Self::Ssh(_) => FailureKind::Failed,
         }
     }
 
@@ -91,6 +96,10 @@ impl Explain for ExamineError {
             Self::NoEtcd => advise!(
                 "run as root on a host of etcd, or specify a data directory or a cluster file",
                 "examine a cluster from here" => Endpoints,
+            ),
+            Self::HostHangs => advise!(
+                "check its load, and its disks with dmesg",
+                "wait longer" => CommandTimeout,
             ),
             Self::Live(error) => error.advice(),
             Self::Ssh(_) => advise!("check that the temporary directory is writable"),
@@ -137,7 +146,10 @@ impl Examination {
         match scope {
             Scope::ThisHost { options, endpoints } => {
                 let found = timeout_at(started + patience, LocalMember::discover()).await;
-                let mut found = found.unwrap_or_default();
+                let mut found = match found {
+                    Err(_) if endpoints.is_empty() => return Err(ExamineError::HostHangs),
+                    found => found.unwrap_or_default(),
+                };
                 found.retain(|local| {
                     endpoints.is_empty() || endpoints.iter().any(|it| listens_on(local, it))
                 });

@@ -70,6 +70,12 @@ impl MemberFacts {
 
     /// Whether this is the listed member.
     pub(crate) fn is(&self, listed: &ListedMember) -> bool {
+        // Members can share a name or a loopback URL, so within one cluster only the ID counts.
+        if let Some(state) = self.state()
+            && state.members.iter().any(|known| known.id == listed.id)
+        {
+            return state.id == listed.id;
+        }
         let endpoint = self.live.as_ref().map(|live| live.endpoint.as_str());
         let peer_urls = self.local.iter().flat_map(|local| &local.peer_urls);
         self.state().is_some_and(|state| state.id == listed.id)
@@ -85,9 +91,23 @@ impl Observations {
     /// clusters, that is the one with the most responding members, then the largest, then the
     /// oldest.
     pub(crate) fn reference(&self) -> Option<&MemberState> {
-        let states = || self.members.iter().filter_map(MemberFacts::state);
+        let all = self.members.iter().filter(|member| !self.is_reinitialised(member));
+        let states = || all.clone().filter_map(MemberFacts::state);
         let responding = |id: ClusterId| states().filter(|state| state.cluster_id == id).count();
         states().max_by_key(|it| (responding(it.cluster_id), it.members.len(), it.applied_index))
+    }
+
+    /// Whether the member runs a new cluster, while the data of a stopped member lists it in a
+    /// larger cluster with a higher revision.
+    pub(crate) fn is_reinitialised(&self, member: &MemberFacts) -> bool {
+        let Some(state) = member.state() else { return false };
+        let stopped = self.members.iter().filter(|it| it.live.is_some() && it.state().is_none());
+        stopped.map(|it| &it.data).any(|data| {
+            data.position()
+                .is_some_and(|(id, revision)| id != state.cluster_id && revision > state.revision)
+                && data.members().len() > state.members.len()
+                && data.members().iter().any(|listed| listed.name == member.name)
+        })
     }
 
     /// The members of that cluster that responded.
@@ -102,13 +122,15 @@ impl Observations {
         self.responding().filter(|(member, state)| member.is_serving() && !state.is_learner)
     }
 
-    /// The members of the cluster, as a running member lists them, or else as a data directory does.
+    /// The members of the cluster, as a running member lists them, or else a data directory.
     pub(crate) fn listed_members(&self) -> &[ListedMember] {
         let stored = || {
             let lists = self.members.iter().map(|member| member.data.members());
             lists.max_by_key(|list| list.len()).unwrap_or_default()
         };
-        self.reference().map_or_else(stored, |state| &state.members)
+        // A learner does not list the members.
+        let listing = self.reference().filter(|state| !state.members.is_empty());
+        listing.map_or_else(stored, |state| &state.members)
     }
 
     /// Whether the cluster accepts requests. Unknown if too few members could be queried.
@@ -129,7 +151,7 @@ impl Observations {
         let serves = |listed: &ListedMember| {
             self.responding().any(|(member, state)| state.id == listed.id && member.is_serving())
         };
-        self.reference().is_some_and(|state| state.members.iter().all(serves))
+        self.serving().next().is_some() && self.listed_members().iter().all(serves)
     }
 
     /// Whether a serving member has a connection to this peer. Unknown without metrics.

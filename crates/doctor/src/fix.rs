@@ -1,8 +1,10 @@
 //! The safe fixes: the owner of the files, and compaction, defragmentation and disarming.
 
 use crate::{
-    Cause, Diagnosis, Examination, capacity::FRAGMENTED_BYTES_MIN, files::OwnerFix,
-    request::Request,
+    Cause, Diagnosis, Examination,
+    capacity::FRAGMENTED_BYTES_MIN,
+    files::OwnerFix,
+    request::{MemberEndpoint, Request},
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::Connector;
@@ -106,8 +108,7 @@ impl Examination {
         let Some((indexes, task)) = &plan.maintenance else { return Ok(()) };
         let ask = |index: usize, operation| {
             let member = &members[indexes[index]];
-            let endpoint =
-                member.live.as_ref().map(|live| live.endpoint.clone()).unwrap_or_default();
+            let endpoint = MemberEndpoint::of(member).unwrap_or_default();
             let data_dir = member.local.as_ref().and_then(|local| local.data_dir.clone());
             self.ask(indexes[index], Request::Maintain { endpoint, data_dir, operation })
         };

@@ -46,6 +46,8 @@ pub(crate) enum FaultKind {
     Refused,
     /// No route, no such host, or no response.
     Silent,
+    /// It accepts the connection, and then does not respond.
+    Hangs,
     /// The two sides do not agree on TLS.
     Tls,
     /// The member rejects the user.
@@ -212,18 +214,21 @@ impl Watch<'_> {
         if retries > 0 {
             sleep(RETRY_WAIT).await;
         }
+        let mut kind = FaultKind::Silent;
         let read = async {
             let connection = self.connector.connect(&endpoint).await?;
+            kind = FaultKind::Hangs;
             // A proxy may never respond to plain HTTP.
             let metrics = timeout(limit(retries) / 2, connection.read_metrics());
             let metrics = async { metrics.await.ok().and_then(Result::ok).unwrap_or_default() };
             let state = read_state(&connection, metrics).await?;
             Ok(Progress::Responded(Box::new(connection), Box::new(state)))
         };
-        let progress = match timeout(limit(retries), read).await {
+        let result = timeout(limit(retries), read).await;
+        let progress = match result {
             Ok(Ok(progress)) => progress,
             Ok(Err(error)) => Progress::Failed(classify(&error)),
-            Err(_) => Progress::Failed(silence(&endpoint)),
+            Err(_) => Progress::Failed(LiveFault { kind, ..silence(&endpoint) }),
         };
         (at, progress)
     }
@@ -313,6 +318,7 @@ pub(crate) fn classify(error: &LiveError) -> LiveFault {
             _ => FaultKind::Silent,
         },
         LiveError::Refused { .. } => FaultKind::Stalled,
+        LiveError::TimedOut { .. } => FaultKind::Hangs,
         _ => FaultKind::Silent,
     };
     LiveFault { kind, message: one_line(error) }

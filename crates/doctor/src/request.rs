@@ -9,6 +9,7 @@ use crate::{
     logs, objects,
 };
 use etcd_live::{ConnectOptions, Connection, Connector, Credentials, Endpoint, one_line};
+use etcd_schema::MemberId;
 use maintenance::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,10 +35,23 @@ pub(crate) struct Envelope {
 /// A request about a member that has been examined.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Hash { endpoint: String, revision: Revision },
-    Objects { endpoint: String, limit: Duration },
-    Maintain { endpoint: String, data_dir: Option<PathBuf>, operation: Operation },
+    Hash { endpoint: MemberEndpoint, revision: Revision },
+    Objects { endpoint: MemberEndpoint, limit: Duration },
+    Maintain { endpoint: MemberEndpoint, data_dir: Option<PathBuf>, operation: Operation },
     FixOwner(OwnerFix),
+}
+
+/// An endpoint, and the member that responded there.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct MemberEndpoint {
+    url: String,
+    id: MemberId,
+}
+
+impl MemberEndpoint {
+    pub(crate) fn of(member: &MemberFacts) -> Option<Self> {
+        Some(Self { url: member.live.as_ref()?.endpoint.clone(), id: member.state()?.id })
+    }
 }
 
 impl Request {
@@ -66,10 +80,14 @@ fn to_value(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }
 
-async fn connect(connector: Option<&Connector>, endpoint: &str) -> Result<Connection, String> {
+async fn connect(connector: Option<&Connector>, to: &MemberEndpoint) -> Result<Connection, String> {
     let connector = connector.ok_or("the client certificate or password is unusable")?;
-    let endpoint: Endpoint = endpoint.parse().map_err(|error| format!("{endpoint}: {error}"))?;
-    connector.connect(&endpoint).await.map_err(|error| one_line(&error))
+    let endpoint: Endpoint = to.url.parse().map_err(|error| format!("{}: {error}", to.url))?;
+    let connection = connector.connect(&endpoint).await.map_err(|error| one_line(&error))?;
+    if connection.status().await.map_err(|error| one_line(&error))?.header.member_id != to.id {
+        return Err(format!("{endpoint} is a load balancer; specify the members' own endpoints"));
+    }
+    Ok(connection)
 }
 
 /// Answers a request that arrived over SSH. Both are JSON.
@@ -128,8 +146,8 @@ async fn examine_own_member(
     member
 }
 
-/// Adds the facts that do not come from etcd's API. Only the verification of the data may exceed
-/// the deadline.
+/// Adds the facts that do not come from etcd's API. Only the verification of a stopped
+/// member's data may exceed the deadline.
 pub(crate) async fn read_host_facts(
     member: &mut MemberFacts,
     connector: Option<&Connector>,
@@ -146,8 +164,13 @@ pub(crate) async fn read_host_facts(
     );
     match files {
         Err(_) => member.unchecked.push("its files: the disk did not respond in time".to_owned()),
-        Ok(()) if member.state().is_none() => in_thread(member, &[data::verify]).await,
-        Ok(()) => {}
+        Ok(()) if member.state().is_some() => {}
+        Ok(()) if member.files.is_in_use => {
+            if timeout_at(deadline, in_thread(member, &[data::verify])).await.is_err() {
+                member.unchecked.push("the integrity of its data: stop etcd first".to_owned());
+            }
+        }
+        Ok(()) => in_thread(member, &[data::verify]).await,
     }
     member.certificates = with_certificates.certificates;
     member.unchecked.append(&mut with_certificates.unchecked);

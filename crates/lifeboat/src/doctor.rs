@@ -105,15 +105,31 @@ impl DoctorArgs {
             return answer(context);
         }
         let scope = self.choose_scope(context)?;
-        let backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
+        let mut backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
+        // What a flag names must exist, or a fix could change another cluster than the one meant.
+        if self.cluster.is_some()
+            || self.repository.repo.is_some()
+            || self.repository.config.is_some()
+        {
+            backups = Ok(backups?);
+        }
+        if let (Some(cluster), Ok(None)) = (&self.cluster, &backups) {
+            let message = format!("--cluster {cluster} needs a config file or a repository");
+            return Err(Failure::new(
+                Exit::Usage,
+                message,
+                "pass --config or --repo, or omit --cluster",
+            ));
+        }
+        let found = backups.iter().flatten().next();
         let invocation = Invocation {
             command: repeat_command(),
-            backup_flags: backups.iter().flatten().next().map(|it| it.flags("--backup")),
+            backup_flags: found.map(|backups| backups.flags("--backup")),
+            cluster: found.map(|backups| backups.cluster.to_string()),
             patience: context.connection.given_command_timeout()?.unwrap_or(PATIENCE),
         };
         let mut doctor = Doctor { args: &self, context, scope, backups, invocation };
         if self.cluster.is_some() && matches!(doctor.scope, Scope::ThisHost { .. }) {
-            doctor.backups = Ok(doctor.backups?);
             doctor.use_configured_endpoints()?;
         }
         let outcome = context.block_on(doctor.run())?;

@@ -1,7 +1,10 @@
 //! The checks that read the data of serving members.
 
 use super::Examination;
-use crate::{objects::ObjectFacts, request::Request};
+use crate::{
+    objects::ObjectFacts,
+    request::{MemberEndpoint, Request},
+};
 use recover::DataHash;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
@@ -78,10 +81,10 @@ impl Examination {
     }
 
     /// The index and the endpoint of each serving voter.
-    fn list_serving(&self) -> impl Iterator<Item = (usize, String)> {
+    fn list_serving(&self) -> impl Iterator<Item = (usize, MemberEndpoint)> {
         self.seen.serving().filter_map(|(member, _)| {
             let at = self.seen.members.iter().position(|other| std::ptr::eq(other, member))?;
-            Some((at, member.live.as_ref()?.endpoint.clone()))
+            Some((at, MemberEndpoint::of(member)?))
         })
     }
 

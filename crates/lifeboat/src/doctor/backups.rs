@@ -2,8 +2,8 @@
 
 use crate::{
     backups::{
-        BackupArgs, RepositoryArgs, Show, find_configured_cluster, load_settings,
-        read_cluster_setting, report_waiting, setting,
+        BackupArgs, RepositoryArgs, Show, connect_as_configured, find_configured_cluster,
+        load_settings, read_cluster_setting, report_waiting, setting,
     },
     context::CommandContext,
     interrupt::Interrupt,
@@ -21,7 +21,7 @@ use status::{StatusOptions, StatusReport, StatusSource, read_status};
 pub(super) struct Backups {
     repository: RepositoryArgs,
     config: Option<Settings>,
-    cluster: ClusterName,
+    pub(super) cluster: ClusterName,
 }
 
 impl Backups {
@@ -65,6 +65,10 @@ impl Backups {
             _ => return Ok(None),
         };
         let repository = RepositoryArgs { repo, config: flags.config.clone() };
+        if repository.repo.is_some() {
+            // Cures repeat the URL, so one with a password must be rejected first.
+            repository.place()?;
+        }
         Ok(Some(Self { repository, config, cluster }))
     }
 
@@ -109,6 +113,10 @@ impl Backups {
     ) -> Result<(), Failure> {
         let Some((id, endpoints)) = examination.serving_cluster() else { return Ok(()) };
         let source = || {
+            if let Some(cluster) = self.settings() {
+                let (connector, endpoints) = connect_as_configured(cluster)?;
+                return Ok(Source::Live { connector, endpoints });
+            }
             let connector = match examination.connector() {
                 Some(connector) => connector.clone(),
                 None => Connector::new(context.connection.connect_options()?)?,

@@ -103,7 +103,9 @@ fn diagnose(checked: &mut [CheckedEndpoint], invoked_as: InvokedAs) -> Vec<Strin
         one.is_foreign = foreign.contains(&one.endpoint.to_string());
     }
     let shown = [Cause::OtherCluster, Cause::MemberNeverStarted, Cause::NoQuorum];
-    let causes = diagnosis.faults().filter(|fault| shown.contains(&fault.cause));
+    // If no member responds, the endpoints may just be wrong.
+    let has_response = diagnosis.members.iter().any(|member| member.version.is_some());
+    let causes = diagnosis.faults().filter(|fault| has_response && shown.contains(&fault.cause));
     causes.map(|fault| format!("{} ({})", fault.summary, fault.evidence.join("; "))).collect()
 }
 

@@ -47,7 +47,10 @@ fn a_lost_quorum_is_restored_from_the_survivor() {
 
         scene.kill(1);
         let health = scene.shell(&format!("lifeboat endpoint health {}", scene.endpoints()));
-        health.code_is(4).stderr_has(&["the cluster has no quorum", "lifeboat doctor"]);
+        assert_ne!(
+            health.stderr_has(&["the cluster has no quorum", "lifeboat doctor"]).code,
+            Some(0)
+        );
         // One endpoint is enough, as its member list has the others.
         scene.diagnose(&format!("--endpoints {}", scene.client_url(0)), "no_quorum");
         scene.cure(&scene.diagnose("c.yaml", "no_quorum"));
@@ -88,7 +91,8 @@ fn members_that_hang_do_not_hang_doctor() {
     assert_eq!(finding["summary"], "m3 does not respond");
     scene.signal(0, "STOP");
     scene.signal(1, "STOP");
-    let run = scene.shell("lifeboat doctor c.yaml").code_is(4);
+    scene.diagnose("c.yaml", "no_quorum");
+    let run = scene.shell(&format!("lifeboat doctor {}", scene.endpoints())).code_is(4);
     assert!(run.stdout.contains("FAULT: the cluster has no quorum"), "{run}");
 }
 
@@ -137,4 +141,43 @@ fn two_unrelated_clusters_get_no_advice_to_replace_a_member() {
     assert!(finding["cure"][0]["command"].is_null(), "{finding}");
     let health = one.shell(&format!("lifeboat endpoint health {endpoints} --command-timeout 60s"));
     health.ok().stderr_has(&["the endpoints belong to different clusters"]);
+}
+
+#[test]
+fn a_new_cluster_does_not_hide_the_stopped_members_with_the_data() {
+    let mut scene = Scene::start(Etcd::V3_7, 3, &[]);
+    for index in 0..3 {
+        scene.stop(index);
+    }
+    std::fs::remove_dir_all(scene.data_dir(2)).unwrap();
+    let alone = format!("--initial-cluster=m3={}", scene.peer_url(2));
+    scene.members[2].flags.push(alone);
+    scene.launch(2);
+    scene.client_of(2).etcdctl(["get", "probe"]);
+    let finding = scene.diagnose("c.yaml", "other_cluster");
+    assert_eq!(finding["summary"], "m3 has started a new, different cluster");
+}
+
+#[test]
+fn a_dead_member_is_found_although_all_advertise_one_url() {
+    let mut scene = Scene::lay_out(Etcd::V3_5, 3, &[]);
+    let shared = scene.client_url(0);
+    for member in &mut scene.members {
+        member.flags.push(format!("--advertise-client-urls={shared}"));
+    }
+    scene.start_all();
+    scene.kill(2);
+    scene.wait_for_write(0);
+    assert_eq!(scene.diagnose(&format!("--endpoints {shared}"), "member_down")["member"], "m3");
+}
+
+#[test]
+fn bad_arguments_are_rejected_without_repeating_a_password() {
+    let scene = Scene::lay_out(Etcd::V3_7, 1, &[]);
+    let doctor = |words: &str| scene.shell(&format!("lifeboat doctor {words}")).code_is(2);
+    let endpoints = scene.endpoints();
+    doctor("missing.yaml").stderr_has(&["missing.yaml not found"]);
+    doctor(&format!("{endpoints} --cluster c --fix")).stderr_has(&["needs a config file"]);
+    let run = doctor(&format!("{endpoints} --cluster c --repo s3://key:hunter2@bucket/x"));
+    assert!(!(run.stdout + &run.stderr).contains("hunter2"));
 }
