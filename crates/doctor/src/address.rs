@@ -181,9 +181,9 @@ fn report_stale_urls(
         format!("make it listen on {old} again, restore that URL in {place}, and restart it");
     let cure = match others.first() {
         Some((server, _)) => {
-            let flags = &server.live.as_ref()?.client_flags;
+            let etcdctl = seen.etcdctl(server);
             let update =
-                format!("etcdctl {flags} member update {} --peer-urls={}", listed.id, quote(&new));
+                format!("{etcdctl} member update {} --peer-urls={}", listed.id, quote(&new));
             let update = Step::run("if the new address is correct, update the member list", update);
             [update.on(server), Step::manual(format!("otherwise, {revert}"))]
         }

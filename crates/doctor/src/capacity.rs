@@ -77,7 +77,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         ))
     };
     let fix = |text| {
-        let first = (!seen.can_defragment()).then(|| {
+        let first = (!seen.can_defragment() && !seen.members.iter().any(MemberFacts::is_denied)).then(|| {
             Step::manual("all members must serve and be reachable: start those that are down, remove lost ones with `etcdctl member remove ID`, or pass a cluster file")
         });
         first.into_iter().chain([seen.doctor_fix(text)])

@@ -101,11 +101,10 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
         }
         (Some(_), _) if agreeing == members => {
             let (member, _) = hashes[0];
-            let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
             Finding::new(Cause::DataDiffers, "alarm CORRUPT is active, but all hashes are equal")
                 .cure([Step::run(
                     "if the faulty member has been replaced, disarm the alarm",
-                    format!("etcdctl {flags} alarm disarm"),
+                    format!("{} alarm disarm", seen.etcdctl(member)),
                 )
                 .on(member)])
         }
@@ -148,11 +147,14 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
             findings.push(report_never_started(seen, listed));
         }
     }
+    findings.extend(report_denial(seen));
     for member in &seen.members {
         if let Some(error) = &member.host_error {
             let finding =
                 Finding::about(member, Cause::HostUnreachable, "cannot be examined over SSH");
-            let step = Step::manual("power the host on, or correct `ssh` in the cluster file");
+            let step = Step::manual(
+                "check that the host is on, and that SSH and sudo work without a prompt",
+            );
             findings.push(finding.evidence([error.clone()]).cure([step]));
         }
         let is_new = never_started.iter().any(|listed| member.is(listed));
@@ -203,6 +205,24 @@ pub(crate) fn list_unreached(seen: &Observations) -> Vec<String> {
     names.map(|name| format!("{name}: not reachable from here; run doctor on its host")).collect()
 }
 
+fn report_denial(seen: &Observations) -> Option<Finding> {
+    let member = seen.members.iter().find(|member| member.is_denied())?;
+    let step = Step::manual(if seen.cluster_file.is_some() {
+        "in the cluster file, set etcd.user to a user with the root role, and etcd.password-file"
+    } else {
+        "pass --user with a user that has the root role"
+    });
+    let message = member.live.iter().filter_map(|live| Some(live.fault.as_ref()?.message.clone()));
+    let summary = "etcd requires a valid user, so this diagnosis is incomplete";
+    Some(Finding::new(Cause::LoginRequired, summary).evidence(message).cure([step]))
+}
+
+/// Whether the member list is known, and has nothing at this endpoint.
+fn is_unlisted(seen: &Observations, member: &MemberFacts) -> bool {
+    let listed = seen.listed_members();
+    member.local.is_none() && !listed.is_empty() && !listed.iter().any(|listed| member.is(listed))
+}
+
 fn report_failure(
     seen: &Observations,
     member: &MemberFacts,
@@ -216,11 +236,12 @@ fn report_failure(
         Step::manual("to find the cause, run `lifeboat doctor` on its host, or pass a cluster file")
     });
     Some(match fault.kind {
-        FaultKind::Denied => about(Cause::AccessDenied, "rejects this user").cure([Step::manual(
-            "specify a user with the root role: --user, or etcd.user in a cluster file",
-        )]),
-        // `certificates` reports these, once for all members.
-        FaultKind::Tls => return None,
+        // These are reported once for all members.
+        FaultKind::Denied | FaultKind::Tls => return None,
+        _ if is_unlisted(seen, member) && member.state().is_none() => {
+            about(Cause::UnknownEndpoint, "does not respond, and no member advertises it")
+                .cure([Step::manual("correct the endpoint, or remove it from your list")])
+        }
         // The finding about the quorum covers it.
         FaultKind::Stalled if has_quorum == Some(false) && seen.listed_members().len() > 1 => {
             return None;
@@ -230,6 +251,12 @@ fn report_failure(
                 .cure([Step::manual(
                     "check the network, the firewall and the certificates of its peer port",
                 )])
+                .cure(examine_host)
+        }
+        FaultKind::Silent | FaultKind::Hangs if has_quorum == Some(false) => {
+            let wait = "a starting etcd responds only once it has quorum; if the other members run, check its host, disk and network";
+            about(Cause::MemberDown, "does not respond")
+                .cure([Step::manual(wait)])
                 .cure(examine_host)
         }
         FaultKind::Silent | FaultKind::Hangs => about(Cause::MemberDown, "does not respond")
@@ -261,8 +288,7 @@ fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
     let mut evidence = vec![format!("member {} has no name in the member list", listed.id)];
     let mut cure = vec![Step::manual("start that member with --initial-cluster-state=existing")];
     if let Some((member, _)) = seen.serving().next() {
-        let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
-        let remove = format!("etcdctl {flags} member remove {}", listed.id);
+        let remove = format!("{} member remove {}", seen.etcdctl(member), listed.id);
         cure.push(Step::run("or, if it was added by mistake, remove it", remove).on(member));
     } else if !listed.is_learner {
         evidence.push(format!("quorum now needs {} of {voters} members", voters / 2 + 1));
@@ -288,7 +314,7 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
     } else if running * 2 > voters {
         "check the network, the firewall and the certificates between the peer ports"
     } else {
-        "start the members that are down; that loses no data"
+        "bring back the members that do not respond (see below); that loses no data"
     };
     Finding::new(Cause::NoQuorum, "the cluster has no quorum")
         .evidence([count])

@@ -64,6 +64,15 @@ impl Observations {
         }
     }
 
+    /// The start of an etcdctl command that reaches this member.
+    pub(crate) fn etcdctl(&self, member: &MemberFacts) -> String {
+        // etcdctl fails if a setting is both a flag and a variable.
+        let variables = self.invocation.etcdctl_variables.iter().filter(|_| member.host.is_none());
+        let unset: String = variables.map(|name| format!("-u {name} ")).collect();
+        let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
+        format!("{}{unset}etcdctl {flags}", if unset.is_empty() { "" } else { "env " })
+    }
+
     /// Applies the safe fixes.
     pub(crate) fn doctor_fix(&self, text: &str) -> Step {
         Step::run(text, format!("{} --fix", self.invocation.command))

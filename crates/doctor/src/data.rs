@@ -8,7 +8,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Step},
-    live::{FaultKind, ListedMember},
+    live::ListedMember,
     local::LocalMember,
 };
 use data_dir::{
@@ -115,8 +115,7 @@ fn directory(member: &MemberFacts) -> String {
 
 /// Whether etcd has responded, if only to reject the user.
 fn has_responded(member: &MemberFacts) -> bool {
-    let fault = member.live.as_ref().and_then(|live| live.fault.as_ref());
-    member.state().is_some() || fault.is_some_and(|fault| fault.kind == FaultKind::Denied)
+    member.state().is_some() || member.is_denied()
 }
 
 /// Reads what takes no pass over the database. etcd may be running.
@@ -124,6 +123,9 @@ pub(crate) fn read(member: &mut MemberFacts) {
     let Some(files) = locate(member) else {
         return member.unchecked.push("its data: the data directory is unknown".to_owned());
     };
+    if is_full_tmpfs(&files.data_dir) {
+        return member.unchecked.push("its data: free some space first".to_owned());
+    }
     member.data.contents = match outline(&files) {
         Ok(outline) => Contents::Data(outline.into()),
         Err(error @ OfflineError::NotADataDir { .. }) => {
@@ -148,6 +150,13 @@ pub(crate) fn read(member: &mut MemberFacts) {
         is_learner: it.is_learner,
     });
     member.data.members = members.collect();
+}
+
+/// On tmpfs, reading a hole of a mapped file takes space, and kills the process if there is none.
+fn is_full_tmpfs(directory: &Path) -> bool {
+    const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+    let stats = rustix::fs::statfs(directory);
+    stats.is_ok_and(|it| it.f_type == TMPFS && it.f_blocks > 0 && it.f_bavail < 256)
 }
 
 /// Checks every page and WAL record of a member that does not respond.

@@ -1,16 +1,15 @@
 //! Applies all rules to the observations.
 
 use crate::{
-    address, capacity, certificates, cluster, data,
+    address, backups, capacity, certificates, cluster, data,
     facts::{MemberFacts, Observations},
     files,
-    finding::{Cause, Finding, Severity, Step},
+    finding::{Cause, Finding, Severity},
     logs, objects,
 };
 use advice::FailureKind;
 use jiff::Timestamp;
 use serde::Serialize;
-use status::StatusReport;
 
 /// The result of an examination.
 #[derive(Clone, Debug, Serialize)]
@@ -36,7 +35,7 @@ pub struct MemberSummary {
     pub name: String,
     /// The endpoint that was queried.
     pub endpoint: Option<String>,
-    /// `leader`, `follower`, `learner`, `not_serving`, `no_response` or `not_queried`.
+    /// `leader`, `follower`, `learner`, `not_serving`, `no_response`, `access_denied` or `not_queried`.
     pub state: &'static str,
     /// The version of etcd that responded.
     pub version: Option<String>,
@@ -52,6 +51,7 @@ impl Diagnosis {
             data::diagnose,
             address::diagnose,
             capacity::diagnose,
+            backups::diagnose,
             objects::diagnose,
             cluster::diagnose_data,
             logs::diagnose,
@@ -75,24 +75,6 @@ impl Diagnosis {
             members: seen.members.iter().map(MemberSummary::of).collect(),
             findings,
             unchecked,
-        }
-    }
-
-    /// Adds a warning if the cluster is not protected. `status` has the repository's report and
-    /// the command that prints it, or why there is none.
-    pub fn add_backup_status(&mut self, status: Result<(StatusReport, String), String>) {
-        match status {
-            Err(why) => self.unchecked.push(format!("backups: {why}")),
-            Ok((report, _)) if report.protected => {}
-            Ok((report, command)) => {
-                let problems = report.clusters.iter().flat_map(|cluster| &cluster.attention);
-                let problems = problems.filter(|it| it.severity == status::Severity::Problem);
-                let finding =
-                    Finding::new(Cause::NoRecentBackup, "the cluster's backups need attention")
-                        .evidence(problems.map(|problem| problem.message.clone()))
-                        .cure([Step::run("follow the hints of", command)]);
-                self.findings.push(finding);
-            }
         }
     }
 
@@ -122,6 +104,7 @@ impl MemberSummary {
     fn of(member: &MemberFacts) -> Self {
         let state = match member.state() {
             None if member.live.is_none() => "not_queried",
+            _ if member.is_denied() => "access_denied",
             None => "no_response",
             Some(_) if !member.is_serving() => "not_serving",
             Some(state) if state.is_learner => "learner",

@@ -6,7 +6,7 @@
 mod contents;
 
 use crate::{
-    Diagnosis, data,
+    BackupFacts, Diagnosis, data,
     facts::{MemberFacts, Observations},
     live::{ListedMember, LiveFacts, Watch, address},
     local::LocalMember,
@@ -61,6 +61,8 @@ pub struct Invocation {
     pub backup_flags: Option<String>,
     /// The cluster's name in that repository.
     pub cluster: Option<String>,
+    /// The connection variables of etcdctl that are set.
+    pub etcdctl_variables: Vec<&'static str>,
     /// How long a member may take to serve a request.
     pub patience: Duration,
 }
@@ -139,13 +141,18 @@ impl Examination {
         invocation: &Invocation,
         on_waiting: &dyn Fn(&str),
     ) -> Result<Self, ExamineError> {
-        let seen = Observations { invocation: invocation.clone(), ..Observations::default() };
+        let seen = Observations {
+            started: Timestamp::now(),
+            invocation: invocation.clone(),
+            ..Observations::default()
+        };
         let patience = invocation.patience;
         let mut examination = Self { seen, sites: Vec::new(), remote: None, patience };
         let started = Instant::now();
         match scope {
             Scope::ThisHost { options, endpoints } => {
-                let found = timeout_at(started + patience, LocalMember::discover()).await;
+                // On an overloaded host, a late result is better than none.
+                let found = timeout_at(started + patience * 6, LocalMember::discover()).await;
                 let mut found = match found {
                     Err(_) if endpoints.is_empty() => return Err(ExamineError::HostHangs),
                     found => found.unwrap_or_default(),
@@ -183,8 +190,12 @@ impl Examination {
         Ok(examination)
     }
 
-    /// Applies the rules.
-    pub fn diagnose(&self) -> Diagnosis {
+    /// Applies the rules. An error in `backups` says why nothing is known about them.
+    pub fn diagnose(&mut self, backups: Result<BackupFacts, String>) -> Diagnosis {
+        match backups {
+            Ok(backups) => self.seen.backups = Some(backups),
+            Err(why) => self.seen.unchecked.push(format!("backups: {why}")),
+        }
         Diagnosis::of(&self.seen)
     }
 

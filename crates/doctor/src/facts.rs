@@ -1,12 +1,12 @@
 //! Everything that was observed. The rules read nothing else.
 
 use crate::{
-    Invocation,
+    BackupFacts, Invocation,
     address::AddressFacts,
     certificates::CertificateFacts,
     data::DataFacts,
     files::FileFacts,
-    live::{ListedMember, LiveFacts, MemberState},
+    live::{FaultKind, ListedMember, LiveFacts, MemberState},
     local::LocalMember,
     logs::LogFacts,
     objects::ObjectFacts,
@@ -19,12 +19,14 @@ use std::path::PathBuf;
 /// What is known about the cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observations {
+    pub(crate) started: Timestamp,
     pub(crate) now: Timestamp,
     pub(crate) members: Vec<MemberFacts>,
     /// The cluster file, if the hosts were examined over SSH.
     pub(crate) cluster_file: Option<PathBuf>,
     pub(crate) invocation: Invocation,
     pub(crate) objects: ObjectFacts,
+    pub(crate) backups: Option<BackupFacts>,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
 }
@@ -66,6 +68,12 @@ impl MemberFacts {
     pub(crate) fn etcd_name(&self) -> &str {
         let is_unnamed = self.local.as_ref().is_some_and(|local| local.name.is_none());
         self.data.name().filter(|_| is_unnamed).unwrap_or(&self.name)
+    }
+
+    /// Whether it rejects the user, or the lack of one.
+    pub(crate) fn is_denied(&self) -> bool {
+        let fault = self.live.as_ref().and_then(|live| live.fault.as_ref());
+        fault.is_some_and(|fault| fault.kind == FaultKind::Denied)
     }
 
     /// Whether this is the listed member.

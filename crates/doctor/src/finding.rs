@@ -8,6 +8,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
+    /// etcd rejects the user, so the rest of the diagnosis is incomplete.
+    LoginRequired,
     /// The specified directory holds no etcd data.
     NotDataDirectory,
     /// The file system of the data is full.
@@ -38,6 +40,8 @@ pub enum Cause {
     MemberEmptied,
     /// The member has lost entries that it had acknowledged.
     MemberBehind,
+    /// The cluster is behind its last backup, as after a start on empty directories.
+    DataLost,
     /// The database or the WAL is damaged.
     DataDamaged,
     /// Members hold different data.
@@ -50,7 +54,9 @@ pub enum Cause {
     NoQuorum,
     /// A member does not serve, and no more specific cause was found.
     MemberDown,
-    /// etcd rejects Lifeboat's user or certificate.
+    /// An endpoint is not in the member list.
+    UnknownEndpoint,
+    /// Lifeboat's certificate or rights are not enough to examine something.
     AccessDenied,
     /// A host cannot be examined over SSH.
     HostUnreachable,

@@ -33,6 +33,9 @@ pub enum FixError {
         /// The file and the system's error.
         why: String,
     },
+    /// The user may not defragment, or the member is gone.
+    #[error("cannot defragment, so nothing was compacted: {0}")]
+    Access(String),
     /// Compaction or defragmentation failed, or was not safe.
     #[error(transparent)]
     Maintenance(#[from] MaintenanceError),
@@ -41,7 +44,7 @@ pub enum FixError {
 impl Explain for FixError {
     fn kind(&self) -> FailureKind {
         match self {
-            Self::Owner { .. } => FailureKind::Failed,
+            Self::Owner { .. } | Self::Access(_) => FailureKind::Failed,
             Self::Maintenance(error) => error.kind(),
         }
     }
@@ -49,6 +52,7 @@ impl Explain for FixError {
     fn advice(&self) -> Advice {
         match self {
             Self::Owner { .. } => advise!("run as root"),
+            Self::Access(_) => advise!("retry as an etcd user with the root role"),
             Self::Maintenance(error) => error.advice(),
         }
     }
@@ -90,7 +94,7 @@ impl Examination {
             format!("compact to revision {revision}: earlier versions of keys are discarded")
         }));
         plan.actions.push(format!(
-            "defragment {}, one at a time and the leader last: each pauses meanwhile",
+            "defragment each member in turn, the leader last; it pauses meanwhile (members: {})",
             task.members.join(", ")
         ));
         plan.actions.extend(is_full.then(|| "disarm the NOSPACE alarm".to_owned()));
@@ -106,6 +110,9 @@ impl Examination {
             self.ask::<()>(*at, Request::FixOwner(fix.clone())).await.map_err(failed)?;
         }
         let Some((indexes, task)) = &plan.maintenance else { return Ok(()) };
+        // Any user may compact, but that is of no use without the defragmentation.
+        let first = MemberEndpoint::of(&members[indexes[0]]).unwrap_or_default();
+        self.ask::<()>(indexes[0], Request::RequireRoot(first)).await.map_err(FixError::Access)?;
         let ask = |index: usize, operation| {
             let member = &members[indexes[index]];
             let endpoint = MemberEndpoint::of(member).unwrap_or_default();

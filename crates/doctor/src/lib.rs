@@ -12,6 +12,7 @@
 //! could not be checked is listed in the diagnosis.
 
 mod address;
+mod backups;
 mod capacity;
 mod certificates;
 mod cluster;
@@ -32,6 +33,7 @@ mod process;
 mod remote;
 mod request;
 
+pub use backups::BackupFacts;
 pub use data::diagnose_directory;
 pub use diagnosis::{Diagnosis, MemberSummary};
 pub use examine::{Examination, ExamineError, Invocation, Scope};

@@ -325,7 +325,7 @@ pub(crate) fn classify(error: &LiveError) -> LiveFault {
 }
 
 fn silence(endpoint: &Endpoint) -> LiveFault {
-    LiveFault { kind: FaultKind::Silent, message: format!("{endpoint} does not respond") }
+    LiveFault { kind: FaultKind::Silent, message: format!("requests to {endpoint} time out") }
 }
 
 fn stall(endpoint: &Endpoint) -> LiveFault {

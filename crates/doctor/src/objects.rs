@@ -201,7 +201,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     let password = flags
         .contains(" --user ")
         .then(|| Step::manual("export ETCDCTL_PASSWORD, because etcdctl cannot prompt in a pipe"));
-    let steps = listed.iter().flat_map(|object| object.cure(flags));
+    let steps = listed.iter().flat_map(|object| object.cure(&seen.etcdctl(member), flags));
     let steps = steps.map(|step| if step.command.is_some() { step.on(member) } else { step });
     findings.push(
         Finding::new(Cause::UndecodableObject, summary)
@@ -225,8 +225,8 @@ impl Undecodable {
         format!("{} (revision {}): {}; {last_good}", quote(&self.key), self.revision, self.reason)
     }
 
-    fn cure(&self, flags: &str) -> Vec<Step> {
-        let (key, etcdctl) = (quote(&self.key), format!("etcdctl {flags}"));
+    fn cure(&self, etcdctl: &str, flags: &str) -> Vec<Step> {
+        let key = quote(&self.key);
         if self.key.contains(char::is_control) {
             return vec![Step::manual(format!("delete {key}, which has control characters"))];
         }

@@ -38,6 +38,7 @@ pub(crate) enum Request {
     Hash { endpoint: MemberEndpoint, revision: Revision },
     Objects { endpoint: MemberEndpoint, limit: Duration },
     Maintain { endpoint: MemberEndpoint, data_dir: Option<PathBuf>, operation: Operation },
+    RequireRoot(MemberEndpoint),
     FixOwner(OwnerFix),
 }
 
@@ -70,6 +71,13 @@ impl Request {
                 Ok(to_value(
                     &maintenance::perform(&connection, data_dir.as_deref(), operation).await?,
                 ))
+            }
+            Self::RequireRoot(endpoint) => {
+                // etcd checks the role before the revision, so nothing is hashed.
+                match connect(connector, endpoint).await?.hash_kv(Revision::MAX).await {
+                    Err(error) if error.is_denied() => Err("the user lacks the root role".into()),
+                    _ => Ok(Value::Null),
+                }
             }
             Self::FixOwner(fix) => fix.apply().map(|()| Value::Null),
         }

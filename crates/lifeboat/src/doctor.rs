@@ -14,13 +14,27 @@ use crate::{
     report::{Exit, Failure},
 };
 use backups::Backups;
-use doctor::{Diagnosis, Examination, ExamineError, Invocation, Scope};
+use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Invocation, Scope};
 use recover::{quote, spec::ClusterSpec};
 use repository::ClusterName;
 use std::{path::PathBuf, time::Duration};
 
 /// How long a member may take to serve a request, unless `--command-timeout` is set.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The backup's own hints name flags that only `lifeboat backup` has.
+const BACKUP_HINT: &str = "the backup connects from this machine, with the config file or the \
+    connection flags; correct those, or take it with `lifeboat backup` and pass --no-backup";
+
+/// The variables that conflict with the flags of a printed etcdctl command.
+const ETCDCTL_VARIABLES: [&str; 6] = [
+    "ETCDCTL_ENDPOINTS",
+    "ETCDCTL_CACERT",
+    "ETCDCTL_CERT",
+    "ETCDCTL_KEY",
+    "ETCDCTL_USER",
+    "ETCDCTL_INSECURE_SKIP_TLS_VERIFY",
+];
 
 /// Find why etcd is down, and print the command that fixes it
 ///
@@ -126,6 +140,10 @@ impl DoctorArgs {
             command: repeat_command(),
             backup_flags: found.map(|backups| backups.flags("--backup")),
             cluster: found.map(|backups| backups.cluster.to_string()),
+            etcdctl_variables: ETCDCTL_VARIABLES
+                .into_iter()
+                .filter(|name| std::env::var_os(name).is_some())
+                .collect(),
             patience: context.connection.given_command_timeout()?.unwrap_or(PATIENCE),
         };
         let mut doctor = Doctor { args: &self, context, scope, backups, invocation };
@@ -150,8 +168,7 @@ impl DoctorArgs {
         let connection = &context.connection;
         if let Some(file) = self.target.as_ref().filter(|target| !target.is_dir()) {
             if !file.try_exists().unwrap_or(true) {
-                let help =
-                    "specify a cluster file or a data directory, or no path to examine this host";
+                let help = "specify a cluster file or a data directory, or pass addresses with --endpoints";
                 return Err(Failure::new(
                     Exit::Usage,
                     format!("{} not found", file.display()),
@@ -222,18 +239,18 @@ impl Doctor<'_> {
         let status = async {
             let backups = match &self.backups {
                 Ok(Some(backups)) => backups,
-                Ok(None) => return Err("no repository is configured".to_owned()),
+                Ok(None) => return Err("no repository is configured for this cluster".to_owned()),
                 Err(failure) => return Err(describe(failure)),
             };
             let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
             let report = read.map_err(|_| "the repository did not respond in time")?;
-            Ok((report.map_err(|failure| describe(&failure))?, backups.status_command()))
+            let report = report.map_err(|failure| describe(&failure))?;
+            Ok(BackupFacts { report, command: backups.status_command() })
         };
         let (examination, status) =
             tokio::join!(Examination::run(&self.scope, &self.invocation, &on_waiting), status);
-        let examination = examination?;
-        let mut diagnosis = examination.diagnose();
-        diagnosis.add_backup_status(status);
+        let mut examination = examination?;
+        let diagnosis = examination.diagnose(status);
         Ok((examination, diagnosis))
     }
 
@@ -252,15 +269,12 @@ impl Doctor<'_> {
             exit: failure.exit,
             error: format!("cannot take a backup, so nothing was changed: {}", one_line(failure))
                 .into(),
-            help: Some(format!(
-                "{}, or pass --no-backup",
-                failure.help.as_deref().unwrap_or("retry")
-            )),
+            help: Some(BACKUP_HINT.to_owned()),
         };
         let backups = match &self.backups {
             _ if self.args.no_backup => Err("--no-backup was passed"),
             _ if examination.serving_cluster().is_none() => Err("etcd is down"),
-            Ok(backups) => backups.as_ref().ok_or("no repository is configured"),
+            Ok(backups) => backups.as_ref().ok_or("no repository is configured for this cluster"),
             Err(failure) => return Err(without_backup(failure)),
         };
         let backup = backups.is_ok().then(|| "take a backup".to_owned());
@@ -341,7 +355,8 @@ fn repeat_command() -> String {
         let mut value =
             || value.map(str::to_owned).or_else(|| arguments.next()).unwrap_or_default();
         match flag {
-            "--fix" | "--yes" | "--no-backup" | "--dry-run" | "-n" | "--json" => {}
+            "--fix" | "--yes" | "--no-backup" | "--dry-run" | "-n" | "--json" | "-q"
+            | "--quiet" => {}
             "--password" | "-w" | "--write-out" => drop(value()),
             "--user" => {
                 words.push(format!("--user {}", quote(value().split(':').next().unwrap_or(""))));

@@ -44,6 +44,9 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     for (member, fault) in faults {
         findings.push(match fault {
             Fault::Curable(finding) => finding,
+            Fault::DataLost(finding) if is_copy(seen, member) => finding.cure([Step::manual(
+                "the member itself serves, so this is not its current data; leave the member as it is",
+            )]),
             Fault::DataLost(finding) if is_quorum_lost => {
                 finding.cure([rebuild_from_member(seen, "as no quorum of members has its data")])
             }
@@ -55,6 +58,12 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             }
         });
     }
+}
+
+/// Whether only a directory was examined, and the member that it belongs to serves.
+fn is_copy(seen: &Observations, member: &MemberFacts) -> bool {
+    let listed = find_listed(seen, member).filter(|_| member.live.is_none());
+    listed.is_some_and(|listed| seen.serving().any(|(_, state)| state.id == listed.id))
 }
 
 /// Whether its etcd runs, even if its own endpoint is unknown or out of reach.
@@ -163,7 +172,7 @@ fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
         Finding::about(member, Cause::OtherCluster, "has the data of a different cluster")
             .evidence([
                 format!("{} has cluster ID {own}, and the others {theirs}", directory(member)),
-                "etcd logs `cluster ID mismatch`".to_owned(),
+                "with such data, etcd logs `cluster ID mismatch`".to_owned(),
             ]);
     if revision(member) <= others.filter_map(revision).max() {
         return Some(Fault::DataLost(finding));

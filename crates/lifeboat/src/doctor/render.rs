@@ -28,8 +28,10 @@ fn summarize(diagnosis: &Diagnosis) -> String {
         }
     };
     let quorum = if diagnosis.has_quorum == Some(true) { " The cluster has quorum." } else { "" };
-    let members =
-        diagnosis.members.iter().map(|it| format!("{} ({})", it.name, it.state.replace('_', " ")));
+    let members = diagnosis.members.iter().map(|member| {
+        let version = member.version.as_ref().map(|it| format!(", {it}")).unwrap_or_default();
+        format!("{} ({}{version})", member.name, member.state.replace('_', " "))
+    });
     let members = members.collect::<Vec<_>>().join(", ");
     format!("{verdict}.{quorum}\nExamined: {}", escape_to_one_line(&members))
 }

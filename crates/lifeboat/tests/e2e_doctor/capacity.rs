@@ -87,3 +87,23 @@ fn a_nearly_full_database_and_a_missing_backup_are_warnings() {
     assert_eq!(report["findings"], serde_json::json!([]));
     assert!(db.metadata().unwrap().len() < 1_000_000);
 }
+
+#[test]
+fn a_user_without_the_root_role_compacts_nothing() {
+    let scene = Scene::start(Etcd::V3_5, 1, &[QUOTA]);
+    fill(&scene, "key", || false);
+    for line in [
+        "user add root:rootword",
+        "user add app:appword",
+        "user grant-role root root",
+        "auth enable",
+    ] {
+        scene.client().etcdctl(line.split(' '));
+    }
+    let arguments = format!("{} --command-timeout 120s", scene.endpoints());
+    scene.diagnose(&arguments, "login_required");
+    let run = scene.shell(&format!("lifeboat doctor {arguments} --user app:appword --fix --yes"));
+    let run = run.code_is(1).stderr_has(&["nothing was compacted", "root role"]);
+    assert!(!(run.stdout + &run.stderr).contains("appword"));
+    scene.client().etcdctl(["--user=root:rootword", "get", "probe", "--rev=2"]);
+}

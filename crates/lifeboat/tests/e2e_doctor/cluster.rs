@@ -181,3 +181,40 @@ fn bad_arguments_are_rejected_without_repeating_a_password() {
     let run = doctor(&format!("{endpoints} --cluster c --repo s3://key:hunter2@bucket/x"));
     assert!(!(run.stdout + &run.stderr).contains("hunter2"));
 }
+
+#[test]
+fn a_cluster_that_started_empty_is_restored_from_its_backup() {
+    let scene = Scene::start(Etcd::V3_7, 1, &[]);
+    scene.client().write_sample();
+    scene.client().put("kept", "yes");
+    let endpoints = scene.endpoints();
+    scene
+        .shell(&format!(
+            "lifeboat backup --repo ./repo --cluster c {endpoints} --command-timeout 60s"
+        ))
+        .ok();
+    scene.kill(0);
+    std::fs::remove_dir_all(scene.data_dir(0)).unwrap();
+    scene.start_all();
+    scene.cure(&scene.diagnose("c.yaml --repo ./repo --command-timeout 120s", "data_lost"));
+    scene.assert_cured();
+    assert_eq!(scene.client().etcdctl(["get", "kept", "--print-value-only"]).stdout, "yes\n");
+
+    let unused = Port::take();
+    let mistyped = format!("{endpoints},127.0.0.1:{}", unused.number);
+    assert!(scene.diagnose(&mistyped, "unknown_endpoint")["cure"][0]["command"].is_null());
+}
+
+#[test]
+fn a_printed_etcdctl_command_works_with_exported_endpoints() {
+    let scene = Scene::start(Etcd::V3_7, 1, &[]);
+    let peer = Port::take();
+    let url = format!("--peer-urls=http://127.0.0.1:{}", peer.number);
+    scene.client().etcdctl(["member", "add", "new", "--learner", &url]);
+    let export = format!("export ETCDCTL_ENDPOINTS={}", scene.client_url(0));
+    let doctor = format!("lifeboat doctor {} --command-timeout 120s -w json", scene.endpoints());
+    let report = scene.shell(&format!("{export}; {doctor}")).json();
+    let command = report["findings"][0]["cure"][1]["command"].as_str().unwrap();
+    scene.shell(&format!("{export}; {command}")).ok();
+    scene.assert_cured();
+}
