@@ -396,6 +396,12 @@ impl Journal {
         let _ = fs::remove_file(snapshot);
     }
 
+    /// Updates the stored plan with what a resumed run has found, as its steps depend on that.
+    pub fn store_replacement(&self, replace: crate::MemberReplacement) -> Result<(), JournalError> {
+        let plan = RecoveryPlan { replace: Some(replace), ..read_plan(&self.folder)? };
+        write_synced(&self.folder.join("plan.yaml"), &plan.to_yaml())
+    }
+
     /// Stores a value as a YAML file in the run's folder.
     pub fn store_value<T: Serialize>(&self, name: &str, value: &T) -> Result<(), JournalError> {
         let text = serde_saphyr::to_string(value).expect("a value of ours can be YAML");
@@ -477,6 +483,17 @@ mod tests {
         }
         assert_eq!(runs.open_run(&example_plan().run).unwrap().0, example_plan());
         assert!(matches!(runs.open_run("../x"), Err(JournalError::Unknown { .. })));
+    }
+
+    #[test]
+    fn corruption_that_a_resumed_run_finds_is_kept_for_the_next_resume() {
+        let folder = tempfile::tempdir().unwrap();
+        let runs = RunStore::new(folder.path());
+        let journal = runs.begin_run(&example_plan()).unwrap();
+        let member = example_plan().hosts()[0].label.clone();
+        let replace = crate::MemberReplacement { member, corrupt: true, ..Default::default() };
+        journal.store_replacement(replace.clone()).unwrap();
+        assert_eq!(runs.open_run(&example_plan().run).unwrap().0.replace, Some(replace));
     }
 
     #[test]

@@ -140,6 +140,11 @@ pub enum ReplaceError {
         "without {member}, the cluster would have no quorum: {healthy} of {voters} voting members are healthy"
     )]
     TooFew { member: String, voters: usize, healthy: usize },
+    /// The member is stopped before it is removed, and the removal needs a quorum.
+    #[error(
+        "stopping {member} would cause quorum loss: only {others} of the {voters} voting members would be running"
+    )]
+    NeededForQuorum { member: String, voters: usize, others: usize },
     /// etcd would refuse the new member after the lost one was removed.
     #[error(
         "{} cannot be reached either, and etcd {version} does not add a member while another is down",
@@ -200,6 +205,10 @@ impl Explain for ReplaceError {
                 "replace it anyway" => EvenThoughHealthy,
             ),
             Self::TooFew { .. } => advise!("start another member first"),
+            Self::NeededForQuorum { .. } => advise!(
+                "start any member that is down, or add a member first",
+                "rebuild the cluster from another member's data with `lifeboat recover run`" => FromMember,
+            ),
             Self::OthersLost { .. } => advise!(
                 "start that member; if it is also lost, remove it (`etcdctl member remove ID`), then replace both members, one at a time"
             ),
@@ -296,6 +305,25 @@ impl MemberReplacement {
     /// Whether both replace the same member of the same cluster. Other members may be healthy by now, or lost.
     pub fn has_same_members(&self, other: &Self) -> bool {
         (self.old, &self.others) == (other.old, &other.others)
+    }
+
+    /// Fails if the member still serves on its host, and the others have no quorum once it stops.
+    pub fn check_quorum_after_stop(
+        &self,
+        answers: &[(String, AgentAnswer)],
+    ) -> Result<(), ReplaceError> {
+        let is_voting = answers.iter().any(|(label, it)| {
+            *label == self.member
+                && it.healthy
+                && !it.is_learner
+                && (Some(it.member_id), it.cluster_id) == (self.old, self.cluster_id)
+        });
+        let (voters, others) = (self.others.len() + 1, self.others.len() - self.lost_too.len());
+        if is_voting && others <= voters / 2 {
+            let member = self.member.clone();
+            return Err(ReplaceError::NeededForQuorum { member, voters, others });
+        }
+        Ok(())
     }
 
     /// Fails if etcd would let the lost member go, but then refuse the new one because of another lost member.

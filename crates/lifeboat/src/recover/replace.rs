@@ -125,6 +125,7 @@ impl ReplaceArgs {
             let mut replacement =
                 MemberReplacement::examine(&spec, &self.member, facts, answers, even_so)?;
             replacement.recheck_lost_members(&fleet, &agent).await?;
+            replacement.check_quorum_after_stop(answers)?;
             replacement.check_other_lost_members()?;
             if !self.dry_run {
                 survey.release_ended_runs(runs, &spec.cluster, &fleet).await?;
@@ -178,6 +179,7 @@ impl ReplaceArgs {
             let mut current =
                 MemberReplacement::examine(spec, &self.member, facts, &answers, even_so)?;
             current.recheck_lost_members(&fleet, &plan.agent).await?;
+            current.check_quorum_after_stop(&answers)?;
             current.check_other_lost_members()?;
             Ok(current)
         });
@@ -190,10 +192,11 @@ impl ReplaceArgs {
                 format!("run `{}`, then start again", next.rollback(&plan.run)),
             ));
         }
-        plan.replace = Some(current);
+        plan.replace = Some(current.clone());
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         if !self.dry_run {
             confirm_by_name(&plan, "continue", self.yes, interrupt)?;
+            journal.store_replacement(current)?;
         }
         Ok(plan)
     }

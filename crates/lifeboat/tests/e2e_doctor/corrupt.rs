@@ -77,7 +77,11 @@ fn a_running_outlier_is_replaced_and_the_alarm_is_disarmed() {
 fn a_stopped_outlier_is_replaced_by_a_run_that_is_resumed() {
     let scene = start_with_alarm(Etcd::V3_7);
     scene.stop(2);
-    let finding = scene.diagnose("c.yaml", "data_differs");
+    // Doctor also finds the damage in the stopped member's files, and may list that first.
+    let report = scene.shell("lifeboat doctor c.yaml -w json").json();
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let finding = findings.find(|it| it["cause"] == "data_differs");
+    let finding = finding.unwrap_or_else(|| panic!("{report}")).clone();
     // The run stops after the alarm is disarmed, when the new member fails to start.
     let service = scene.path("m3.service").display().to_string();
     scene.shell(&format!("sed -i '1a [ \"$1\" != start ] || exit 1' {service}")).ok();
@@ -117,6 +121,16 @@ fn recover_leaves_a_full_cluster_to_doctor() {
     let words = ["NOSPACE", "`lifeboat doctor c.yaml --fix`"];
     assert_refused(&scene, "replace c.yaml m2", &words);
     assert_refused(&scene, "run c.yaml --from-member m1", &words);
+}
+
+#[test]
+fn a_member_that_the_quorum_needs_is_not_stopped() {
+    let scene = Scene::start(Etcd::V3_7, 2, &[]);
+    let replace = "replace c.yaml m2 --even-though-healthy";
+    assert_refused(&scene, replace, &["stopping m2 would cause quorum loss", "--from-member"]);
+    corrupt(&scene, 1);
+    assert_refused(&scene, replace, &["no majority agrees", "lifeboat recover run"]);
+    scene.assert_accepts_writes();
 }
 
 #[test]

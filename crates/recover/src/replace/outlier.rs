@@ -37,10 +37,6 @@ impl Candidate<'_> {
             return Err(ReplaceError::OtherOutlier { member, outliers });
         }
         if vote.differ && vote.majority.is_none() {
-            // In a cluster of two, only the operator can know which one is right.
-            if even_though_healthy && self.cluster.members.len() == 2 {
-                return Ok(true);
-            }
             return Err(ReplaceError::NoMajority { hashes: describe_hashes(&serving) });
         }
         let is_corrupt = has_alarm || vote.differ;

@@ -9,6 +9,7 @@ use crate::{
     spec::ResolvedHost,
     steps::RunStep,
 };
+use units::Revision;
 
 /// How often the hashes are collected. A compaction in between makes them incomparable.
 const ATTEMPTS: u32 = 3;
@@ -43,10 +44,9 @@ impl Fleet {
         let serving = answers.iter_mut().filter(|(_, answer)| answer.serves_with(cluster));
         let mut serving: Vec<_> = serving.collect();
         for _ in 0..ATTEMPTS {
-            // The revision of the outlier may be wrong too, so the median is used.
-            let mut revisions: Vec<_> = serving.iter().map(|(_, answer)| answer.revision).collect();
-            revisions.sort_unstable();
-            let compare_at = revisions.get(revisions.len().saturating_sub(1) / 2).copied();
+            let has_alarm = serving.iter().any(|(_, answer)| answer.has_corrupt_alarm());
+            let revisions = serving.iter().map(|(_, answer)| answer.revision).collect();
+            let compare_at = choose_revision(revisions, has_alarm);
             // A member blocks its writes while it hashes, so they take turns.
             for (label, answer) in &mut serving {
                 let question = |host: &ResolvedHost| {
@@ -70,6 +70,17 @@ impl Fleet {
         }
         Ok(())
     }
+}
+
+/// Chooses the revision to hash at. A member that does not have it hashes its latest one.
+fn choose_revision(mut revisions: Vec<Revision>, has_alarm: bool) -> Option<Revision> {
+    // The alarm blocks writes, so a member that is ahead of the others is an outlier too.
+    if has_alarm {
+        return Some(Revision::MAX);
+    }
+    // The revision of the outlier may be wrong, so the median is used.
+    revisions.sort_unstable();
+    revisions.get(revisions.len().saturating_sub(1) / 2).copied()
 }
 
 impl RecoveryRun<'_> {
@@ -111,5 +122,17 @@ impl RecoveryRun<'_> {
             return Err(RunError::Member { step: step.title.clone(), why });
         }
         self.change_membership(replace, step, MembershipChange::DisarmCorrupt).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn under_the_alarm_the_hash_covers_the_revisions_that_only_one_member_has() {
+        let revisions = [9, 7, 7].map(Revision).to_vec();
+        assert_eq!(choose_revision(revisions.clone(), false), Some(Revision(7)));
+        assert!(choose_revision(revisions, true) >= Some(Revision(9)));
     }
 }

@@ -84,7 +84,12 @@ impl RecoveryRun<'_> {
             let part = part.expect("it is asked for the hosts of this step");
             self.plan.script_frame(host).step_script(CLAIM_STEP, &part.check, &part.run)
         };
-        self.run_on_hosts(lock, &lock.title, text).await
+        self.run_on_hosts(lock, &lock.title, text).await?;
+        // The corruption may have been found only on resuming, and adds a step.
+        if self.plan.replace.as_ref().is_some_and(|replace| replace.corrupt) {
+            self.store_plan_on_hosts(lock).await?;
+        }
+        Ok(())
     }
 
     /// Stores the plan on the hosts, so that another machine can continue the run if this one is lost.
