@@ -125,6 +125,29 @@ async fn interrupted_retention_leaves_no_object_of_a_pruned_backup() {
     let mut shown: Vec<_> = objects.into_iter().filter_map(|o| o.status?.revision).collect();
     shown.sort_unstable();
     assert_eq!(shown, [Revision(former), Revision(latest)]);
+    world.wait_for_event("yearly", "BackupsMissing").await;
+}
+
+#[tokio::test]
+async fn retention_keeps_the_objects_if_the_store_is_emptied() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_7);
+    world.store("s3", "emptied", json!({})).await;
+    let _operator = world.start_operator("only");
+    let template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    let more = json!({ "retention": { "keepLast": 5 }, "suspend": true });
+    world.make::<EtcdBackupSchedule>("yearly", schedule(template, more)).await;
+    for value in ["1", "2", "3"] {
+        if value == "3" {
+            world.manifests("emptied/prod").iter().for_each(|key| world.s3.delete(key));
+        }
+        cluster.put("run", value);
+        run_now(&world, "yearly", value).await;
+        answered(&world, "yearly", value, cluster.revision()).await;
+    }
+    assert_eq!(world.manifests("emptied/prod").len(), 1);
+    let objects = world.all::<EtcdBackup>().list(&ListParams::default()).await.unwrap().items;
+    assert_eq!(objects.iter().filter(|it| it.metadata.deletion_timestamp.is_none()).count(), 3);
 }
 
 #[tokio::test]

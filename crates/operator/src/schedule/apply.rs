@@ -244,7 +244,22 @@ impl ScheduleActions<'_> {
                 && child.spec_in_force().cluster.name == spec.cluster.name
                 && stored_backup(child).is_some_and(|backup| !present.contains(backup))
         };
-        let obsolete: Vec<_> = self.children.iter().filter(is_obsolete).collect();
+        let is_pruned =
+            |child: &&EtcdBackup| stored_backup(child).is_some_and(|it| removed.contains(it));
+        let (mut obsolete, missing): (Vec<_>, Vec<_>) =
+            self.children.iter().filter(is_obsolete).partition(is_pruned);
+        // If most backups are missing, the store was probably emptied or its URL changed. The
+        // objects then remain, and the next check of the store reports each of them.
+        if (1..=present.len()).contains(&missing.len()) {
+            let names: Vec<_> = missing.iter().take(3).map(|child| child.name_any()).collect();
+            let text = format!(
+                "deleting {} EtcdBackups (such as {}) whose backups are missing from the store: they were deleted manually, by a lifecycle rule or by an earlier prune",
+                missing.len(),
+                names.join(", ")
+            );
+            context.publish_warning(schedule, "BackupsMissing", &text).await;
+            obsolete.extend(missing);
+        }
         let ours: Vec<_> = obsolete.iter().map(|child| child.name_any()).collect();
         let store_and_cluster = (&*spec.store_name, &*spec.cluster.name);
         let by = format!("EtcdBackupSchedule {}", schedule.name_any());
