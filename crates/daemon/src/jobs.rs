@@ -62,12 +62,12 @@ pub trait DaemonJobs: Send + Sync + 'static {
         repository: &'a str,
     ) -> BoxFuture<'a, Result<PruneResult, Failure>>;
 
-    /// Defragments the members that need it, unless that has to wait. `waited` is the time since
-    /// the first attempt.
+    /// Defragments the members that need it, unless that has to wait. If exactly `overdue`
+    /// members are ahead in the order, it no longer waits for them.
     fn defragment<'a>(
         &'a self,
         _cluster: &'a ClusterName,
-        _waited: Duration,
+        _overdue: u32,
     ) -> BoxFuture<'a, Result<Defragmentation, Failure>> {
         Box::pin(async { Ok(Defragmentation::Done(0)) })
     }
@@ -109,6 +109,13 @@ pub enum Defragmentation {
     Done(usize),
     /// Nothing was changed, for a reason that should pass.
     Postponed(String),
+    /// Nothing was changed, because other members go first.
+    Queued {
+        /// How many they are.
+        ahead: u32,
+        /// For the log.
+        reason: String,
+    },
 }
 
 /// What a verification reads.

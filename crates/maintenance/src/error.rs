@@ -17,6 +17,8 @@ pub enum MaintenanceError {
         "member {member} runs etcd {version}, where a crash during defragmentation can corrupt data"
     )]
     UnsafeRelease { member: String, version: String },
+    #[error("a `lifeboat serve` daemon holds the defragmentation lock")]
+    Locked,
     #[error("member {member} is still sending a snapshot")]
     SendingSnapshot { member: String },
     #[error("cannot defragment member {member}: {}", shortage(*.needed, *.free))]
@@ -45,6 +47,10 @@ impl Explain for MaintenanceError {
             Self::UnsafeRelease { .. } => advise!(
                 "upgrade etcd to its latest patch release",
                 "stop one member at a time and run `etcdutl defrag --data-dir DIR` (3.4: etcdctl)"
+            ),
+            Self::Locked => advise!(
+                "try again when its defragmentation has finished",
+                "if no member is being defragmented, run `etcdctl lease revoke 6c696665626f6174`"
             ),
             Self::SendingSnapshot { .. } => advise!("try again when the backup has finished"),
             Self::DiskSpace { .. } => advise!("free disk space on that member's host"),

@@ -4,11 +4,13 @@
 //! directly or over SSH, so the sequence and its safety checks are the same everywhere.
 
 mod error;
+mod lock;
 mod operation;
 mod report;
 mod sequence;
 
 pub use error::MaintenanceError;
+pub use lock::{DAEMON_TTL_SECONDS, LOCK_ID};
 pub use operation::{Operation, Reply, perform};
 pub use report::{Event, MemberReport, Report};
 pub use sequence::{Task, list_due, run, run_on};

@@ -1,5 +1,6 @@
 //! The requests to one member. They run near it, where its disk is visible.
 
+use crate::lock;
 use etcd_live::{Alarm, AlarmKind, Connection, LiveError, Metrics, Refusal, one_line};
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,10 @@ pub enum Operation {
     Defragment,
     /// Disarms all of the cluster's NOSPACE alarms.
     DisarmNoSpace,
+    /// Takes the cluster's defragmentation lock, unless a daemon holds it.
+    Lock,
+    /// Releases the lock that [`Operation::Lock`] took.
+    Unlock,
 }
 
 /// The result of an [`Operation`].
@@ -25,6 +30,8 @@ pub enum Operation {
 pub struct Reply {
     /// The result of [`Operation::Inspect`].
     pub(crate) state: Option<MemberState>,
+    /// Whether [`Operation::Lock`] took the lock.
+    pub(crate) has_lock: bool,
 }
 
 /// A member that serves linearizable reads, or a learner.
@@ -52,6 +59,7 @@ pub async fn perform(
     data_dir: Option<&Path>,
     operation: &Operation,
 ) -> Result<Reply, String> {
+    let mut has_lock = false;
     let result = match operation {
         Operation::Inspect => {
             let disk_free_bytes = data_dir.map(read_free_disk_space).transpose()?;
@@ -65,8 +73,13 @@ pub async fn perform(
         },
         Operation::Defragment => connection.defragment().await.map(|()| None),
         Operation::DisarmNoSpace => disarm_no_space(connection).await.map(|()| None),
+        Operation::Lock => lock::acquire(connection).await.map(|is_taken| {
+            has_lock = is_taken;
+            None
+        }),
+        Operation::Unlock => lock::release(connection).await.map(|()| None),
     };
-    result.map(|state| Reply { state }).map_err(|error| one_line(&error))
+    result.map(|state| Reply { state, has_lock }).map_err(|error| one_line(&error))
 }
 
 async fn inspect(connection: &Connection) -> Result<MemberState, LiveError> {

@@ -31,7 +31,7 @@ pub struct Task {
     pub disarm_no_space: bool,
 }
 
-/// Runs a task, and stops at the first failure.
+/// Runs a task under the defragmentation lock, and stops at the first failure.
 ///
 /// `ask` must [`perform`](crate::perform) an operation on the member with that index in
 /// [`Task::members`]. The future is `Send` if the arguments and their futures are.
@@ -40,7 +40,26 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
     ask: impl Fn(usize, Operation) -> F,
     on_event: impl FnMut(Event),
 ) -> Result<Report, MaintenanceError> {
-    run_on(task, None, ask, on_event).await
+    let cluster = Cluster { task, ask: &ask };
+    let states = cluster.check().await?;
+    // A full cluster grants no lease to anybody, and the request would raise the alarm.
+    let rejects_leases = |it: &MemberState| {
+        it.has_no_space_alarm || it.quota_bytes.is_some_and(|quota| it.file_bytes >= quota)
+    };
+    if states.iter().any(rejects_leases) {
+        return run_on(task, None, &ask, on_event).await;
+    }
+    let at = states.iter().position(|it| !it.is_learner).expect("the check requires a voter");
+    if !cluster.change(at, "take the defragmentation lock on", Operation::Lock).await?.has_lock {
+        return Err(MaintenanceError::Locked);
+    }
+    let result = run_on(task, None, &ask, on_event).await;
+    // After a failed request etcd may still be defragmenting. A lock that is left expires, and
+    // delays only the daemons.
+    if !matches!(result, Err(MaintenanceError::Failed { .. })) {
+        drop(ask(at, Operation::Unlock).await);
+    }
+    result
 }
 
 /// Returns the indexes of the members that [`run`] would defragment, in order. Changes nothing.
@@ -54,7 +73,8 @@ pub async fn list_due<F: Future<Output = Result<Reply, String>>>(
     Ok(due)
 }
 
-/// Like [`run`], but with `only`, defragments no other member. All are still checked.
+/// Like [`run`], for a caller that holds the lock. With `only`, it defragments no other member, but
+/// still checks all.
 pub async fn run_on<F: Future<Output = Result<Reply, String>>>(
     task: &Task,
     only: Option<usize>,
@@ -147,10 +167,10 @@ impl<F: Future<Output = Result<Reply, String>>, A: Fn(usize, Operation) -> F> Cl
         at: usize,
         action: &'static str,
         operation: Operation,
-    ) -> Result<(), MaintenanceError> {
+    ) -> Result<Reply, MaintenanceError> {
         let member = self.task.members[at].clone();
         let result = (self.ask)(at, operation).await;
-        result.map(drop).map_err(|reason| MaintenanceError::Failed { action, member, reason })
+        result.map_err(|reason| MaintenanceError::Failed { action, member, reason })
     }
 
     async fn inspect(&self, at: usize) -> Result<MemberState, MaintenanceError> {

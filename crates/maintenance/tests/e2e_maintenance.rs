@@ -2,7 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use etcd_live::{ConnectOptions, Connection, Connector, Transaction};
-use maintenance::{Event, MaintenanceError, Operation, Report, Task, perform, run};
+use maintenance::{
+    DAEMON_TTL_SECONDS, Event, LOCK_ID, MaintenanceError, Operation, Report, Task, perform, run,
+};
 use serde_json::{Value, json};
 use std::{cell::RefCell, time::Duration};
 use testbed::{Cluster, Etcd, Security};
@@ -28,6 +30,8 @@ struct Scene {
 impl Scene {
     async fn start(version: Etcd) -> Self {
         let cluster = Cluster::builder(version).security(Security::Plain).members(3);
+        // On a loaded machine, the default of one second causes elections.
+        let cluster = cluster.flag("--election-timeout=5000");
         let cluster = cluster.flag(format!("--quota-backend-bytes={QUOTA}")).start();
         let connector = Connector::new(ConnectOptions::unattended()).unwrap();
         let mut members = Vec::new();
@@ -73,6 +77,7 @@ impl Scene {
             let mut reply = json!(perform(&self.members[at], Some(data_dir), &operation).await?);
             match operation {
                 Operation::Inspect => edit(at, &mut reply["state"]),
+                Operation::Lock | Operation::Unlock => {}
                 change => self.changes.borrow_mut().push((at, change)),
             }
             Ok(serde_json::from_value(reply).unwrap())
@@ -134,7 +139,11 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             state["is_leader"] = json!(at == if has_moved { 2 } else { 0 });
             state["disk_free_bytes"] = Value::Null;
         };
+        // The lock of an interrupted run is taken over, and released at the end.
+        perform(&scene.members[1], None, &Operation::Lock).await.unwrap();
         scene.run(&task, moving).await.unwrap();
+        scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap();
+        scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
         assert_eq!(scene.take_defragmented(), [1, 0, 2]);
         let events = scene.events.take();
         assert_eq!(
@@ -148,9 +157,10 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             streams.push(member.snapshot().await.unwrap());
         }
         let cancel = async {
-            let waiting = tokio::time::timeout(Duration::from_mins(1), scene.is_waiting.notified());
+            let waiting = tokio::time::timeout(Duration::from_mins(5), scene.is_waiting.notified());
             waiting.await.unwrap();
             assert!(scene.take_defragmented().is_empty());
+            scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap_err();
             drop(streams);
         };
         tokio::join!(scene.run(&task, |_, _| {}), cancel).0.unwrap();
@@ -183,6 +193,10 @@ fn an_unsafe_run_is_refused() {
         let partial = Task { members: task.members[..2].to_vec(), ..task.clone() };
         let error = scene.run(&partial, |_, _| {}).await.unwrap_err().to_string();
         assert!(error.contains(&task.members[2]) && error.contains("is missing"), "{error}");
+        scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap();
+        let error = scene.run(&task, |_, _| {}).await;
+        assert!(matches!(error, Err(MaintenanceError::Locked)), "{error:?}");
+        scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
         assert_eq!(scene.changes.take(), []);
 
         let error = scene.run(&task, |_, state| state["disk_free_bytes"] = json!(1000)).await;

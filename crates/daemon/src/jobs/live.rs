@@ -395,9 +395,9 @@ impl DaemonJobs for LiveJobs {
     fn defragment<'a>(
         &'a self,
         cluster: &'a ClusterName,
-        waited: Duration,
+        overdue: u32,
     ) -> BoxFuture<'a, Result<Defragmentation, Failure>> {
-        self.defragment(cluster, waited).boxed()
+        self.defragment(cluster, overdue).boxed()
     }
 
     fn verify<'a>(

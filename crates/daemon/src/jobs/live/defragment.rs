@@ -1,27 +1,21 @@
 //! One attempt to defragment a cluster, under a lock that all of its daemons share.
-//!
-//! The lock is an etcd lease with a fixed ID, because the daemons may have no store in common.
 
 use super::LiveJobs;
 use crate::jobs::{Defragmentation, Failure, FailureReason};
 use advice::{Advice, advise};
 use etcd_live::{Connection, Connector, Endpoint, LiveError, Refusal, members_of, one_line};
-use maintenance::{Event, MaintenanceError, Task};
+use maintenance::{DAEMON_TTL_SECONDS, Event, LOCK_ID, MaintenanceError, Task};
 use repository::ClusterName;
 use std::time::Duration;
 
-const LOCK_ID: i64 = i64::from_be_bytes(*b"lifeboat");
-const LOCK_TTL_SECONDS: i64 = 45 * 60;
-/// Well below the TTL, so the lock needs no renewal.
+/// Well below the lock's TTL, so the lock needs no renewal.
 const RUN_TIMEOUT: Duration = Duration::from_mins(30);
-/// How long to wait for each member that is ahead in the order. It may have no daemon.
-const TURN_TIMEOUT: Duration = Duration::from_mins(5);
 
 impl LiveJobs {
     pub(super) async fn defragment(
         &self,
         cluster: &ClusterName,
-        waited: Duration,
+        overdue: u32,
     ) -> Result<Defragmentation, Failure> {
         let settings = self.cluster(cluster)?;
         let Some(section) = &settings.defragment else { return Ok(Defragmentation::Done(0)) };
@@ -36,7 +30,13 @@ impl LiveJobs {
             return Err(failure(error, advise!("correct the cluster's `defragment.member`")));
         }
         let lock = &connections[own.unwrap_or(0)];
-        if let Err(error) = lock.grant_lease(LOCK_ID, LOCK_TTL_SECONDS).await {
+        if let Err(error) = lock.grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await {
+            if is_timeout(&error) {
+                return Ok(Defragmentation::Postponed(format!(
+                    "{}; etcd may still grant the lock, which then blocks all daemons for 45 minutes",
+                    one_line(&error)
+                )));
+            }
             return postpone_or_fail(&error);
         }
 
@@ -54,9 +54,9 @@ impl LiveJobs {
         let run = async {
             let due = maintenance::list_due(&task, ask).await?;
             let ahead = (0..).zip(&due).find(|(_, at)| own == Some(**at)).map_or(0, |it| it.0);
-            if waited < TURN_TIMEOUT * ahead {
+            if ahead != 0 && ahead != overdue {
                 let reason = format!("member {} goes first", task.members[due[0]]);
-                return Ok(Defragmentation::Postponed(reason));
+                return Ok(Defragmentation::Queued { ahead, reason });
             }
             let report = maintenance::run_on(&task, own, ask, log).await?;
             Ok(Defragmentation::Done(report.members.iter().filter(|it| it.defragmented).count()))
@@ -98,14 +98,17 @@ async fn connect_to_voters(
 }
 
 /// A member that another daemon is defragmenting accepts connections, but times out.
+fn is_timeout(error: &LiveError) -> bool {
+    matches!(error, LiveError::TimedOut { .. })
+        || matches!(error.refusal(), Some(Refusal::NoAgreement(_)))
+}
+
 fn postpone_or_fail(error: &LiveError) -> Result<Defragmentation, Failure> {
     match (error, error.refusal()) {
         (_, Some(Refusal::LeaseExists)) => Ok(Defragmentation::Postponed(format!(
-            "another daemon, or a failed run, holds the lock (etcd lease {LOCK_ID:x})"
+            "another daemon, `doctor --fix`, or an attempt that failed or timed out holds the lock (etcd lease {LOCK_ID:x})"
         ))),
-        (LiveError::TimedOut { .. }, _) | (_, Some(Refusal::NoAgreement(_))) => {
-            Ok(Defragmentation::Postponed(one_line(error)))
-        }
+        _ if is_timeout(error) => Ok(Defragmentation::Postponed(one_line(error))),
         (LiveError::Unreachable { .. }, _) => Err(failure(
             one_line(error),
             advise!(
