@@ -163,7 +163,7 @@ impl Backups {
 fn ask_for_cluster() -> Failure {
     Failure::new(
         Exit::Usage,
-        "cannot tell which cluster's backups are meant",
+        "the cluster's name in the repository is unknown",
         "pass --cluster NAME",
     )
 }

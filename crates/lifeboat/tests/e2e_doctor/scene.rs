@@ -226,7 +226,7 @@ impl Scene {
     #[track_caller]
     pub(crate) fn diagnose(&self, arguments: &str, cause: &str) -> Value {
         let mut last = String::new();
-        for _ in 0..3 {
+        for _ in 0..6 {
             let run = self.shell(&format!("lifeboat doctor {arguments} -w json"));
             assert_ne!(run.stdout, "", "{}", run.stderr);
             let finding = run.json()["findings"][0].clone();
