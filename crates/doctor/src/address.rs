@@ -64,7 +64,7 @@ fn host_and_port(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// The host's setting, or else the cluster file's. etcd's default says nothing after the first start.
+/// The host's setting, or else the cluster file's. etcd's default is not compared.
 fn configured_urls(local: &LocalMember) -> &[String] {
     match local.url_settings.get(ADVERTISED) {
         Some(setting) => &setting.urls,

@@ -1,4 +1,4 @@
-//! Rules about the cluster as a whole: who belongs to it, who serves, and whether the data is equal.
+//! Rules about the whole cluster: its membership, its quorum, and whether the data is equal.
 
 use crate::{
     diagnosis::is_explained,
@@ -29,7 +29,11 @@ pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
             }
         }
     }
-    findings.extend(compare_hashes(seen));
+    for outlier in compare_hashes(seen) {
+        // A repair would leave the alarm active, and a replacement cures both.
+        findings.retain(|it| it.cause != Cause::DataDamaged || it.member != outlier.member);
+        findings.push(outlier);
+    }
 }
 
 fn report_other_cluster(

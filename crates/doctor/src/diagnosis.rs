@@ -35,7 +35,8 @@ pub struct MemberSummary {
     pub name: String,
     /// The endpoint that was queried.
     pub endpoint: Option<String>,
-    /// `leader`, `follower`, `learner`, `not_serving`, `no_response`, `access_denied` or `not_queried`.
+    /// `leader`, `follower`, `learner`, `not_serving`, `no_response`, `access_denied` or
+    /// `not_queried`.
     pub state: &'static str,
     /// The version of etcd that responded.
     pub version: Option<String>,

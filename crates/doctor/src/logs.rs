@@ -28,7 +28,7 @@ const MISMATCH: &str = "cluster ID mismatch";
 const READY: &str = "ready to serve client requests";
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// Parts of etcd's fatal messages. A full disk, a lock or an address is judged by its current state.
+/// Parts of etcd's fatal messages. A full disk, a lock or an address is judged by its state.
 const KNOWN: [(&str, Cause, &str); 12] = [
     (
         "is out of range [lastIndex",

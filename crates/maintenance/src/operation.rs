@@ -13,7 +13,7 @@ use units::Revision;
 pub enum Operation {
     /// Checks the member's health and reads its sizes. Changes no data.
     Inspect,
-    /// Discards the cluster's history before a revision, and waits until this member has deleted it.
+    /// Discards the cluster's history before a revision, and waits for this member to finish.
     Compact(Revision),
     /// Rewrites the member's database. This can take minutes.
     Defragment,

@@ -58,7 +58,7 @@ impl Examination {
         } else {
             states.iter().map(|state| state.revision).min().unwrap_or_default()
         };
-        // Hashing blocks a member, so they take turns. With the alarm, the result is worth any wait.
+        // Hashing blocks a member, so they take turns. With the alarm, there is no deadline.
         let mut hashes = Vec::new();
         for (at, endpoint) in self.list_serving() {
             let request = Request::Hash { endpoint, revision };

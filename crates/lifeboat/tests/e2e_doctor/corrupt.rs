@@ -77,11 +77,7 @@ fn a_running_outlier_is_replaced_and_the_alarm_is_disarmed() {
 fn a_stopped_outlier_is_replaced_by_a_run_that_is_resumed() {
     let scene = start_with_alarm(Etcd::V3_7);
     scene.stop(2);
-    // Doctor also finds the damage in the stopped member's files, and may list that first.
-    let report = scene.shell("lifeboat doctor c.yaml -w json").json();
-    let mut findings = report["findings"].as_array().unwrap().iter();
-    let finding = findings.find(|it| it["cause"] == "data_differs");
-    let finding = finding.unwrap_or_else(|| panic!("{report}")).clone();
+    let finding = scene.diagnose("c.yaml", "data_differs");
     // The run stops after the alarm is disarmed, when the new member fails to start.
     let service = scene.path("m3.service").display().to_string();
     scene.shell(&format!("sed -i '1a [ \"$1\" != start ] || exit 1' {service}")).ok();

@@ -23,7 +23,7 @@ fn assert_fails(scene: &Scene, index: usize, message: &str) {
     scene.kill(index);
 }
 
-/// Repeats doctor until it has read all files in time and sees a quorum, and returns its first finding.
+/// Repeats doctor until it has read all files in time and sees a quorum. Returns the first finding.
 #[track_caller]
 fn diagnose_with_quorum(scene: &Scene, cause: &str) -> Value {
     scene.wait_for_write(0);
@@ -95,7 +95,7 @@ fn an_emptied_member_is_replaced() {
         diagnose_with_quorum(&scene, "member_emptied");
         fs::create_dir(scene.data_dir(2)).unwrap();
 
-        // Only a leader that has seen the member before makes it panic. With another, it catches up.
+        // Only a leader that has seen the member before makes it panic. Otherwise it catches up.
         scene.members[2].flags.push("--initial-cluster-state=existing".to_owned());
         let has_panicked = || scene.log(2).contains("is out of range");
         let has_joined = || {
