@@ -152,8 +152,7 @@ fn list_files(local: &LocalMember, client: Option<&TlsOptions>, has_peer_tls: bo
 fn find_api_server_file(local: &LocalMember) -> Option<File> {
     let manifest = match local.service.as_ref()? {
         Service::StaticPod(etcd) => etcd.with_file_name("kube-apiserver.yaml"),
-        Service::Systemd(_) => API_SERVER_MANIFEST.into(),
-        Service::Command(_) => return None,
+        Service::Systemd(_) | Service::Command(_) => API_SERVER_MANIFEST.into(),
     };
     let manifest = fs::read_to_string(manifest).ok()?;
     let flag = |name: &str| {

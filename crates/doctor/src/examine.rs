@@ -96,7 +96,7 @@ impl Explain for ExamineError {
     fn advice(&self) -> Advice {
         match self {
             Self::NoEtcd => advise!(
-                "run as root on a host of etcd, or specify a data directory or a cluster file",
+                "specify a data directory or a cluster file; an etcd is found only if it runs or has a unit, manifest or container, and may be visible only to root",
                 "examine a cluster from here" => Endpoints,
             ),
             Self::HostHangs => advise!(

@@ -78,7 +78,8 @@ impl Examination {
         if !(compacts || has(Cause::Fragmented)) || !self.seen.can_defragment() {
             return plan;
         }
-        let revision = self.seen.responding().map(|(_, state)| state.revision).min();
+        let needed = self.seen.objects.needed_revision();
+        let revision = self.seen.responding().map(|(_, state)| state.revision).chain(needed).min();
         let members = self.seen.members.iter().enumerate();
         let (indexes, names): (Vec<_>, Vec<_>) = members
             .filter(|(_, member)| member.is_serving())
@@ -91,7 +92,12 @@ impl Examination {
             disarm_no_space: is_full,
         };
         plan.actions.extend(task.compact_to.map(|revision| {
-            format!("compact to revision {revision}: earlier versions of keys are discarded")
+            let kept = if needed.is_some() {
+                ", except the last good ones of damaged objects"
+            } else {
+                ""
+            };
+            format!("compact to revision {revision}: earlier versions of keys are discarded{kept}")
         }));
         plan.actions.push(format!(
             "defragment each member in turn, the leader last; it pauses meanwhile (members: {})",

@@ -321,7 +321,11 @@ pub(crate) fn classify(error: &LiveError) -> LiveFault {
         LiveError::TimedOut { .. } => FaultKind::Hangs,
         _ => FaultKind::Silent,
     };
-    LiveFault { kind, message: one_line(error) }
+    let mut message = one_line(error);
+    if matches!(error, LiveError::Broken { .. }) {
+        message += "; a port with TLS does this to an http:// endpoint";
+    }
+    LiveFault { kind, message }
 }
 
 fn silence(endpoint: &Endpoint) -> LiveFault {

@@ -25,9 +25,17 @@ pub(crate) struct ObjectFacts {
     /// What was not checked, and why.
     pub(crate) unchecked: Option<String>,
     checked: u64,
+    encrypted: u64,
     undecodable: usize,
     /// The first of those.
     listed: Vec<Undecodable>,
+}
+
+impl ObjectFacts {
+    /// The earliest revision that a cure reads. A compaction must keep it.
+    pub(crate) fn needed_revision(&self) -> Option<Revision> {
+        self.listed.iter().filter_map(|it| Some(Revision(it.last_good.as_ref()?.revision))).min()
+    }
 }
 
 /// It has no part of the value.
@@ -52,7 +60,12 @@ struct GoodVersion {
 pub(crate) async fn read(connection: &Connection, deadline: Instant) -> ObjectFacts {
     let mut facts = ObjectFacts::default();
     let why = match timeout_at(deadline, scan(connection, &mut facts)).await {
-        Ok(Ok(())) => return facts,
+        Ok(Ok(())) => {
+            facts.unchecked = (facts.encrypted > 0).then(|| {
+                format!("Kubernetes objects that are encrypted at rest ({}): `lifeboat verify` checks them in a backup", facts.encrypted)
+            });
+            return facts;
+        }
         Ok(Err(error)) => one_line(&error),
         Err(_) => "the time ran out; a larger --command-timeout checks more".to_owned(),
     };
@@ -80,6 +93,7 @@ async fn scan(connection: &Connection, facts: &mut ObjectFacts) -> Result<(), Li
                     facts.undecodable += 1;
                 }
                 facts.checked += 1;
+                facts.encrypted += u64::from(Encoding::of(&live.value) == Encoding::Encrypted);
             }
         }
     }
@@ -246,7 +260,7 @@ impl Undecodable {
         }
         vec![
             Step::run(
-                "find the POINT of a good version in the backups (add --repo or --from)",
+                "find the POINT of a good version in the backups, and check it with `lifeboat inspect get KEY --at POINT`",
                 format!("lifeboat inspect versions {key}"),
             ),
             Step::run(
@@ -254,7 +268,7 @@ impl Undecodable {
                 format!("{keep} && {etcdctl} del {key}"),
             ),
             Step::run(
-                "restore that version (add --repo or --from, and any --encryption-config), or else recreate the object",
+                "restore that version (this needs the repository or --from, and any --encryption-config), or else recreate the object",
                 format!("lifeboat undelete --raw {key} --at POINT {flags}"),
             ),
         ]

@@ -1,30 +1,26 @@
 //! `doctor`: why etcd is down or at risk, and what cures it.
 
 mod backups;
+mod fix;
 mod render;
 
 pub(crate) use render::render_finding;
 
 use crate::{
     backups::{RepositoryArgs, connect_as_configured},
-    confirm::confirm,
     context::CommandContext,
-    interrupt::Interrupt,
-    output::{self, Format, escape_to_one_line},
+    output::{self, Format},
     report::{Exit, Failure},
 };
 use backups::Backups;
 use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Invocation, Scope};
+use fix::FixOutcome;
 use recover::{quote, spec::ClusterSpec};
 use repository::ClusterName;
 use std::{path::PathBuf, time::Duration};
 
 /// How long a member may take to serve a request, unless `--command-timeout` is set.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// The backup's own hints name flags that only `lifeboat backup` has.
-const BACKUP_HINT: &str = "the backup connects from this machine, with the config file or the \
-    connection flags; correct those, or take it with `lifeboat backup` and pass --no-backup";
 
 /// The variables that conflict with the flags of a printed etcdctl command.
 const ETCDCTL_VARIABLES: [&str; 6] = [
@@ -95,12 +91,6 @@ struct Outcome {
     diagnosis: Diagnosis,
     #[serde(skip_serializing_if = "Option::is_none")]
     fix: Option<FixOutcome>,
-}
-
-#[derive(serde::Serialize)]
-struct FixOutcome {
-    actions: Vec<String>,
-    applied: bool,
 }
 
 /// One run of the command.
@@ -252,71 +242,6 @@ impl Doctor<'_> {
         let mut examination = examination?;
         let diagnosis = examination.diagnose(status);
         Ok((examination, diagnosis))
-    }
-
-    async fn fix(
-        &self,
-        examination: &Examination,
-        diagnosis: &Diagnosis,
-    ) -> Result<FixOutcome, Failure> {
-        let plan = examination.plan_fixes(diagnosis);
-        let mut outcome = FixOutcome { actions: plan.actions.clone(), applied: false };
-        if plan.actions.is_empty() {
-            self.print("\nNothing was changed: no safe fix applies.\n")?;
-            return Ok(outcome);
-        }
-        let without_backup = |failure: &Failure| Failure {
-            exit: failure.exit,
-            error: format!("cannot take a backup, so nothing was changed: {}", one_line(failure))
-                .into(),
-            help: Some(BACKUP_HINT.to_owned()),
-        };
-        let backups = match &self.backups {
-            _ if self.args.no_backup => Err("--no-backup was passed"),
-            _ if examination.serving_cluster().is_none() => Err("etcd is down"),
-            Ok(backups) => backups.as_ref().ok_or("no repository is configured for this cluster"),
-            Err(failure) => return Err(without_backup(failure)),
-        };
-        let backup = backups.is_ok().then(|| "take a backup".to_owned());
-        outcome.actions.splice(0..0, backup);
-        let lines = (1..)
-            .zip(&outcome.actions)
-            .map(|(n, it)| format!("  {n}. {}\n", escape_to_one_line(it)));
-        let plan_text = format!("\nPlan:\n{}", lines.collect::<String>());
-        match self.context.format {
-            Format::Json => stderr_text!("{plan_text}"),
-            _ => self.print(&plan_text)?,
-        }
-        if let Err(why) = backups {
-            stderr_line!("warning: no backup is taken first, because {why}");
-        }
-        if self.args.dry_run {
-            self.print("Nothing was changed.\n")?;
-            return Ok(outcome);
-        }
-        if !self.args.yes {
-            confirm()?;
-        }
-        let interrupt = Interrupt::watch()?;
-        if let Ok(backups) = backups {
-            let taken = backups.take(self.context, examination, &interrupt).await;
-            if interrupt.is_requested() {
-                return Err(Failure::interrupted());
-            }
-            taken.map_err(|failure| without_backup(&failure))?;
-        }
-        let apply =
-            async { Ok(examination.apply(&plan, &|progress| info_line!("{progress}")).await?) };
-        interrupt.cut_short(apply).await.map_err(|failure| match failure.exit {
-            Exit::Interrupted => Failure::new(
-                Exit::Interrupted,
-                "interrupted; a member completes a defragmentation that it has started",
-                "rerun the command to continue",
-            ),
-            _ => failure,
-        })?;
-        self.print("Fixed: all steps of the plan are done.\n")?;
-        Ok(FixOutcome { applied: true, ..outcome })
     }
 
     /// Prints text, unless the result is JSON.

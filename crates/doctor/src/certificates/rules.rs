@@ -59,7 +59,9 @@ pub(crate) fn diagnose_access(seen: &Observations, findings: &mut Vec<Finding>) 
         _ => Finding::new(Cause::AccessDenied, format!("{} members {predicate}", members.len())),
     };
     let faults = members.iter().filter_map(|member| member.live.as_ref()?.fault.as_ref());
-    let step = Step::manual("check the URL's scheme, the CA, and the client certificate and key");
+    let step = Step::manual(
+        "check the URL's scheme, and pass etcd's CA and a client certificate: --cacert, --cert and --key, or etcd.certificates in a cluster file",
+    );
     findings.push(finding.evidence(faults.map(|fault| fault.message.clone())).cure([step]));
 }
 

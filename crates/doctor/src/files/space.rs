@@ -116,11 +116,12 @@ impl Disk {
         };
         let is_running = member.files.is_in_use && !has_failed;
         let needed = self.database_bytes + RESERVE_BYTES;
-        let (cause, predicate, why) = if lacks(SEGMENT_BYTES, INODES_MIN) && !is_running {
+        let (cause, predicate, why) = if lacks(SEGMENT_BYTES, INODES_MIN) {
             (
                 Cause::DiskFull,
                 "has a full disk",
-                "etcd fails with `no space left on device`".to_owned(),
+                "etcd needs 64 MB for a WAL segment, or fails with `no space left on device`"
+                    .to_owned(),
             )
         } else if lacks(needed, RESERVE_INODES) {
             let why =
@@ -159,7 +160,7 @@ impl Disk {
         if cure.is_empty() || !inodes.is_empty() || self.free_bytes.saturating_add(freed) < needed {
             cure.push(Step::manual("enlarge the file system, or delete other files on it; never delete etcd's db, .wal or .snap files"));
         }
-        cure.extend((cause == Cause::DiskFull).then(|| member.start()));
+        cure.extend((cause == Cause::DiskFull && !is_running).then(|| member.start()));
         let finding = Finding::about(member, cause, predicate).evidence([free, why]);
         Some(finding.evidence(unused.take(10)).evidence(kept.take(10)).cure(cure))
     }

@@ -6,7 +6,7 @@ use testbed::{Etcd, until};
 const QUOTA: &str = "--quota-backend-bytes=4000000";
 
 /// Writes 100 kB at a time until `is_done`, or until etcd refuses. `key` may use the counter `$n`.
-fn fill(scene: &Scene, key: &str, is_done: impl Fn() -> bool) {
+pub(crate) fn fill(scene: &Scene, key: &str, is_done: impl Fn() -> bool) {
     let mut keys = 0..;
     let put = || {
         let put = format!(

@@ -135,3 +135,27 @@ fn the_objects_of_real_api_servers_are_no_finding() {
         );
     }
 }
+
+#[test]
+fn a_fix_keeps_the_last_good_version_and_encrypted_objects_are_listed_as_unchecked() {
+    let scene = Scene::start(Etcd::V3_7, 1, &["--quota-backend-bytes=4000000"]);
+    let key = "/registry/configmaps/default/app";
+    put(&scene, "/registry/namespaces/default", &object("Namespace", "default"), "");
+    put(&scene, "/registry/secrets/default/s", b"k8s:enc:aescbc:v1:key1:x", "");
+    for _ in 0..10 {
+        put(&scene, "filler", &[0; 100_000], "");
+    }
+    put(&scene, key, &object("ConfigMap", "app"), "");
+    let good = get(&scene, key)["value"].clone();
+    put(&scene, key, b"broken", "");
+    crate::capacity::fill(&scene, "filler", || false);
+
+    // Whether the space that is left to free is enough depends on the layout of the pages.
+    let fix = scene.shell("lifeboat doctor c.yaml --command-timeout 120s --fix --yes");
+    assert!(fix.stdout.contains("except the last good ones"), "{fix}");
+    assert!(fix.stdout.contains("encrypted at rest (1)"), "{fix}");
+    assert!(fix.stderr.contains("defragmented m1"), "{fix}");
+    let revision = (get(&scene, key)["mod_revision"].as_i64().unwrap() - 1).to_string();
+    let kept = scene.client().etcdctl(["get", key, "--rev", &revision, "-w", "json"]).json();
+    assert_eq!(kept["kvs"][0]["value"], good);
+}

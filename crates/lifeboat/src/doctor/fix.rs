@@ -1,0 +1,88 @@
+//! `doctor --fix`: the plan, its confirmation, the backup, and the fixes.
+
+use super::{Doctor, one_line};
+use crate::{
+    confirm::confirm,
+    interrupt::Interrupt,
+    output::{Format, escape_to_one_line},
+    report::{Exit, Failure},
+};
+use doctor::{Diagnosis, Examination};
+
+/// The backup's own hints name flags that only `lifeboat backup` has.
+const BACKUP_HINT: &str = "the backup connects from this machine, with the config file or the \
+    connection flags (--cacert, --cert, --key, --user); \
+    correct those, or take it with `lifeboat backup` and pass --no-backup";
+
+#[derive(serde::Serialize)]
+pub(super) struct FixOutcome {
+    actions: Vec<String>,
+    pub(super) applied: bool,
+}
+
+impl Doctor<'_> {
+    pub(super) async fn fix(
+        &self,
+        examination: &Examination,
+        diagnosis: &Diagnosis,
+    ) -> Result<FixOutcome, Failure> {
+        let plan = examination.plan_fixes(diagnosis);
+        let mut outcome = FixOutcome { actions: plan.actions.clone(), applied: false };
+        if plan.actions.is_empty() {
+            self.print("\nNothing was changed: no safe fix applies.\n")?;
+            return Ok(outcome);
+        }
+        let without_backup = |failure: &Failure| Failure {
+            exit: failure.exit,
+            error: format!("cannot take a backup, so nothing was changed: {}", one_line(failure))
+                .into(),
+            help: Some(BACKUP_HINT.to_owned()),
+        };
+        let backups = match &self.backups {
+            _ if self.args.no_backup => Err("--no-backup was passed"),
+            _ if examination.serving_cluster().is_none() => Err("etcd is down"),
+            Ok(backups) => backups.as_ref().ok_or("no repository is configured for this cluster"),
+            Err(failure) => return Err(without_backup(failure)),
+        };
+        let backup = backups.is_ok().then(|| "take a backup".to_owned());
+        outcome.actions.splice(0..0, backup);
+        let lines = (1..)
+            .zip(&outcome.actions)
+            .map(|(n, it)| format!("  {n}. {}\n", escape_to_one_line(it)));
+        let plan_text = format!("\nPlan:\n{}", lines.collect::<String>());
+        match self.context.format {
+            Format::Json => stderr_text!("{plan_text}"),
+            _ => self.print(&plan_text)?,
+        }
+        if let Err(why) = backups {
+            stderr_line!("warning: no backup is taken first, because {why}");
+        }
+        if self.args.dry_run {
+            self.print("Nothing was changed.\n")?;
+            return Ok(outcome);
+        }
+        if !self.args.yes {
+            confirm()?;
+        }
+        let interrupt = Interrupt::watch()?;
+        if let Ok(backups) = backups {
+            let taken = backups.take(self.context, examination, &interrupt).await;
+            if interrupt.is_requested() {
+                return Err(Failure::interrupted());
+            }
+            taken.map_err(|failure| without_backup(&failure))?;
+        }
+        let apply =
+            async { Ok(examination.apply(&plan, &|progress| info_line!("{progress}")).await?) };
+        interrupt.cut_short(apply).await.map_err(|failure| match failure.exit {
+            Exit::Interrupted => Failure::new(
+                Exit::Interrupted,
+                "interrupted; a member completes a defragmentation that it has started",
+                "rerun the command to continue",
+            ),
+            _ => failure,
+        })?;
+        self.print("Fixed: all steps of the plan are done.\n")?;
+        Ok(FixOutcome { applied: true, ..outcome })
+    }
+}
