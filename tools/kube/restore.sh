@@ -68,7 +68,9 @@ written del key7
 # begin_killing NAME: the operator, whenever that restore has come to a new phase.
 begin_killing() {
   : >"$work/killed"
-  kubectl get etcdrestore "$1" -w -o 'jsonpath={.status.phase}{"\n"}' > >(kill_in_each_phase) &
+  # A watch of one named object loses a change between its first read and the watch. A list does not.
+  kubectl get etcdrestores --field-selector "metadata.name=$1" -w \
+    -o 'jsonpath={.status.phase}{"\n"}' > >(kill_in_each_phase) &
   killer=$!
 }
 kill_in_each_phase() {
