@@ -86,6 +86,9 @@ fn points_and_salvage_respect_the_entries_that_force_new_cluster_dropped() {
     workload.delete("deleted", "");
     force_dropping(&mut cluster, "first dropped");
     fill(&mut workload, "after");
+    // If only bbolt's last commit had these keys, its previous commit would escape the damage.
+    cluster.stop(0);
+    cluster.start(0);
     // A replay has other revisions here, so the conditional deletion fails in it.
     workload.put("twice", b"second");
     let before_delete = workload.revision;
