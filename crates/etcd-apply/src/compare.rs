@@ -128,9 +128,10 @@ impl<'a, I: Iterator<Item = Result<Change<'a>, ReadError>>> RecordComparison<I> 
     /// Takes in the records of one revision.
     fn expect(&mut self, changes: &[Change<'_>]) -> Result<(), ReadError> {
         for (at, made) in changes.iter().enumerate() {
-            if made.kv.version == 1
-                && changes[..at].iter().any(|before| before.kv.key == made.kv.key)
-            {
+            let is_deleted =
+                |before: &Change<'_>| before.id.tombstone && before.kv.key == made.kv.key;
+            let is_created = made.kv.create_revision == made.revision();
+            if is_created && changes[..at].iter().any(is_deleted) {
                 self.put_again.insert(made.id);
             }
             let mut is_stored = false;

@@ -122,3 +122,12 @@ fn a_deleted_key_that_has_come_back_and_a_lost_lease_are_found() {
     );
     assert_eq!(db.without_lease_rows().lost_write(&log), Some(crate::Mismatch::Leases));
 }
+
+#[test]
+fn a_compaction_may_drop_every_put_after_a_deletion_in_the_same_revision() {
+    let ops = vec![Op::DeleteRange(delete("a", "")), put_op("a", "2"), put_op("a", "3")];
+    let rewrite = Request::Txn(txn(vec![], ops, vec![]));
+    let log = log(&[Request::Put(put("a", "1")), rewrite, compaction(3)]);
+    let db = log.clone().settle().without_compacted(TombstoneAtRevision::Kept);
+    assert_eq!(db.lost_write(&log), None);
+}
