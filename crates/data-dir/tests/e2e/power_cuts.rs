@@ -56,14 +56,11 @@ fn cut_power(release: Etcd, members: usize) {
             }
 
             // With a log that is torn too, it is a state that the server has had, unless it is said to be unchecked.
-            let saved = save(&lay_out(
-                &cluster,
-                "both",
-                &torn.tear(DiskImage::LOG, &earlier, arrived, &mut random),
-            ))
-            .unwrap();
+            let both = torn.tear(DiskImage::LOG, &earlier, arrived, &mut random);
+            let saved = save(&lay_out(&cluster, "both", &both)).unwrap();
             if saved.report.check == DatabaseCheck::Complete
                 && assert_true_state(&saved, &workload, case) < workload.revision
+                && !is_cut_between_records(&both.0[DiskImage::LOG], &image.0[DiskImage::LOG])
             {
                 assert!(
                     saved.report.loss.is_some() || saved.report.replayed.unwrap().torn.is_some(),
@@ -92,6 +89,35 @@ fn cut_power(release: Etcd, members: usize) {
         rebuilt > 0 && sure_keys > 0,
         "{release:?}: too little was damaged to prove anything: {rebuilt}, {sure_keys}"
     );
+}
+
+/// Whether the WAL has complete records and then only zeros. That is exactly what etcd had written
+/// at an earlier moment, so nothing in it can show the loss.
+fn is_cut_between_records(torn: &[u8], whole: &[u8]) -> bool {
+    let mut end = 0;
+    while torn[end..].iter().any(|byte| *byte != 0) {
+        // A frame has 7 bytes of length, and the length of its padding in the low bits of the 8th.
+        let Some(frame) = whole.get(end..end + 8) else { return false };
+        let frame = usize::from_le_bytes(frame.try_into().unwrap());
+        let next = end + 8 + (frame & ((1 << 56) - 1)) + (frame >> 56 & 7);
+        if torn.get(end..next).is_none_or(|record| Some(record) != whole.get(end..next)) {
+            return false;
+        }
+        end = next;
+    }
+    true
+}
+
+#[test]
+fn only_a_cut_between_records_is_excused() {
+    let record = [&[3, 0, 0, 0, 0, 0, 0, 0x85][..], b"abc", &[0; 5]].concat();
+    let whole = record.repeat(3);
+    let without = |lost: std::ops::Range<usize>| {
+        let mut torn = whole.clone();
+        torn[lost].fill(0);
+        is_cut_between_records(&torn, &whole)
+    };
+    assert_eq!([without(32..48), without(40..48), without(16..32)], [true, false, false]);
 }
 
 /// Says that no key is wrong or missing without a word, and counts those that are sure.
