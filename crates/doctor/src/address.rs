@@ -6,7 +6,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     files::Layout,
     finding::{Cause, Finding, Step},
-    live::ListedMember,
+    live::{self, ListedMember},
     local::LocalMember,
     process::{OpenFile, identify, with_limit},
 };
@@ -39,7 +39,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
         let urls = find_own(member, list).map(|it| it.peer_urls.clone()).unwrap_or_default();
         let configured = configured_urls(local);
         let connects = |url: &String| {
-            let address = host_and_port(url).to_owned();
+            let address = live::address(url).to_owned();
             with_limit(move || TcpStream::connect(address).is_ok()) == Some(true)
         };
         let differs = !configured.is_empty() && !urls.iter().any(|url| configured.contains(url));
@@ -51,17 +51,13 @@ pub(crate) fn read(member: &mut MemberFacts) {
         let settings = local.url_settings.iter().filter(|(flag, _)| *flag != ADVERTISED);
         let urls = settings.flat_map(|(_, setting)| &setting.urls);
         let addresses: Vec<SocketAddr> =
-            urls.filter_map(|url| host_and_port(url).parse().ok()).collect();
+            urls.filter_map(|url| live::address(url).parse().ok()).collect();
         facts.missing = addresses.iter().map(SocketAddr::ip).find(|ip| {
             UdpSocket::bind((*ip, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
         });
         facts.taken = addresses.iter().find_map(|it| Some((*it, find_listener(*it, local)?)));
     }
     member.address = facts;
-}
-
-fn host_and_port(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
 /// The host's setting, or else the cluster file's. etcd's default is not compared.
