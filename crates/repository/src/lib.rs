@@ -11,6 +11,7 @@
 //!   <root>/<cluster>/keep/<name>.json                      pins
 //!   <root>/<cluster>/anew/<revision>-<time>.json          the cluster began anew with that backup
 //!   <root>/<cluster>/checks/<time>-<share>.json            what `verify` has read back, and when
+//!   <root>/<cluster>/drills/<time>-<id>-<result>.json      reports of restore drills
 //!   <root>/<cluster>/index/<time>.jsonl.zst                copies of the manifests, for a fast listing
 //!   <root>/<cluster>/writer/<number>.json                  who may write now
 //! ```
@@ -25,6 +26,7 @@
 pub mod anew;
 pub mod checks;
 pub mod copy;
+pub mod drills;
 pub mod history;
 pub mod keep;
 pub mod layout;
