@@ -1,8 +1,8 @@
 //! What is wrong with settings that can be read: all of it, at once.
 
 use crate::{
-    ClusterSettings, Hook, HttpSettings, RepositorySettings, Settings, VerifySettings,
-    access::CREDENTIAL_NAMES, in_settings, parse_log_filter,
+    ClusterSettings, ConsoleSettings, Hook, HttpSettings, RepositorySettings, Settings,
+    VerifySettings, access::CREDENTIAL_NAMES, in_settings, parse_log_filter,
 };
 use advice::Explain;
 use etcd_live::{Endpoint, one_line};
@@ -64,6 +64,9 @@ impl Settings {
             problems.check_repository(repository);
         }
         problems.check_http(&self.http);
+        if let Some(console) = &self.console {
+            problems.check_console(console, &self.http);
+        }
         for (index, hook) in self.hooks.iter().enumerate() {
             problems.check_hook(&format!("hooks[{index}]"), hook);
         }
@@ -132,6 +135,12 @@ impl Problems {
             self.check_pem("http.tls.key", Some(&tls.key), read_private_key);
         }
         self.check_secret("http.token-file", settings.http.token_file.as_ref());
+        let Some(console) = &settings.console else { return };
+        if let Some(tls) = &console.tls {
+            self.check_pem("console.tls.cert", Some(&tls.cert), read_certificates);
+            self.check_pem("console.tls.key", Some(&tls.key), read_private_key);
+        }
+        self.check_secret("console.token-file", console.token_file.as_ref());
     }
 
     fn check_other_files(&mut self, settings: &Settings) {
@@ -139,6 +148,18 @@ impl Problems {
             if let Some(dir) = cluster.defragment.as_ref().and_then(|it| it.data_dir.as_ref()) {
                 let at = format!("clusters.{}.defragment.data-dir", cluster.name);
                 self.require(dir.is_dir(), at, format_args!("{} is not a directory", name_of(dir)));
+            }
+            if let Some(drill) = &cluster.drill {
+                let at = format!("clusters.{}.drill", cluster.name);
+                for (name, file) in
+                    [("etcd", &drill.etcd), ("kube-apiserver", &drill.kube_apiserver)]
+                {
+                    if let Some(file) = file {
+                        self.check_binary(&format!("{at}.{name}"), file);
+                    }
+                }
+                let file = drill.encryption_config.as_ref();
+                self.check_readable(&format!("{at}.encryption-config"), file);
             }
             for path in &cluster.include {
                 let at = format!("clusters.{}.include", cluster.name);
@@ -223,7 +244,22 @@ impl Problems {
             );
         }
         self.check_connection(&at, cluster);
+        self.check_drill(&format!("{at}.drill"), cluster);
         self.check_history(&format!("{at}.history"), cluster);
+    }
+
+    fn check_drill(&mut self, at: &str, cluster: &ClusterSettings) {
+        let Some(drill) = &cluster.drill else { return };
+        if let Err(error) = drill.schedule() {
+            self.add(format_args!("{at}.schedule"), one_line(&error));
+        }
+        for (name, is_set) in [
+            ("encryption-config", drill.encryption_config.is_some()),
+            ("etcd-prefix", drill.etcd_prefix.is_some()),
+        ] {
+            let is_used = !is_set || drill.kube_apiserver.is_some();
+            self.require(is_used, format_args!("{at}.{name}"), "requires kube-apiserver");
+        }
     }
 
     fn check_history(&mut self, at: &str, cluster: &ClusterSettings) {
@@ -344,6 +380,30 @@ impl Problems {
         );
     }
 
+    fn check_console(&mut self, console: &ConsoleSettings, http: &HttpSettings) {
+        let listen = console.listen;
+        self.require(
+            listen.ip().is_loopback() || console.tls.is_some(),
+            "console.listen",
+            format_args!(
+                "{listen} is reachable from other hosts: set console.tls, or listen on 127.0.0.1"
+            ),
+        );
+        self.require(
+            http.listen != Some(listen) || listen.port() == 0,
+            "console.listen",
+            format_args!("{listen} is also http.listen: use another port"),
+        );
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+        for (index, host) in console.hosts.iter().enumerate() {
+            self.require(
+                !host.is_empty() && host.chars().all(is_allowed),
+                format_args!("console.hosts[{index}]"),
+                "must be a host name such as lifeboat.example.com, not a URL or a pattern",
+            );
+        }
+    }
+
     fn check_hook(&mut self, at: &str, hook: &Hook) {
         self.require(!hook.on.is_empty(), format_args!("{at}.on"), "must list at least one event");
         let one = hook.command.is_empty() == hook.webhook_file.is_some();
@@ -362,16 +422,20 @@ impl Problems {
             self.add(at, "the first item is a full command line: list the program and each argument separately, as in [logger, -t, etcd]");
             return;
         }
-        if program.contains('/') {
-            if let Err(error) = check_executable(Path::new(program)) {
-                self.add(at, format_args!("cannot run {}: {error}", name_of(program.as_ref())));
+        self.check_binary(at, Path::new(program));
+    }
+
+    fn check_binary(&mut self, at: &str, program: &Path) {
+        if program.to_string_lossy().contains('/') {
+            if let Err(error) = check_executable(program) {
+                self.add(at, format_args!("cannot run {}: {error}", name_of(program)));
             }
             return;
         }
         let path = env::var_os("PATH").unwrap_or_default();
         let found =
             env::split_paths(&path).any(|folder| check_executable(&folder.join(program)).is_ok());
-        self.require(found, at, format_args!("{:?} not found in PATH", name_of(program.as_ref())));
+        self.require(found, at, format_args!("{:?} not found in PATH", name_of(program)));
     }
 
     fn check_readable(&mut self, at: &str, file: Option<&PathBuf>) {

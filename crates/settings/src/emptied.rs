@@ -33,6 +33,7 @@ or! {
     or_utc: String = super::default_time_zone();
     or_min_free: Size = super::default_min_free();
     or_info: String = super::default_log_level();
+    or_console_address: std::net::SocketAddr = super::ConsoleSettings::default().listen;
     or_five: u32 = super::Retries::default().attempts;
     or_half_minute: Span = Span::half_minute();
     or_ten_minutes: Span = Span::minutes(10);

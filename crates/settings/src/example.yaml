@@ -33,6 +33,12 @@ clusters:
     #   cron: "30 4 * * *"
     #   time-zone: Europe/Berlin
     #   sample: 1/7                # verify every backup once a week
+    # Restore drills start a scratch etcd on a backup, and measure the recovery time.
+    # drill:
+    #   schedule: "0 5 * * 0"
+    #   at: random                 # or latest
+    #   etcd: /usr/local/bin/etcd  # of the cluster's version
+    #   kube-apiserver: /usr/local/bin/kube-apiserver
     include:                       # other files needed for a restore
       - /etc/kubernetes/pki
       - /etc/kubernetes/manifests
@@ -92,6 +98,10 @@ http:
   listen: 127.0.0.1:9812           # non-loopback addresses require tls and token-file
   # tls: {cert: /etc/lifeboat/tls.crt, key: /etc/lifeboat/tls.key}
   # token-file: /etc/lifeboat/http-token
+
+# console:                         # read-only web UI
+#   listen: 127.0.0.1:7780         # non-loopback addresses require tls
+#   token-file: /etc/lifeboat/console-token
 
 # hooks:
 #   - on: [failure, stale, damage]

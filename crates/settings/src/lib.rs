@@ -87,6 +87,10 @@ pub struct Settings {
     /// Health, metrics and status over HTTP.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub http: HttpSettings,
+    /// The read-only web console. `true` or an empty section enables it with the defaults. Changes
+    /// require a restart. Default: `false`.
+    #[serde(default, deserialize_with = "short_form::console")]
+    pub console: Option<ConsoleSettings>,
     /// Commands and webhooks triggered by events.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub hooks: Vec<Hook>,
@@ -131,6 +135,10 @@ pub struct ClusterSettings {
     /// for a section with only `cron`. Default: never.
     #[serde(default, deserialize_with = "short_form::verify")]
     pub verify: Option<VerifySettings>,
+    /// Scheduled restore drills. `drill: '0 5 * * 0'` is short for a section with only `schedule`.
+    /// Default: never.
+    #[serde(default, deserialize_with = "short_form::drill")]
+    pub drill: Option<DrillSettings>,
     /// Scheduled [defragmentation](../backup/defragmentation.md). Default: never.
     #[serde(default)]
     pub defragment: Option<DefragmentSettings>,
@@ -236,6 +244,44 @@ pub struct VerifySettings {
     /// Fraction of backups verified per run: with `1/7`, seven runs cover all. Default: `1/7`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub sample: Share,
+    /// Verify one backup per run, instead of `sample`.
+    #[serde(default)]
+    pub at: Option<PointChoice>,
+}
+
+/// Scheduled restore drills, in each of the cluster's repositories. Encrypted backups require the
+/// repository's `identities`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct DrillSettings {
+    /// Cron expression, in UTC unless it has a `CRON_TZ=ZONE` prefix.
+    pub schedule: String,
+    /// The point to restore. Default: `latest`.
+    #[serde(default, deserialize_with = "emptied::or_default")]
+    pub at: PointChoice,
+    /// The etcd binary. Default: one of the cluster's version, found on this host.
+    #[serde(default)]
+    pub etcd: Option<PathBuf>,
+    /// The kube-apiserver binary, to also check the Kubernetes objects.
+    #[serde(default)]
+    pub kube_apiserver: Option<PathBuf>,
+    /// The API server's encryption configuration. Default: the one in the backup's included files.
+    #[serde(default)]
+    pub encryption_config: Option<PathBuf>,
+    /// The API server's etcd prefix. Default: detected.
+    #[serde(default)]
+    pub etcd_prefix: Option<String>,
+}
+
+/// The point that a scheduled drill or verification reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PointChoice {
+    /// The latest one.
+    #[default]
+    Latest,
+    /// One that is chosen at random for each run.
+    Random,
 }
 
 /// Scheduled defragmentation, one member at a time.
@@ -337,8 +383,27 @@ pub struct HttpSettings {
     pub token_file: Option<PathBuf>,
 }
 
-/// The HTTP server's certificate.
-#[derive(Clone, Debug, Deserialize)]
+/// The read-only web console.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct ConsoleSettings {
+    /// Listen address. Non-loopback addresses require `tls`. Default: `127.0.0.1:7780`.
+    #[serde(deserialize_with = "emptied::or_console_address")]
+    pub listen: SocketAddr,
+    /// Server certificate. Default: plain HTTP.
+    pub tls: Option<ServerTls>,
+    /// Further host names to accept in the `Host` header, such as `lifeboat.example.com`.
+    #[serde(deserialize_with = "emptied::or_default")]
+    pub hosts: Vec<String>,
+    /// File with the access token on its first line. Default: a random token at each start.
+    pub token_file: Option<PathBuf>,
+    /// Show the values of Secrets. Default: `false`.
+    #[serde(deserialize_with = "emptied::or_default")]
+    pub show_secrets: bool,
+}
+
+/// A server's certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ServerTls {
     /// Certificate chain, PEM.
@@ -376,7 +441,7 @@ pub struct Hook {
 pub enum HookEvent {
     /// A backup was stored in a repository.
     Success,
-    /// A backup failed in a repository, and its attempts are used up.
+    /// A backup failed in a repository and its attempts are used up, or a drill failed.
     Failure,
     /// There was no successful backup for too long, or history is behind.
     Stale,
@@ -514,6 +579,13 @@ impl VerifySettings {
     }
 }
 
+impl DrillSettings {
+    /// The times at which drills are due. The latest missed one is run later.
+    pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
+        Schedule::new(&self.schedule, &default_time_zone())
+    }
+}
+
 impl DefragmentSettings {
     /// The times at which defragmentation is due. A missed one is not run later.
     pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
@@ -544,6 +616,13 @@ impl Default for Retries {
 impl Default for HttpSettings {
     fn default() -> Self {
         Self { listen: Some(SocketAddr::from(([127, 0, 0, 1], 9812))), tls: None, token_file: None }
+    }
+}
+
+impl Default for ConsoleSettings {
+    fn default() -> Self {
+        let listen = SocketAddr::from(([127, 0, 0, 1], 7780));
+        Self { listen, tls: None, hosts: Vec::new(), token_file: None, show_secrets: false }
     }
 }
 
@@ -608,7 +687,7 @@ fn has_unquoted_schedule(yaml: &str, line: u64) -> bool {
     let Some((_, text)) = (1..).zip(yaml.lines()).find(|(number, _)| *number == line) else {
         return false;
     };
-    let values = ["cron:", "schedule:", "verify:"].map(|key| text.split_once(key));
+    let values = ["cron:", "schedule:", "verify:", "drill:"].map(|key| text.split_once(key));
     values.into_iter().flatten().map(|(_, value)| value.trim_start()).any(|value| {
         // `*name` is an alias.
         value.starts_with('@') || ["* ", "*/", "*,"].iter().any(|start| value.starts_with(start))

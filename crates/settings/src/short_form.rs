@@ -1,6 +1,9 @@
 //! Sections that can also be written as one value: `schedule: '0 2 * * *'` and `history: true`.
 
-use crate::{HistorySettings, Share, Span, Timetable, VerifySettings, default_time_zone};
+use crate::{
+    ConsoleSettings, DrillSettings, HistorySettings, Share, Span, Timetable, VerifySettings,
+    default_time_zone,
+};
 use serde::{
     Deserialize, Deserializer,
     de::{Error, MapAccess, Unexpected, Visitor, value::MapAccessDeserializer},
@@ -32,8 +35,27 @@ pub(super) fn verify<'de, D: Deserializer<'de>>(
             cron,
             time_zone: default_time_zone(),
             sample: Share::default(),
+            at: None,
         }),
         default: None,
+    })
+}
+
+pub(super) fn drill<'de, D: Deserializer<'de>>(from: D) -> Result<Option<DrillSettings>, D::Error> {
+    from.deserialize_any(Section {
+        expected: "a cron expression such as '0 5 * * 0', or a section with `schedule`",
+        from_text: Some(|schedule| DrillSettings { schedule, ..DrillSettings::default() }),
+        default: None,
+    })
+}
+
+pub(super) fn console<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<ConsoleSettings>, D::Error> {
+    from.deserialize_any(Section {
+        expected: "true, false or a section with console settings",
+        from_text: None,
+        default: Some(ConsoleSettings::default()),
     })
 }
 

@@ -32,6 +32,8 @@ pub struct ClusterSummary {
     pub next_backups: Vec<Zoned>,
     /// When the next verification begins; none if there is none.
     pub next_verification: Option<Zoned>,
+    /// When the next drill is due, if drills are scheduled.
+    pub next_drill: Option<Zoned>,
     /// When the next defragmentation starts, if it is scheduled.
     pub next_defragmentation: Option<Zoned>,
     /// Where its history goes, and how soon; none if none is recorded.
@@ -105,6 +107,7 @@ impl Settings {
             name: cluster.name.to_string(),
             next_backups,
             next_verification,
+            next_drill: cluster.drill.as_ref().and_then(|it| next(it.schedule().ok()?)),
             next_defragmentation: cluster
                 .defragment
                 .as_ref()
@@ -165,6 +168,15 @@ impl Settings {
             if let Some(cluster) = self.clusters.iter().find(verified).filter(|_| is_sealed) {
                 notes.push(format!(
                     "repositories.{name}.identities: no identity matches the recipients, so `verify` of cluster {} cannot read its backups there, and checks at most their stored checksums",
+                    cluster.name
+                ));
+            }
+            let drilled = |cluster: &&ClusterSettings| {
+                cluster.drill.is_some() && cluster.repositories.contains(name)
+            };
+            if let Some(cluster) = self.clusters.iter().find(drilled).filter(|_| is_sealed) {
+                notes.push(format!(
+                    "repositories.{name}.identities: no identity matches the recipients, so drills of cluster {} would fail there; add the private key",
                     cluster.name
                 ));
             }
@@ -247,6 +259,9 @@ impl fmt::Display for SettingsSummary {
             let verified =
                 cluster.next_verification.as_ref().map_or("never".to_owned(), format_start);
             writeln!(f, "  next verify   {verified}")?;
+            if let Some(start) = &cluster.next_drill {
+                writeln!(f, "  next drill    {}", format_start(start))?;
+            }
             if let Some(start) = &cluster.next_defragmentation {
                 writeln!(f, "  next defrag   {}", format_start(start))?;
             }

@@ -415,6 +415,7 @@ fn describe_kind(kind: &str) -> String {
         "SocketAddr" => "`IP:PORT`",
         "Policy" => "[retention](#retention)",
         "HashMismatch" => "`warn` or `fail`",
+        "PointChoice" => "`latest` or `random`",
         "LogFormat" => "`text` or `json`",
         "HookEvent" => "`success`, `failure`, `stale`, `damage`",
         other => {
@@ -479,10 +480,11 @@ fn with_setting(section: &str, line: &str) -> String {
         "Timetable" => yaml(|y| y.replace("* *'}", &format!("* *', {line}}}"))),
         "History" => in_cluster(&format!("history: {{{line}}}")),
         "Verify" => in_cluster(&format!("verify: {{cron: '@daily', {line}}}")),
+        "Drill" => in_cluster(&format!("drill: {{schedule: '@daily', {line}}}")),
         "Defragment" => in_cluster(&format!("defragment: {{schedule: '@daily', {line}}}")),
         "Repository" => yaml(|y| format!("{y}  {line}\n")),
         "Policy" => yaml(|y| format!("{y}  retention: {{{line}}}\n")),
-        "Retries" | "Http" | "Log" => {
+        "Retries" | "Http" | "Console" | "Log" => {
             yaml(|y| format!("{y}{}: {{{line}}}\n", section.to_lowercase()))
         }
         "Hook" => yaml(|y| format!("{y}hooks: [{{on: [], {line}}}]\n")),
@@ -531,6 +533,31 @@ fn the_defragment_section_is_validated() {
 }
 
 #[test]
+fn the_drill_and_console_sections_are_validated() {
+    let places = |section, line| -> Vec<_> {
+        let problems = Settings::parse(&with_setting(section, line)).unwrap().check();
+        problems.iter().map(|it| it.at.rsplit('.').next().unwrap().to_owned()).collect()
+    };
+    for (section, line, expected) in [
+        ("Cluster", "drill: often", &["schedule"][..]),
+        ("Drill", "at: random, etcd: sh, kube-apiserver: /bin/sh, etcd-prefix: /a", &[]),
+        ("Drill", "etcd: /gone, kube-apiserver: /", &["etcd", "kube-apiserver"]),
+        ("Drill", "etcd-prefix: /a", &["etcd-prefix"]),
+        ("Settings", "console: true", &[]),
+        ("Console", "listen: '0.0.0.0:7780'", &["listen"]),
+        ("Console", "listen: '127.0.0.1:9812'", &["listen"]),
+        (
+            "Console",
+            "hosts: [a.example, 'https://a'], token-file: /gone",
+            &["hosts[1]", "token-file"],
+        ),
+    ] {
+        assert_eq!(places(section, line), expected, "{line}");
+    }
+    assert_eq!(Settings::parse(&yaml(|y| y)).unwrap().console, None);
+}
+
+#[test]
 fn an_emptied_history_section_records_into_the_first_repository() {
     let summarize = |line| {
         Settings::parse(&with_setting("Cluster", line))
@@ -555,6 +582,8 @@ fn short_forms_equal_their_long_forms() {
         ("history: false", ""),
         ("verify: '@daily'", "verify: {cron: '@daily'}"),
         ("verify: false", ""),
+        ("drill: '@daily'", "drill: {schedule: '@daily'}"),
+        ("drill:", ""),
         ("verify:", ""),
     ] {
         let [short, long] = [short, long].map(|line| with_setting("Cluster", line));

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use units::ago;
 
 /// How far a writer's clock may be ahead, as when a restore selects a backup.
-const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
+pub(crate) const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
 
 /// The last backup's key count is compared with the backups of this period before it.
 const KEY_LOSS_LOOKBACK: SignedDuration = SignedDuration::from_hours(24);

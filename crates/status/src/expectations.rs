@@ -21,6 +21,7 @@ pub(crate) struct Expectations {
     /// How old the latest point of history may be.
     pub(crate) history_lag: SignedDuration,
     pub(crate) verify: Option<Schedule>,
+    pub(crate) drill: Option<Schedule>,
     /// The paths that the last backup must include.
     pub(crate) include: Vec<PathBuf>,
 }
@@ -47,6 +48,7 @@ impl Expectations {
                 .unwrap_or_default()
                 .max(SEGMENT_AGE_MAX + to_signed(HISTORY_LAG_ALLOWED)),
             verify: None,
+            drill: None,
             include: Vec::new(),
         }
     }
@@ -72,6 +74,7 @@ impl Expectations {
             history,
             history_lag: segment_age.saturating_add(to_signed(HISTORY_LAG_ALLOWED)),
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
+            drill: cluster.drill.as_ref().and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
         }
     }

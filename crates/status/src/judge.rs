@@ -1,8 +1,8 @@
 //! Judges one cluster in one repository.
 
 use crate::{
-    ClusterStatus, Finding, FindingKind, LastBackup, PointSource, RestorablePoint, backups,
-    expectations::Expectations, history,
+    ClusterStatus, DrillFacts, Finding, FindingKind, LastBackup, PointSource, RestorablePoint,
+    backups, expectations::Expectations, history,
 };
 use advice::advise;
 use jiff::{SignedDuration, Timestamp};
@@ -14,8 +14,8 @@ use repository::{
 use settings::Schedule;
 use units::ago;
 
-/// How long a scheduled verification may take.
-const VERIFICATION_GRACE: SignedDuration = SignedDuration::from_hours(1);
+/// How long a scheduled verification or drill may take.
+const RUN_GRACE: SignedDuration = SignedDuration::from_hours(1);
 
 /// What a repository has of a cluster.
 #[derive(Debug)]
@@ -23,6 +23,7 @@ pub(crate) struct ClusterFacts {
     pub(crate) listing: Listing,
     pub(crate) catalog: HistoryCatalog,
     pub(crate) checks: Vec<CheckRecord>,
+    pub(crate) drills: DrillFacts,
 }
 
 pub(crate) fn judge(
@@ -31,7 +32,7 @@ pub(crate) fn judge(
     expected: &Expectations,
     now: Timestamp,
 ) -> ClusterStatus {
-    let ClusterFacts { listing, catalog, checks } = facts;
+    let ClusterFacts { listing, catalog, checks, drills } = facts;
     let recorded = HistoryStatus::new(catalog, listing);
     let last = backups::find_last(listing, now);
     let last_verification = find_last_success(checks);
@@ -55,6 +56,10 @@ pub(crate) fn judge(
         if let Some(schedule) = &expected.verify {
             attention.extend(check_verification(schedule, last_verification, since, now));
         }
+        attention.extend(drills.check_result(last, now));
+        if let Some(schedule) = &expected.drill {
+            attention.extend(drills.check_age(schedule, since, now));
+        }
     }
     ClusterStatus {
         restorable_until: find_latest_point(facts, now),
@@ -64,6 +69,8 @@ pub(crate) fn judge(
             revision: last.manifest.etcd.revision,
         }),
         last_verification,
+        last_drill: drills.last_passed.map(|id| id.started),
+        drill: drills.last_drill(),
         ..ClusterStatus::new(Some(listing.cluster.clone()), repository, attention)
     }
 }
@@ -90,15 +97,19 @@ fn find_latest_point(facts: &ClusterFacts, now: Timestamp) -> Option<RestorableP
     backup.into_iter().chain(history).max_by_key(|point| point.time)
 }
 
-/// Reports two missed verifications. One is tolerated, as the daemon does not catch up on them.
+/// Whether two runs were due after `last`. One missed run is tolerated.
+pub(crate) fn is_overdue(schedule: &Schedule, last: Timestamp, now: Timestamp) -> bool {
+    let second_slot = schedule.after(last).and_then(|first| schedule.after(first));
+    second_slot.is_some_and(|slot| now.duration_since(slot) > RUN_GRACE)
+}
+
 fn check_verification(
     schedule: &Schedule,
     last: Option<Timestamp>,
     since: Timestamp,
     now: Timestamp,
 ) -> Option<Finding> {
-    let second_slot = schedule.after(schedule.after(last.unwrap_or(since))?)?;
-    (now.duration_since(second_slot) > VERIFICATION_GRACE).then(|| {
+    is_overdue(schedule, last.unwrap_or(since), now).then(|| {
         let message = match last {
             Some(last) => format!("the last clean verification was {}", ago(last, now)),
             None => "no scheduled verification has succeeded".to_owned(),

@@ -10,6 +10,7 @@
 //! **Invariant:** the judgement is a pure function of the facts, the expectations and the time.
 
 mod backups;
+mod drills;
 mod expectations;
 mod history;
 mod judge;
@@ -19,8 +20,9 @@ mod report;
 #[cfg(test)]
 mod tests;
 
+pub use drills::DrillFacts;
 pub use read::{StatusOptions, StatusSource, read_status};
 pub use report::{
-    ClusterStatus, Finding, FindingKind, LastBackup, PointSource, RestorablePoint, Severity,
-    StatusReport, UnconfiguredCluster,
+    ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource, RestorablePoint,
+    Severity, StatusReport, UnconfiguredCluster,
 };

@@ -1,7 +1,7 @@
 //! Reads the repositories, and decides which clusters are judged in each.
 
 use crate::{
-    ClusterStatus, Finding, FindingKind, Severity, StatusReport, UnconfiguredCluster,
+    ClusterStatus, DrillFacts, Finding, FindingKind, Severity, StatusReport, UnconfiguredCluster,
     backups::{find_last, report_no_backup},
     expectations::Expectations,
     judge::{ClusterFacts, judge},
@@ -200,9 +200,10 @@ pub(crate) async fn read_facts(
 ) -> Result<ClusterFacts, RepositoryError> {
     // History is listed last, so that a slow listing of backups does not make it look behind.
     let listing = repository.backups_by_index(cluster).await?;
-    let (checks, catalog) =
-        futures::try_join!(repository.read_checks(cluster), repository.history(cluster))?;
-    Ok(ClusterFacts { listing, catalog, checks })
+    let drills = async { Ok(DrillFacts::read(repository, cluster, Timestamp::now()).await) };
+    let (checks, catalog, drills) =
+        futures::try_join!(repository.read_checks(cluster), repository.history(cluster), drills)?;
+    Ok(ClusterFacts { listing, catalog, checks, drills })
 }
 
 fn report_error(error: RepositoryError) -> Finding {

@@ -2,7 +2,10 @@
 
 use advice::{Advice, FailureKind};
 use jiff::Timestamp;
-use repository::{BackupId, ClusterName};
+use repository::{
+    BackupId, ClusterName,
+    drills::{DrillCause, DrillId},
+};
 use serde::{Serialize, Serializer};
 use units::Revision;
 
@@ -34,8 +37,10 @@ pub struct ClusterStatus {
     pub last_backup: Option<LastBackup>,
     /// When stored backups were last read back without finding damage.
     pub last_verification: Option<Timestamp>,
-    /// When a restore was last rehearsed. Repositories do not record drills yet.
+    /// When the last drill that passed started.
     pub last_drill: Option<Timestamp>,
+    /// The last drill, whatever its result.
+    pub drill: Option<LastDrill>,
     /// What needs attention, problems first.
     pub attention: Vec<Finding>,
 }
@@ -79,6 +84,21 @@ pub struct LastBackup {
     pub finished: Timestamp,
     /// Its revision.
     pub revision: Revision,
+}
+
+/// The drill that started last.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct LastDrill {
+    /// The name of its report.
+    pub name: DrillId,
+    /// Whether it passed.
+    pub passed: bool,
+    /// When it started.
+    pub started: Timestamp,
+    /// The measured recovery time.
+    pub recovery_seconds: Option<f64>,
+    /// Why it failed.
+    pub cause: Option<DrillCause>,
 }
 
 /// Something that needs attention.
@@ -129,6 +149,12 @@ pub enum FindingKind {
     KeyLoss,
     /// Scheduled verifications did not succeed.
     VerificationOverdue,
+    /// The last drill failed.
+    DrillFailed,
+    /// Scheduled drills did not pass.
+    DrillOverdue,
+    /// Drill reports cannot be listed, or the last one cannot be read.
+    DrillUnreadable,
     /// History is not being recorded.
     HistoryBehind,
     /// History is recorded, but there is no backup to replay it on.
@@ -152,6 +178,9 @@ impl FindingKind {
             Self::RevisionFell => "revision_fell",
             Self::KeyLoss => "key_loss",
             Self::VerificationOverdue => "verification_overdue",
+            Self::DrillFailed => "drill_failed",
+            Self::DrillOverdue => "drill_overdue",
+            Self::DrillUnreadable => "drill_unreadable",
             Self::HistoryBehind => "history_behind",
             Self::HistoryNoBase => "history_no_base",
             Self::HistoryGap => "history_gap",
@@ -200,6 +229,7 @@ impl ClusterStatus {
             last_backup: None,
             last_verification: None,
             last_drill: None,
+            drill: None,
             attention,
         }
     }

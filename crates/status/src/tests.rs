@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Repository,
     checks::CheckRecord,
+    drills::{DrillCause, DrillFailure, DrillPoint, DrillReport},
     history::{TimelineId, TimelineStart},
 };
 use serde_json::json;
@@ -81,6 +82,18 @@ impl Stored {
     async fn verified(&self, id: BackupId, age: i64) {
         let record = CheckRecord::new(before(age), None, vec![id], Vec::new());
         self.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
+    }
+
+    async fn drilled(&self, backup: BackupId, age: i64, cause: Option<DrillCause>) {
+        let (prod, time) = ("prod".parse().unwrap(), before(age));
+        let mut report = DrillReport::new(prod, "latest".into(), "laptop".into(), time);
+        let revision = units::Revision(1);
+        report.point =
+            Some(DrillPoint { backup, revision, time, from_history: false, bytes: 1, keys: None });
+        report.failure = cause.map(|cause| DrillFailure { cause, message: "m".into(), help: None });
+        (report.passed, report.recovery_seconds) =
+            (cause.is_none(), cause.is_none().then_some(2.5));
+        self.repository.store_drill(&report).await.unwrap();
     }
 
     /// Judges `prod` with an hourly schedule and these further settings, or without settings.
@@ -218,6 +231,48 @@ async fn verification_is_overdue_after_two_missed_runs() {
     stored.verified(pruned, DAY).await;
     assert_eq!(stored.findings(verify).await, OK);
     assert_eq!(stored.status(verify).await.last_verification, Some(before(DAY)));
+}
+
+#[tokio::test]
+async fn a_failed_drill_is_a_problem_only_if_the_data_is_at_fault() {
+    let stored = Stored::new().await;
+    let id = stored.backup(10, 50);
+    stored.drilled(id, 40, None).await;
+    assert_eq!(json!(stored.status(None).await)["drill"]["recovery_seconds"], 2.5);
+    stored.drilled(id, 30, Some(DrillCause::EtcdNotFound)).await;
+    let status = stored.status(None).await;
+    assert_eq!(names(&status), ["(drill_failed)"]);
+    assert_eq!(status.last_drill, Some(before(40)));
+    assert_eq!(json!(status)["drill"]["cause"], "etcd_not_found");
+    stored.drilled(id, 20, Some(DrillCause::DamagedBackup)).await;
+    assert_eq!(stored.findings(None).await, ["drill_failed"]);
+    stored.backup(20, 15);
+    assert_eq!(stored.findings(None).await, ["(drill_failed)"]);
+    stored.drilled(id, 10, Some(DrillCause::DataMismatch)).await;
+    stored.drilled(id, -365_000 * DAY, None).await;
+    assert_eq!(stored.findings(None).await, ["drill_failed"], "a future report hides nothing");
+    stored.drilled(id, 5, None).await;
+    assert_eq!(stored.findings(None).await, OK);
+    stored.write("drills/20240515T115900.000Z-00000000-failed.json", "rubbish");
+    let status = stored.status(None).await;
+    assert_eq!(names(&status), ["(drill_unreadable)"]);
+    assert!(status.last_backup.is_some() && !status.drill.unwrap().passed);
+}
+
+#[tokio::test]
+async fn drills_are_overdue_after_two_runs_that_did_not_pass() {
+    let drill = Some("drill: '0 3 * * *'");
+    let stored = Stored::new().await;
+    let id = stored.backup(30, 1);
+    assert_eq!(stored.findings(drill).await, OK);
+    stored.backup(10, 3 * DAY);
+    assert_eq!(stored.findings(drill).await, ["drill_overdue"]);
+    assert_eq!(stored.findings(PLAIN).await, OK);
+    stored.drilled(id, 2 * DAY, None).await;
+    stored.drilled(id, HOUR, Some(DrillCause::MissingIdentity)).await;
+    assert_eq!(stored.findings(drill).await, ["drill_overdue", "(drill_failed)"]);
+    stored.drilled(id, DAY, None).await;
+    assert_eq!(stored.findings(drill).await, ["(drill_failed)"]);
 }
 
 #[tokio::test]
