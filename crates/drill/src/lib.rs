@@ -3,14 +3,30 @@
 //! **Invariant:** a drill always ends with a report. One that could not run has failed.
 //! **Invariant:** the scratch servers are private, and nothing of them outlives the drill.
 
+mod api_server;
+mod data;
+mod error;
+mod etcd;
+mod find_etcd;
+mod point;
+mod process;
+mod recorder;
+mod scratch;
+mod sequence;
+
+pub use error::DrillError;
+pub use recorder::RECOVERY_STEPS;
+
 use codec::Identities;
 use history::RestorePoint;
 use jiff::Timestamp;
+use recorder::Recorder;
 use repository::{
     ClusterName, Repository, RepositoryError,
-    drills::{DrillId, DrillReport, DrillStep},
+    drills::{DrillCause, DrillId, DrillReport, DrillStep},
 };
-use std::{path::PathBuf, sync::Arc};
+use scratch::Scratch;
+use std::{path::PathBuf, pin::pin, sync::Arc};
 
 /// The point to drill.
 #[derive(Clone, Debug)]
@@ -59,14 +75,62 @@ pub struct DrillOutcome {
     pub report: DrillReport,
     /// The name of the stored report. An interrupted drill is not stored.
     pub stored: Option<Result<DrillId, RepositoryError>>,
+    /// Why it failed, with the details that the report omits.
+    pub error: Option<DrillError>,
 }
 
 impl Drill {
     /// Runs the drill until it ends or `stop` completes, cleans up, and stores the report.
     /// Dropping the future also stops the servers and removes the scratch directory.
     pub async fn run(self, stop: impl Future<Output = ()> + Send) -> DrillOutcome {
-        drop(stop);
-        let report = DrillReport::new(self.cluster, String::new(), String::new(), Timestamp::now());
-        DrillOutcome { report, stored: None }
+        let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
+        let report =
+            DrillReport::new(self.cluster.clone(), self.target.describe(), host, Timestamp::now());
+        let recorder = Recorder::new(report, Arc::clone(&self.on_step));
+        let mut stop = pin!(stop);
+        let error = self.run_in_scratch(&recorder, stop.as_mut()).await.err();
+        let report = recorder.update(|report| {
+            (report.passed, report.finished) = (error.is_none(), Timestamp::now());
+            report.failure = error.as_ref().map(DrillError::to_failure);
+            report.clone()
+        });
+        let mut stored = None;
+        if error.as_ref().is_none_or(|error| error.cause() != DrillCause::Interrupted) {
+            stored = tokio::select! {
+                stored = self.repository.store_drill(&report) => Some(stored),
+                () = stop => None,
+            };
+        }
+        DrillOutcome { report, stored, error }
     }
+
+    async fn run_in_scratch(
+        &self,
+        recorder: &Recorder,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), DrillError> {
+        let parent = self.scratch_parent.clone();
+        let scratch = Arc::new(run_blocking(move || Scratch::create(&parent)).await?);
+        let result = tokio::select! {
+            biased;
+            () = stop => Err(DrillError::new(DrillCause::Interrupted, "the drill was interrupted", "")),
+            result = Box::pin(self.run_steps(&scratch, recorder)) => result,
+        };
+        let path = scratch.path().to_owned();
+        if let Err(error) = run_blocking(move || scratch.remove()).await {
+            let path = path.display();
+            recorder.warn(format!("cannot remove {path}, which has decrypted data: {error}"));
+        }
+        result
+    }
+}
+
+/// Runs blocking work on its own thread, once the future is polled.
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.expect("the work does not panic")
+}
+
+fn random() -> u64 {
+    let bytes = ring::rand::generate(&ring::rand::SystemRandom::new());
+    u64::from_ne_bytes(bytes.expect("the kernel provides random bytes").expose())
 }

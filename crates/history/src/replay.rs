@@ -1,7 +1,7 @@
 //! The snapshot of a point: a backup, and the history after it replayed on top.
 
 use crate::{
-    ClusterState, HistoryAccess, HistoryError, ReplayPlan,
+    ChosenPoint, ClusterState, HistoryAccess, HistoryError, ReplayPlan,
     proof::check_newest_answers,
     quota::check_size,
     reader::ReadSummary,
@@ -85,6 +85,23 @@ impl HistoryAccess {
         let ((database, summary), base) = (replayed?, base.clone());
         let name = self.name_point(plan.revision);
         run_blocking(move || finish_point(database, summary, purpose, &base, &name)).await
+    }
+
+    /// Returns the cluster's etcd version at a point: its backup's, unless history has a later one.
+    pub async fn read_etcd_version(
+        &self,
+        chosen: &ChosenPoint,
+    ) -> Result<Option<String>, HistoryError> {
+        let base = &chosen.backup.manifest;
+        let Some(plan) = chosen.replay.as_ref().filter(|_| chosen.replays_changes()) else {
+            return Ok(base.etcd.version.clone());
+        };
+        let revisions = RevisionRange { after: base.etcd.revision, last: plan.revision };
+        let reading =
+            self.read_changes(plan.timeline, revisions, |reader| reader.visit(|_, _, _| Ok(())));
+        let state = reading.await?.cluster.filter(|state| state.is_newer_than(base));
+        let sampled = state.map(|state| state.version).filter(|version| !version.is_empty());
+        Ok(sampled.or_else(|| base.etcd.version.clone()))
     }
 
     /// Builds the database at `last`, with the members and alarms of that time.

@@ -88,6 +88,7 @@ pub(crate) enum Command {
     List(backups::ListArgs),
     Show(backups::ShowArgs),
     Verify(backups::VerifyArgs),
+    Drill(crate::drill::DrillArgs),
     Doctor(crate::doctor::DoctorArgs),
     Undelete(crate::undelete::UndeleteArgs),
     Restore(backups::RestoreArgs),
@@ -132,6 +133,7 @@ const OFFLINE_COMMANDS: &[&str] = &[
     "list",
     "show",
     "verify",
+    "drill",
     "restore",
     "history status",
     "history mark",
@@ -182,6 +184,7 @@ impl Command {
             Self::Snapshot(SnapshotCommand::Save(_) | SnapshotCommand::Verify(_))
             | Self::Backup(_)
             | Self::Verify(_)
+            | Self::Drill(_)
             | Self::Export(_)
             | Self::Copy(_)
             | Self::Rekey(_) => true,
@@ -297,6 +300,7 @@ impl Cli {
             Command::List(args) => args.run(&context),
             Command::Show(args) => args.run(&context),
             Command::Verify(args) => args.run(&context),
+            Command::Drill(args) => args.run(&context),
             Command::Doctor(args) => args.run(&context),
             Command::Undelete(args) => args.run(&context),
             Command::Restore(args) => args.run(&context),

@@ -12,7 +12,7 @@ use clap::{
 /// The commands that the overview describes, by task. All others are listed by name.
 const TASKS: [(&str, &[&str]); 4] = [
     ("Set up and monitor", &["init", "status", "serve", "operator"]),
-    ("Back up", &["backup", "history", "list", "show", "verify", "prune"]),
+    ("Back up", &["backup", "history", "list", "verify", "drill", "prune"]),
     ("Look inside", &["inspect", "kubectl", "diff", "log"]),
     ("Restore", &["doctor", "undelete", "restore", "recover", "repair", "export"]),
 ];

@@ -35,6 +35,7 @@ mod control_characters;
 mod crds;
 mod default_config;
 mod doctor;
+mod drill;
 mod encryption_at_rest;
 mod etcd_version;
 mod exit_codes;

@@ -1,0 +1,155 @@
+//! Chooses the point of a drill.
+
+use crate::{Drill, DrillError, DrillTarget, recorder::Recorder, scratch::Scratch};
+use history::{HistoryError, RestorePoint};
+use repository::{
+    drills::{DrillCause, DrillPoint},
+    history::HistoryStatus,
+    listing::UnfitReason,
+};
+use source::{Notice, Notices, ReadOptions, RepositoryPoint};
+
+impl DrillTarget {
+    /// The target as the report records it, without the key that a point may name.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::Random => "random".to_owned(),
+            Self::Point(point) if point.names_key() => {
+                format!("{}:(key omitted)", point.to_string().split(':').next().unwrap_or_default())
+            }
+            Self::Point(point) => point.to_string(),
+        }
+    }
+}
+
+impl Drill {
+    pub(crate) async fn choose_point(
+        &self,
+        scratch: &Scratch,
+        recorder: &Recorder,
+    ) -> Result<(RepositoryPoint, String), DrillError> {
+        let at = match &self.target {
+            DrillTarget::Point(point) => point.clone(),
+            DrillTarget::Random => self.pick_random_point(recorder).await?,
+        };
+        let config = self.api_server.as_ref().and_then(|it| it.encryption_config.as_deref());
+        let keyring = config.filter(|_| at.names_key()).map(kube_encryption::Keyring::load);
+        let explain = |error| DrillError::explain(DrillCause::MissingEncryptionKey, &error);
+        let options = ReadOptions {
+            spool_dir: scratch.path().to_owned(),
+            notices: record_notices(recorder.clone(), at.names_key()),
+            keyring: keyring.transpose().map_err(explain)?,
+        };
+        let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
+        let resolving =
+            RepositoryPoint::resolve(repository, cluster, &at, || (self.identities)(), &options);
+        let point = resolving.await.map_err(|error| match DrillError::from(error) {
+            error if at.names_key() => error.redact("cannot find the requested change of a key"),
+            error => error,
+        })?;
+
+        let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);
+        let recorded = DrillPoint {
+            backup: manifest.id,
+            revision: chosen.revision(),
+            time: match &chosen.replay {
+                Some(replay) if chosen.replays_changes() => replay.received,
+                _ => manifest.started,
+            },
+            from_history: chosen.replays_changes(),
+            bytes: manifest.db.bytes,
+            keys: point.keys,
+        };
+        recorder.update(|report| report.point = Some(recorded));
+        if !chosen.is_exact && matches!(at, RestorePoint::Past(_)) {
+            recorder.warn("the requested point is not stored; the nearest earlier one was used");
+        }
+        if chosen.fallen.is_some() {
+            recorder.warn("the revision has fallen between backups; see `lifeboat list`");
+        }
+        point.check_decryptable().map_err(HistoryError::from)?;
+        let detail = format!("revision {}", chosen.revision());
+        Ok((point, detail))
+    }
+
+    /// Picks a backup, and then a revision of the history between it and the next backup. Choosing
+    /// among all revisions instead would favour busy periods, and hardly ever test a plain backup.
+    async fn pick_random_point(&self, recorder: &Recorder) -> Result<RestorePoint, HistoryError> {
+        let listing = self.repository.backups(&self.cluster).await?;
+        let catalog = self.repository.history(&self.cluster).await?;
+        let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+        let mut choices: Vec<_> = usable.map(|backup| (backup, 0)).collect();
+        let unusable = listing.backups.len() - choices.len() + listing.unreadable.len();
+        if unusable > 0 {
+            recorder.warn(format!("damaged or unverified backups that were left out: {unusable}"));
+        }
+        for stretch in catalog.stretches(&listing) {
+            let starts = stretch.bases.iter().map(|base| base.manifest.etcd.revision);
+            for (base, end) in
+                stretch.bases.iter().zip(starts.skip(1).chain([stretch.revisions.last]))
+            {
+                let revisions = end.writes_since(base.manifest.etcd.revision);
+                choices.extend((revisions > 0).then_some((*base, revisions)));
+            }
+        }
+        // With nothing to choose from, resolving the latest point reports why.
+        let index = crate::random().checked_rem(choices.len() as u64);
+        Ok(match index.and_then(|index| choices.get(usize::try_from(index).ok()?)) {
+            None => RestorePoint::Latest,
+            Some((backup, 0)) => RestorePoint::Backup(backup.id().to_string()),
+            Some((base, revisions)) => {
+                let offset = 1 + crate::random() % revisions;
+                RestorePoint::Fixed(base.id(), base.manifest.etcd.revision.saturating_add(offset))
+            }
+        })
+    }
+
+    /// Returns the failure of a drill of `latest` if damage makes newer data unrestorable.
+    pub(crate) async fn find_newer_damage(
+        &self,
+        point: &RepositoryPoint,
+    ) -> Result<Option<DrillError>, HistoryError> {
+        if !matches!(self.target, DrillTarget::Point(RestorePoint::Latest)) {
+            return Ok(None);
+        }
+        let listing = self.repository.backups(&self.cluster).await?;
+        let status = HistoryStatus::new(&self.repository.history(&self.cluster).await?, &listing);
+        let (chosen, revision) = (&point.chosen, point.chosen.revision());
+        let unfit = listing.backups.iter().filter(|backup| {
+            backup.unfit_reason().is_some_and(|it| !matches!(it, UnfitReason::Unverified))
+        });
+        // Contiguous history makes up for a damaged backup on its way.
+        let is_lost = |id: &repository::BackupId| {
+            id.started() >= chosen.backup.id().started()
+                && (id.at_least() > revision.to_unsigned()
+                    || chosen.replay.is_none() && id.started() > chosen.backup.id().started())
+        };
+        let unreadable = listing.unreadable.iter().map(|backup| backup.id);
+        let backup = unfit.map(|backup| backup.id()).chain(unreadable).filter(is_lost).max();
+        let mut holes = status.timelines.last().into_iter().flat_map(|timeline| &timeline.holes);
+        let damaged = match backup {
+            Some(id) => format!("the latest backup, {id},"),
+            None if holes.any(|hole| hole.is_damage && hole.after.revision >= revision) => {
+                "the latest history".to_owned()
+            }
+            None => return Ok(None),
+        };
+        Ok(Some(DrillError::new(
+            DrillCause::DamagedBackup,
+            format!("{damaged} is damaged; only the earlier revision {revision} was restored"),
+            "create a new backup, and run `lifeboat verify` to check the others",
+        )))
+    }
+}
+
+fn record_notices(recorder: Recorder, names_key: bool) -> Notices {
+    Notices::new(move |notice| {
+        match (&notice, notice.to_warning()) {
+        (Notice::Doubt(_), _) if names_key => recorder.warn(
+            "a warning was omitted because it may name a key; `lifeboat restore --dry-run` prints it",
+        ),
+        (_, Some(warning)) => recorder.warn(warning),
+        (_, None) => {}
+    }
+    })
+}

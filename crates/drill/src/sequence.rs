@@ -1,0 +1,112 @@
+//! The steps of a drill, in order.
+
+use crate::{
+    Drill, DrillError, api_server, data,
+    etcd::ScratchEtcd,
+    find_etcd::{EtcdBinary, find_etcd},
+    recorder::Recorder,
+    run_blocking,
+    scratch::Scratch,
+};
+use backup::Watcher;
+use restore::TargetVersion;
+use std::sync::Arc;
+use units::humanize_bytes;
+
+impl Drill {
+    pub(crate) async fn run_steps(
+        &self,
+        scratch: &Arc<Scratch>,
+        recorder: &Recorder,
+    ) -> Result<(), DrillError> {
+        let point = recorder.step("choose_point", self.choose_point(scratch, recorder)).await?;
+        let point = Arc::new(point);
+        let newer_damage = self.find_newer_damage(&point).await?;
+
+        let version = point.access.read_etcd_version(&point.chosen).await?;
+        let mut binary = None;
+        if version.is_some() {
+            binary = Some(self.choose_etcd(version.as_deref(), scratch, recorder).await?);
+        }
+
+        let fetching = async {
+            data::check_space(&point, scratch.path())?;
+            let (snapshot, rule) = point.fetch_database(Watcher::none()).await?;
+            let mut detail = format!("{} snapshot", humanize_bytes(snapshot.database_bytes()));
+            let base = point.chosen.backup.manifest.etcd.revision;
+            if let revisions @ 1.. = point.chosen.revision().writes_since(base) {
+                detail += &format!(", revisions replayed: {revisions}");
+            }
+            Ok(((snapshot, rule), detail))
+        };
+        let (snapshot, rule) = recorder.step("fetch", fetching).await?;
+
+        let shared = Arc::clone(&point);
+        let verifying = run_blocking(move || {
+            let keys = data::verify_copy(&snapshot, rule, &shared)?;
+            Ok(((snapshot, keys), "all pages and records are intact".to_owned()))
+        });
+        let (snapshot, keys) = recorder.step("verify", verifying).await?;
+        recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(keys.len() as u64)));
+        data::record_warnings(&keys, &point, recorder);
+
+        // The manifest of an imported snapshot may have no version.
+        let binary = match binary {
+            Some(binary) => binary,
+            None => {
+                self.choose_etcd(restore::release_of(keys.snapshot()), scratch, recorder).await?
+            }
+        };
+
+        let target = TargetVersion::nearest(&binary.version).unwrap_or(TargetVersion::NEWEST);
+        let has_auth = keys.snapshot().survey().auth_enabled;
+        let (shared, owner) = (Arc::clone(&point), Arc::downgrade(scratch));
+        let restoring = run_blocking(move || {
+            let is_stopped = || owner.strong_count() == 0;
+            let first = data::restore_member(snapshot, rule, &shared, target, &is_stopped)?;
+            let mut detail = format!("one member, revision bumped to {first}");
+            if has_auth {
+                data::disable_authentication(&shared.access.spool_dir)?;
+                detail += "; authentication disabled, so logins are not tested";
+            }
+            Ok((first, detail))
+        });
+        let first = recorder.step("restore", restoring).await?;
+
+        let starting = async {
+            let bytes = keys.snapshot().database_bytes();
+            let etcd = ScratchEtcd::start(&binary.path, scratch, bytes).await?;
+            Ok((etcd, "serving on a private Unix socket".to_owned()))
+        };
+        let mut etcd = recorder.step("start_etcd", starting).await?;
+        let written = recorder.step("write_read", etcd.write_and_read()).await?;
+        recorder.step("compare", etcd.compare(&keys, first, written)).await?;
+        if let Some(options) = &self.api_server {
+            api_server::run(options, scratch, &etcd, &point, &keys, recorder).await?;
+        }
+        recorder.record_recovery_time();
+        // Releasing gigabytes of memory and temporary files takes a while.
+        run_blocking(move || drop((etcd, keys))).await;
+        newer_damage.map_or(Ok(()), Err)
+    }
+
+    async fn choose_etcd(
+        &self,
+        wanted: Option<&str>,
+        scratch: &Scratch,
+        recorder: &Recorder,
+    ) -> Result<EtcdBinary, DrillError> {
+        let finding = async {
+            let binary = find_etcd(self.etcd.as_deref(), wanted, scratch).await?;
+            recorder.update(|report| report.etcd_version = Some(binary.version.clone()));
+            let mut detail = format!("etcd {} at {}", binary.version, binary.path.display());
+            match wanted {
+                Some(wanted) if wanted == binary.version => {}
+                Some(wanted) => detail += &format!(" (the backup is from {wanted})"),
+                None => recorder.warn("the backup does not record its etcd version"),
+            }
+            Ok((binary, detail))
+        };
+        recorder.step("find_etcd", finding).await
+    }
+}

@@ -1,0 +1,173 @@
+//! `drill`: restores a point, starts a real etcd on it, and prints the report.
+
+use crate::{
+    backups::{IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
+    context::CommandContext,
+    interrupt::Interrupt,
+    output::{self, Format},
+    report::{Exit, Failure},
+};
+use codec::Identities;
+use drill::{ApiServerOptions, Drill, DrillOutcome, DrillTarget, RECOVERY_STEPS};
+use repository::{
+    ClusterName, Repository,
+    drills::{DrillId, DrillReport, DrillStep},
+};
+use serde::Serialize;
+use std::{path::PathBuf, sync::Arc};
+
+/// Test a restore on a real etcd, and measure the recovery time
+///
+/// Restores a point to a private scratch directory, starts etcd on it, compares
+/// HashKV and the key count, and removes everything again. The report is stored
+/// in the repository. The running cluster is never contacted.
+///
+/// Example:
+///   lifeboat drill --repo s3://backups/etcd --cluster prod --at random \
+///       --identity identity.txt
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct DrillArgs {
+    /// Point to test: latest, random, revision:N, time:TIME, mark:NAME or a backup name
+    #[arg(long, value_name = "POINT", default_value = "latest", value_parser = parse_target)]
+    at: DrillTarget,
+
+    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterName>,
+
+    /// etcd binary of the cluster's minor version [default: search this host]
+    #[arg(long, value_name = "BINARY")]
+    etcd: Option<PathBuf>,
+
+    /// Also start this API server, and compare the objects that it lists with the keys
+    #[arg(long, value_name = "BINARY")]
+    kube_apiserver: Option<PathBuf>,
+
+    /// The API server's EncryptionConfiguration [default: the one included in the backup]
+    #[arg(long, value_name = "FILE", requires = "kube_apiserver")]
+    encryption_config: Option<PathBuf>,
+
+    /// The API server's etcd prefix [default: detected]
+    #[arg(long, value_name = "PREFIX", requires = "kube_apiserver")]
+    etcd_prefix: Option<String>,
+
+    /// Directory for the scratch directory; needs twice the database size [env: LIFEBOAT_SPOOL_DIR]
+    #[arg(long, value_name = "DIR")]
+    spool_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    identities: IdentityArgs,
+
+    #[command(flatten)]
+    repository: RepositoryArgs,
+}
+
+#[derive(Serialize)]
+struct DrillJson<'a> {
+    name: Option<DrillId>,
+    #[serde(flatten)]
+    report: &'a DrillReport,
+}
+
+fn parse_target(text: &str) -> Result<DrillTarget, units::InvalidPoint> {
+    if text == "random" { Ok(DrillTarget::Random) } else { text.parse().map(DrillTarget::Point) }
+}
+
+impl DrillArgs {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let place = self.repository.place()?;
+        let scratch_parent = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
+        let (store, identity_args) = (place.store.clone(), self.identities);
+        let load_identities = move || {
+            place.configured_identities(&identity_args).unwrap_or_else(|failure| {
+                failure.warn();
+                Identities::none()
+            })
+        };
+        let identities = std::sync::LazyLock::new(load_identities);
+        let (encryption_config, etcd_prefix) = (self.encryption_config, self.etcd_prefix);
+        let outcome = context.block_on(async {
+            let repository = Repository::open(store).await?;
+            let drill = Drill {
+                cluster: one_cluster(&repository, self.cluster.as_ref()).await?,
+                repository,
+                target: self.at,
+                identities: Arc::new(move || Identities::clone(&identities)),
+                scratch_parent,
+                etcd: self.etcd,
+                api_server: (self.kube_apiserver).map(|binary| ApiServerOptions {
+                    binary,
+                    encryption_config,
+                    etcd_prefix,
+                }),
+                on_step: Arc::new(|step| info_line!("{}: {}", step.name, step.detail)),
+            };
+            Ok(drill.run(Interrupt::watch()?.wait()).await)
+        })?;
+        print_outcome(context, outcome)
+    }
+}
+
+fn print_outcome(context: &CommandContext, outcome: DrillOutcome) -> Result<(), Failure> {
+    let DrillOutcome { report, stored, error } = outcome;
+    for warning in &report.warnings {
+        stderr_line!("warning: {warning}");
+    }
+    let name = stored.as_ref().and_then(|stored| stored.as_ref().ok().copied());
+    if let Some(Err(error)) = &stored {
+        let reason = etcd_live::one_line(error);
+        stderr_line!("warning: the report was not stored, so `lifeboat status` omits it: {reason}");
+    }
+    output::print_result(&match context.format {
+        Format::Json => output::to_json_line(&DrillJson { name, report: &report }),
+        _ => render_report(&report, name),
+    })?;
+    let Some(error) = error else { return Ok(()) };
+    let details = error.private_detail().into_iter().flat_map(str::lines);
+    let message = details.fold(error.to_string(), |text, line| text + "\ncaused by: " + line);
+    let help = report.failure.and_then(|failure| failure.help);
+    Err(Failure { exit: Exit::from(error.kind()), error: message.into(), help })
+}
+
+fn render_report(report: &DrillReport, name: Option<DrillId>) -> String {
+    let verdict = match (&report.failure, report.warnings.len()) {
+        (Some(failure), _) => format!("failed: {}", failure.cause.summary()),
+        (None, 0) => "passed".to_owned(),
+        (None, 1) => "passed with 1 warning".to_owned(),
+        (None, warnings) => format!("passed with {warnings} warnings"),
+    };
+    let mut text = format!("Drill of {} {verdict}\n", report.cluster);
+    if let Some(point) = &report.point {
+        text += &format!(
+            "Point: {}, revision {} of {:.0}, from backup {}{}\n",
+            report.requested,
+            point.revision,
+            point.time,
+            point.backup,
+            if point.from_history { " and history" } else { "" },
+        );
+    }
+    if !report.steps.is_empty() {
+        let header = ["STEP", "RESULT", "TIME", "DETAIL"].map(str::to_owned).to_vec();
+        let rows: Vec<_> = [header].into_iter().chain(report.steps.iter().map(to_row)).collect();
+        text += &format!("\n{}\n", output::align_columns(&rows));
+    }
+    if let Some(seconds) = report.recovery_seconds {
+        text += &format!(
+            "Recovery time: {seconds:.2} s for one member on this host (the steps marked *).\n\
+             It excludes noticing the outage, other members and restarting clients.\n"
+        );
+    }
+    text + &name.map_or_else(String::new, |name| format!("Report: {name}\n"))
+}
+
+fn to_row(step: &DrillStep) -> Vec<String> {
+    let mark = if RECOVERY_STEPS.contains(&&*step.name) { " *" } else { "" };
+    vec![
+        step.name.clone(),
+        if step.passed { "passed" } else { "failed" }.to_owned(),
+        format!("{:.2} s{mark}", step.seconds),
+        step.detail.clone(),
+    ]
+}
