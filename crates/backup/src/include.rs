@@ -15,7 +15,10 @@
 mod keyring;
 mod unpack;
 
-pub use keyring::{IncludedKeys, find_included_keys, read_included_keys, scan_for_keys};
+pub use keyring::{
+    EncryptionFile, IncludedKeys, find_included_file, find_included_keys, read_included_keys,
+    scan_for_keys,
+};
 pub use unpack::{UnpackError, UnpackedFiles, check_absent_or_empty, unpack_files};
 
 use advice::{Advice, advise};

@@ -5,8 +5,9 @@
 use codec::{CodecError, Identities};
 use etcd_launch::StaticPod;
 use kube_encryption::{ConfigDefect, ConfigError, KeySamples, Keyring};
-use repository::{ClusterName, Manifest, Repository, listing::State};
+use repository::{BackupId, ClusterName, Manifest, Repository, listing::State};
 use std::collections::{BTreeMap, HashSet};
+use std::fmt;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use stores::Store;
@@ -28,8 +29,24 @@ const NEIGHBORS_MAX: usize = 8;
 pub struct IncludedKeys {
     /// The keys of all of them, with the rules of the one that the API server's manifest names.
     pub keyring: Keyring,
+    /// Each of them, starting with the one that the manifest names.
+    pub configurations: Vec<EncryptionFile>,
     /// Configurations that cannot be loaded.
     pub unusable: Vec<ConfigError>,
+}
+
+/// An encryption configuration, as an API server would be given it.
+pub struct EncryptionFile {
+    /// The content of the file.
+    pub bytes: Zeroizing<Vec<u8>>,
+    /// The keys in it.
+    pub keyring: Keyring,
+}
+
+impl fmt::Debug for EncryptionFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EncryptionFile").finish_non_exhaustive()
+    }
 }
 
 /// Downloads and verifies a backup's included files, and returns the keys in them.
@@ -59,16 +76,58 @@ pub async fn read_included_keys(
 /// Without a base, the search starts at the latest backup. If keys are still missing, `warn`
 /// receives what could not be read.
 pub async fn find_included_keys(
-    (repository, cluster): (&Repository, &ClusterName),
+    place: (&Repository, &ClusterName),
     base: Option<&Manifest>,
     identities: &Identities,
     samples: &KeySamples,
     warn: &(dyn Fn(String) + Sync),
 ) -> Keyring {
-    let (mut keyring, mut problems) = (Keyring::default(), Vec::new());
+    let mut keyring = Keyring::default();
+    if samples.need_more_than(&keyring) {
+        let is_enough = |_: &Manifest, found: IncludedKeys| {
+            add_keys(&mut keyring, found.keyring);
+            !samples.need_more_than(&keyring)
+        };
+        search(place, base, identities, warn, is_enough).await;
+    }
+    keyring
+}
+
+/// Like [`find_included_keys`], but finds a single file with all the keys, and the backup that
+/// includes it. If no file has all the keys, this returns the first one that was found.
+pub async fn find_included_file(
+    place: (&Repository, &ClusterName),
+    base: &Manifest,
+    identities: &Identities,
+    samples: &KeySamples,
+    warn: &(dyn Fn(String) + Sync),
+) -> Option<(BackupId, EncryptionFile)> {
+    let mut chosen = None;
+    let is_enough = |manifest: &Manifest, found: IncludedKeys| {
+        found.configurations.into_iter().any(|file| {
+            let has_all = !samples.need_more_than(&file.keyring);
+            if has_all || chosen.is_none() {
+                chosen = Some((manifest.id, file));
+            }
+            has_all
+        })
+    };
+    search(place, Some(base), identities, warn, is_enough).await;
+    chosen
+}
+
+/// Reads the configurations of the base, and then of its neighbors, until they are enough.
+async fn search(
+    (repository, cluster): (&Repository, &ClusterName),
+    base: Option<&Manifest>,
+    identities: &Identities,
+    warn: &(dyn Fn(String) + Sync),
+    mut is_enough: impl FnMut(&Manifest, IncludedKeys) -> bool,
+) {
+    let mut problems = Vec::new();
     let mut candidates = Vec::from_iter(base.cloned());
     let mut is_listed = false;
-    while samples.need_more_than(&keyring) {
+    loop {
         let Some(manifest) = candidates.pop() else {
             if std::mem::replace(&mut is_listed, true) {
                 problems.into_iter().for_each(warn);
@@ -92,12 +151,13 @@ pub async fn find_included_keys(
         match read_included_keys(repository.store(), &manifest, identities).await {
             Ok(found) => {
                 problems.extend(found.unusable.iter().map(|error| describe(error)));
-                add_keys(&mut keyring, found.keyring);
+                if is_enough(&manifest, found) {
+                    break;
+                }
             }
             Err(error) => problems.push(describe(&error)),
         }
     }
-    keyring
 }
 
 /// One backup for each different archive: the nearest later ones, the latest, the nearest earlier.
@@ -143,7 +203,8 @@ pub fn scan_for_keys(archive: impl Read) -> IncludedKeys {
         let Some(text) = text else { continue };
         let name = path.to_string_lossy().escape_debug().to_string();
         if text.contains("EncryptionConfig") && configurations.len() < CONFIGURATIONS_MAX {
-            match Keyring::parse(&name, &bytes) {
+            let with_bytes = |keyring| EncryptionFile { bytes: bytes.clone(), keyring };
+            match Keyring::parse(&name, &bytes).map(with_bytes) {
                 Err(ConfigError { defect: ConfigDefect::OtherKind, .. }) => {}
                 result => configurations.push((path, result)),
             }
@@ -158,7 +219,10 @@ pub fn scan_for_keys(archive: impl Read) -> IncludedKeys {
     let mut keys = IncludedKeys::default();
     for (_, result) in configurations {
         match result {
-            Ok(keyring) => add_keys(&mut keys.keyring, keyring),
+            Ok(file) => {
+                add_keys(&mut keys.keyring, file.keyring.clone());
+                keys.configurations.push(file);
+            }
             Err(error) => keys.unusable.push(error),
         }
     }
