@@ -79,6 +79,10 @@ impl DrillError {
         Self { private_detail: Some(detail).filter(|detail| !detail.is_empty()), ..self }
     }
 
+    pub(crate) fn with_message(self, message: String) -> Self {
+        Self { message, ..self }
+    }
+
     /// Replaces a message that may name a key, and keeps it as the private detail.
     pub(crate) fn redact(self, message: &str) -> Self {
         Self { private_detail: Some(self.message), message: message.to_owned(), ..self }

@@ -108,7 +108,9 @@ impl Process {
             () = self.exited() => None,
         };
         let problem = match result {
-            Some(Ok(Err(error))) if error.cause() == self.cause => {
+            Some(Ok(Err(error)))
+                if error.cause() == self.cause && error.private_detail().is_none() =>
+            {
                 // A lost connection is noticed slightly before the exit that has caused it.
                 if timeout(Duration::from_secs(1), self.exited()).await.is_err() {
                     return Err(self.add_log(error));

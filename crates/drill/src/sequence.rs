@@ -82,7 +82,7 @@ impl Drill {
         let written = recorder.step("write_read", etcd.write_and_read()).await?;
         recorder.step("compare", etcd.compare(&keys, first, written)).await?;
         if let Some(options) = &self.api_server {
-            api_server::run(options, scratch, &etcd, &point, &keys, recorder).await?;
+            api_server::run(options, scratch, (&etcd, first), &point, &keys, recorder).await?;
         }
         recorder.record_recovery_time();
         // Releasing gigabytes of memory and temporary files takes a while.
