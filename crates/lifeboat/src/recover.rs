@@ -6,6 +6,7 @@ mod args;
 mod backup;
 mod confirm;
 mod discover;
+mod last_drill;
 mod next_commands;
 mod plan;
 mod point;

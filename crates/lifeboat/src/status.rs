@@ -19,11 +19,11 @@ use std::collections::BTreeSet;
 
 /// Show whether each cluster is protected
 ///
-/// Prints how far each cluster can be restored, its last backup and verification,
-/// and what needs attention. Needs no private key and does not contact etcd. With
-/// a config file, checks every configured cluster against its own settings. Exits
-/// with 1 if a cluster is not protected, with 3 if the cause is damage, and with 4
-/// if a repository is unreachable.
+/// Prints how far each cluster can be restored, its last backup, verification and
+/// drill, and what needs attention. Needs no private key and does not contact etcd.
+/// With a config file, checks every configured cluster against its own settings.
+/// Exits with 1 if a cluster is not protected, with 3 if the cause is damage, and
+/// with 4 if a repository is unreachable.
 ///
 /// Example:
 ///   lifeboat status --repo s3://backups/etcd
@@ -102,7 +102,20 @@ impl StatusArgs {
 }
 
 fn is_unreadable(status: &ClusterStatus) -> bool {
-    status.attention.iter().any(|finding| finding.kind == FindingKind::RepositoryError)
+    has_finding(status, FindingKind::RepositoryError)
+}
+
+fn has_finding(status: &ClusterStatus, kind: FindingKind) -> bool {
+    status.attention.iter().any(|finding| finding.kind == kind)
+}
+
+/// Formats a drill's recovery time: `2.4s`, `3m05s`.
+pub(crate) fn format_recovery_time(seconds: f64) -> String {
+    let whole = seconds.round();
+    match whole < 60.0 {
+        true => format!("{seconds:.1}s"),
+        false => format!("{:.0}m{:02.0}s", (whole / 60.0).floor(), whole % 60.0),
+    }
 }
 
 fn summarize(report: &StatusReport) -> String {
@@ -133,6 +146,15 @@ fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
         let age = |time: Option<Timestamp>| {
             time.map_or(absent.to_owned(), |time| units::ago(time, report.checked_at))
         };
+        let drill = match status.drill {
+            Some(drill) => match (age(Some(drill.started)), drill.passed, drill.recovery_seconds) {
+                (age, false, _) => format!("failed {age}"),
+                (age, true, Some(seconds)) => format!("{age} ({})", format_recovery_time(seconds)),
+                (age, true, None) => age,
+            },
+            None if has_finding(status, FindingKind::DrillUnreadable) => "unknown".to_owned(),
+            None => age(None),
+        };
         let kinds: Vec<_> = status.attention.iter().map(|finding| finding.kind.name()).collect();
         vec![
             status.cluster.as_ref().map_or("-".to_owned(), ToString::to_string),
@@ -140,7 +162,7 @@ fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
             age(status.restorable_until.map(|point| point.time)),
             age(status.last_backup.map(|backup| backup.finished)),
             age(status.last_verification),
-            age(status.last_drill),
+            drill,
             if kinds.is_empty() { "-".to_owned() } else { kinds.join(" ") },
         ]
     };

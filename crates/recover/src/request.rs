@@ -95,7 +95,7 @@ impl RecoveryPlan {
     }
 
     /// Returns the flags that select the repository in another command, quoted for the shell.
-    pub(crate) fn repository_flags(&self) -> String {
+    pub fn repository_flags(&self) -> String {
         let Some(RecoveryRequest { config: Some(config), repo, .. }) = &self.request else {
             return format!("--repo {}", quote(self.repository_url()));
         };

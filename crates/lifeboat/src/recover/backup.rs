@@ -22,7 +22,7 @@ use ::backup::{
 };
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
-use history::RestorePoint;
+use history::{HistoryAccess, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use recover::{
@@ -121,6 +121,14 @@ enum SourceData {
 }
 
 impl BackupSource {
+    /// The repository and cluster, unless the backup is a file.
+    pub(super) fn repository_access(&self) -> Option<&HistoryAccess> {
+        match &self.data {
+            SourceData::File { .. } => None,
+            SourceData::Point(point) => Some(&point.access),
+        }
+    }
+
     pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
         match &self.data {
             SourceData::File { .. } => None,

@@ -2,8 +2,9 @@
 
 use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
-    backup::BackupArgs,
+    backup::{BackupArgs, BackupSource},
     discover::DiscoverArgs,
+    last_drill::KnownDrills,
     next_commands::NextCommands,
     preflight::check_plan,
     progress_view::ProgressView,
@@ -71,11 +72,14 @@ impl PlanArgs {
         let source = self.backup.find_backup_if_needed(context, &spec)?;
         let asks = self.ask || self.backup.rescue.is_requested();
         let view = ProgressView::new(&spec);
-        let mut survey = context.block_on(async {
+        let (mut survey, drills) = context.block_on(async {
+            let access = source.as_ref().and_then(BackupSource::repository_access);
+            let drills = access.map(KnownDrills::start_reading);
             let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
             let run = RecoveryPlan::new_run_id(Timestamp::now())?;
             let program = asks.then_some(program.as_path());
-            Ok(ClusterSurvey::take(run, &spec, &fleet, &agent, program).await?)
+            let survey = ClusterSurvey::take(run, &spec, &fleet, &agent, program).await?;
+            Ok((survey, if let Some(drills) = drills { Some(drills.await) } else { None }))
         })?;
         let next = NextCommands::for_cluster(&self.cluster);
         let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref());
@@ -90,6 +94,10 @@ impl PlanArgs {
         let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         self.backup.add_undone(context, &mut plan, source.as_ref(), true, None)?;
+        if let Some(drills) = drills.filter(|_| plan.rescue.is_none()) {
+            let line = ("drill".to_owned(), drills.describe(&plan, Timestamp::now()));
+            plan.backup.undone.push(line);
+        }
         let render = if self.as_shell { render_shell_script } else { render_runbook };
         output::print_result(&render(&plan, Timestamp::now()))?;
         if let Some(cluster) = serving {

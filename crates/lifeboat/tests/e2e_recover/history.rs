@@ -50,6 +50,9 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     assert!(script.stdout.contains(&raised), "{script}");
     let undone = format!("according to the history, up to revision {recorded} at ");
     assert!(script.stdout.contains(&undone), "{script}");
+    let drill =
+        format!("none yet; to test a restore: lifeboat drill --repo '{repo}' --cluster prod");
+    assert!(script.stdout.contains(&drill), "{script}");
     let export = script.stdout.lines().find(|line| line.contains("lifeboat export"));
     assert!(export.is_some_and(|line| line.ends_with(&format!("@{good}"))), "{script}");
 

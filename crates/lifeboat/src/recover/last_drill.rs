@@ -1,0 +1,58 @@
+//! The line of a plan that shows the last drill.
+
+use crate::status::format_recovery_time;
+use history::HistoryAccess;
+use jiff::Timestamp;
+use recover::RecoveryPlan;
+use repository::drills::DrillCause;
+use status::DrillFacts;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+use units::ago;
+
+/// How long the reports may take, if the hosts respond sooner.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The drills of a cluster, or none if they were not read in time.
+pub(super) struct KnownDrills(Option<(DrillFacts, Option<f64>)>);
+
+impl KnownDrills {
+    /// Starts reading in the background. The future returns what was read.
+    pub(super) fn start_reading(access: &HistoryAccess) -> impl Future<Output = Self> + use<> {
+        let (repository, cluster) = (access.repository.clone(), access.cluster.clone());
+        let read = tokio::spawn(async move {
+            let facts = DrillFacts::read(&repository, &cluster, Timestamp::now()).await;
+            let recovery = facts.read_recovery_seconds(&repository, &cluster).await;
+            (facts, recovery)
+        });
+        let read = timeout_at(Instant::now() + TIMEOUT, read);
+        async { Self(read.await.ok().and_then(Result::ok)) }
+    }
+
+    pub(super) fn describe(&self, plan: &RecoveryPlan, now: Timestamp) -> String {
+        let read =
+            self.0.as_ref().filter(|(facts, _)| facts.last.is_some() || facts.error.is_none());
+        let Some((facts, recovery)) = read else {
+            return "unknown: the reports could not be read".to_owned();
+        };
+        let passed = facts.last_passed.map(|id| {
+            let time = recovery.map(|it| format!(", recovery time {}", format_recovery_time(it)));
+            format!("passed {}{}", ago(id.started, now), time.unwrap_or_default())
+        });
+        match (facts.last_drill().filter(|last| !last.passed), passed) {
+            (Some(last), passed) => format!(
+                "failed {} ({}); {}",
+                ago(last.started, now),
+                last.cause.map_or("cause unknown", DrillCause::summary),
+                passed
+                    .map_or("none has passed".to_owned(), |text| format!("an earlier one {text}"))
+            ),
+            (None, Some(passed)) => passed,
+            (None, None) => format!(
+                "none yet; to test a restore: lifeboat drill {} --cluster {}",
+                plan.repository_flags(),
+                plan.backup.cluster.as_deref().unwrap_or_default()
+            ),
+        }
+    }
+}
