@@ -357,3 +357,41 @@ tests:
           Retention will delete the backups that have them. `lifeboat status` lists the paths.
           Restore them or correct `include`, then send the daemon SIGUSR1.
   - {eval_time: 2h, alertname: LifeboatIncludeMissing}
+
+# Drills alert only where they are scheduled, and a monthly schedule has a month.
+- interval: 5m
+  input_series:
+  - {series: 'lifeboat_drill_interval_seconds{cluster="weekly", repository="r"}', values: 604800x2400}
+  - {series: 'lifeboat_drill_last_success_timestamp_seconds{cluster="weekly", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_drill_failed{cluster="weekly", repository="r"}', values: 0x11 1x12 0x12}
+  - {series: 'lifeboat_drill_interval_seconds{cluster="monthly", repository="r"}', values: 2592000x2400}
+  - {series: 'lifeboat_drill_last_success_timestamp_seconds{cluster="monthly", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_drill_interval_seconds{cluster="never", repository="r"}', values: 604800x2400}
+  - {series: 'lifeboat_drill_last_success_timestamp_seconds{cluster="manual", repository="r"}', values: 0x2400}
+  - {series: 'lifeboat_drill_failed{cluster="manual", repository="r"}', values: 1x2400}
+  alert_rule_test:
+  - {eval_time: 30m, alertname: LifeboatDrillFailed}
+  - eval_time: 90m
+    alertname: LifeboatDrillFailed
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: weekly, repository: r}
+      exp_annotations:
+        summary: The last restore drill of weekly in r failed
+        description: '`lifeboat status` shows the cause. Correct it, then run `lifeboat drill`.'
+  - {eval_time: 150m, alertname: LifeboatDrillFailed}
+  - {eval_time: 23h, alertname: LifeboatNeverDrilled}
+  - eval_time: 25h
+    alertname: LifeboatNeverDrilled
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: never, repository: r}
+      exp_annotations:
+        summary: No restore drill of never in r has ever passed
+        description: Run `lifeboat status`, and check the daemon's log.
+  - {eval_time: 191h, alertname: LifeboatDrillStale}
+  - eval_time: 195h
+    alertname: LifeboatDrillStale
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: weekly, repository: r}
+      exp_annotations:
+        summary: No successful restore drill of weekly in r for 8d 3h 0m 0s
+        description: Run `lifeboat status`, and check the daemon's log.

@@ -102,6 +102,31 @@ groups:
     annotations:
       summary: 'No backup of {{ $labels.cluster }} in {{ $labels.repository }} has ever passed verification'
       description: Check `error` in /status, and the daemon's log.
+  - alert: LifeboatDrillStale
+    # The interval is absent if `drill` is not configured. Change the 8 days to suit your policy.
+    expr: |
+      time() - lifeboat_drill_last_success_timestamp_seconds
+        > clamp_min(lifeboat_drill_interval_seconds + 86400, 8 * 86400)
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'No successful restore drill of {{ $labels.cluster }} in {{ $labels.repository }} for {{ $value | humanizeDuration }}'
+      description: Run `lifeboat status`, and check the daemon's log.
+  - alert: LifeboatNeverDrilled
+    # The daemon does not wait for the schedule with the first drill.
+    expr: lifeboat_drill_interval_seconds unless lifeboat_drill_last_success_timestamp_seconds
+    for: 1d
+    labels: {severity: warning}
+    annotations:
+      summary: 'No restore drill of {{ $labels.cluster }} in {{ $labels.repository }} has ever passed'
+      description: Run `lifeboat status`, and check the daemon's log.
+  - alert: LifeboatDrillFailed
+    # Without a schedule, no later drill would end the alert.
+    expr: lifeboat_drill_failed == 1 and lifeboat_drill_interval_seconds
+    labels: {severity: warning}
+    annotations:
+      summary: 'The last restore drill of {{ $labels.cluster }} in {{ $labels.repository }} failed'
+      description: '`lifeboat status` shows the cause. Correct it, then run `lifeboat drill`.'
   - alert: LifeboatStoreUnreachable
     expr: lifeboat_store_up == 0
     for: 15m

@@ -1,12 +1,13 @@
 //! What is known of every cluster in every repository: for metrics, for `/status`, and to see what is stale.
 
+mod drills;
 mod errors;
 mod requests;
 
 use crate::{
     capture::CaptureSummary,
     jobs::{
-        Failure, FailureReason, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
+        DrillResult, Failure, FailureReason, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
         VerificationResult,
     },
     metrics::{ClusterLabels, Failed, Metrics, PlaceLabels},
@@ -49,6 +50,10 @@ pub struct PlaceStatus {
     pub store_up: Option<bool>,
     /// When a verification last found everything sound.
     pub verified: Option<Timestamp>,
+    /// When the last drill that passed started.
+    pub drilled: Option<Timestamp>,
+    /// The last drill, whatever its result.
+    pub drill: Option<DrillResult>,
     /// Backups that were found damaged since the daemon began.
     pub damaged: u64,
     /// What is wrong if the newest backup has a lower revision than one before.

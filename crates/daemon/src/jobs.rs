@@ -13,7 +13,12 @@ use crate::capture::CaptureSummary;
 use advice::Advice;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use repository::{BackupId, ClusterName, listing::FallenRevision};
+use repository::{
+    BackupId, ClusterName,
+    drills::{DrillCause, DrillReport},
+    listing::FallenRevision,
+};
+use settings::PointChoice;
 use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
@@ -49,6 +54,17 @@ pub trait DaemonJobs: Send + Sync + 'static {
         repository: &'a str,
         scope: VerifyScope,
     ) -> BoxFuture<'a, Result<VerificationResult, Failure>>;
+
+    /// Runs a restore drill until it ends or `stop` is ready, and stores its report. Dropped, it
+    /// cleans up in the background.
+    fn drill<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _repository: &'a str,
+        _stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<DrillReport, Failure>> {
+        Box::pin(async { Err(Failure::of_panic()) })
+    }
 
     /// Whether a member of the cluster can be asked for a snapshot. Much cheaper than a backup.
     fn is_cluster_up<'a>(&'a self, _cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
@@ -123,6 +139,8 @@ pub enum Defragmentation {
 pub enum VerifyScope {
     /// The next of that many shares of the backups, and new history.
     Share(u32),
+    /// The latest or a random backup, and new history.
+    Chosen(PointChoice),
     /// One backup.
     Backup(BackupId),
 }
@@ -171,7 +189,7 @@ pub struct MadeBackup {
 }
 
 /// What a repository has of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoreSurvey {
     /// The newest slot that is done.
     pub last_scheduled: Option<Timestamp>,
@@ -183,6 +201,8 @@ pub struct StoreSurvey {
     pub stored_bytes: u64,
     /// When a verification last found everything sound, as the repository has noted.
     pub last_verified: Option<Timestamp>,
+    /// The last drill that passed, and then the last drill if it failed.
+    pub drills: Vec<DrillResult>,
     /// How many configured `include` paths the latest backup lacks.
     pub missing_includes: u64,
     /// Which earlier backup has a higher revision than the newest, if one has.
@@ -204,6 +224,17 @@ pub struct NewestBackup {
     pub bytes: u64,
     /// Size of what is stored.
     pub stored_bytes: u64,
+}
+
+/// The result of a drill.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+pub struct DrillResult {
+    /// When it started.
+    pub started: Timestamp,
+    /// The measured recovery time.
+    pub recovery_seconds: Option<f64>,
+    /// Why it failed, unless it passed.
+    pub cause: Option<DrillCause>,
 }
 
 /// What a verification found.

@@ -44,6 +44,15 @@ pub struct Failed {
     pub reason: FailureReason,
 }
 
+/// The labels of the metric that counts failed drills.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub(crate) struct FailedDrill {
+    pub(crate) cluster: String,
+    pub(crate) repository: String,
+    /// The cause, as the report names it.
+    pub(crate) reason: String,
+}
+
 /// A hook that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct FailedHook {
@@ -82,6 +91,11 @@ pub struct Metrics {
     pub(crate) verification_interval: Family<PlaceLabels, Seconds>,
     pub(crate) checksums_only: Family<PlaceLabels, Gauge>,
     pub(crate) verification_failures: Family<Failed, Counter>,
+    pub(crate) last_drill: Family<PlaceLabels, Seconds>,
+    pub(crate) drill_recovery: Family<PlaceLabels, Seconds>,
+    pub(crate) drill_interval: Family<PlaceLabels, Seconds>,
+    pub(crate) drill_failed: Family<PlaceLabels, Gauge>,
+    pub(crate) drill_failures: Family<FailedDrill, Counter>,
     pub(crate) pruned: Family<PlaceLabels, Counter>,
     pub(crate) last_prune: Family<PlaceLabels, Seconds>,
     pub(crate) prune_failures: Family<Failed, Counter>,
@@ -171,6 +185,23 @@ impl Metrics {
                 "verification_failures",
                 "Verifications that could not be completed, by reason",
             ),
+            last_drill: in_seconds(
+                &mut r,
+                "drill_last_success_timestamp",
+                "Start time of the last drill that passed",
+            ),
+            drill_recovery: in_seconds(
+                &mut r,
+                "drill_recovery",
+                "Recovery time measured by the last drill that passed",
+            ),
+            drill_interval: in_seconds(
+                &mut r,
+                "drill_interval",
+                "Interval of the drill schedule; absent if there is none",
+            ),
+            drill_failed: plain(&mut r, "drill_failed", "1 if the last drill failed"),
+            drill_failures: plain(&mut r, "drill_failures", "Failed drills, by reason"),
             pruned: plain(
                 &mut r,
                 "prune_removed_backups",
@@ -269,6 +300,9 @@ impl Metrics {
             &self.duration,
             &self.last_verification,
             &self.verification_interval,
+            &self.last_drill,
+            &self.drill_recovery,
+            &self.drill_interval,
             &self.last_prune,
         ] {
             seconds.remove(place);
@@ -287,6 +321,7 @@ impl Metrics {
             &self.min_backups,
             &self.revision_fell,
             &self.checksums_only,
+            &self.drill_failed,
         ] {
             gauge.remove(place);
         }

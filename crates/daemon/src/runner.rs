@@ -9,6 +9,7 @@
 //!   finish what only waits for a store that does not answer: the next runner of the cluster begins when this one has ended.
 
 mod defragment;
+mod drills;
 mod outages;
 mod surveys;
 mod turns;
@@ -19,13 +20,13 @@ use crate::{
     hooks::{HookMessage, Hooks},
     jobs::{
         BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
-        TargetEnd,
+        TargetEnd, VerifyScope,
     },
 };
 use advice::advise;
 use futures::{
     FutureExt,
-    future::{BoxFuture, Either, join_all, join5, select},
+    future::{BoxFuture, Either, join, join_all, join5, select},
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -77,8 +78,10 @@ pub struct ClusterPlan {
     pub repositories: Vec<String>,
     /// When backups are due.
     pub schedule: Schedule,
-    /// When backups are verified, and into how many runs all are divided.
-    pub verify: Option<(Schedule, u32)>,
+    /// When backups are verified, and which.
+    pub verify: Option<(Schedule, VerifyScope)>,
+    /// When restore drills run.
+    pub drill: Option<Schedule>,
     /// When members are defragmented.
     pub defragment: Option<Schedule>,
     /// Whether to prune after each success.
@@ -107,6 +110,8 @@ pub struct RunnerContext {
     pub backups: Semaphore,
     /// Verifications that may run at once.
     pub verifications: Semaphore,
+    /// Drills that may run at once.
+    pub drills: Semaphore,
 }
 
 /// What a runner is to do.
@@ -152,7 +157,8 @@ impl ClusterRunner {
     pub async fn run(self) {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
         let (backups, defragmentations) = (self.run_backups(), self.run_defragmentations());
-        join5(backups, self.run_verifications(), surveys, self.watch(), defragmentations).await;
+        let checks = join(self.run_verifications(), self.run_drills());
+        join5(backups, checks, surveys, self.watch(), defragmentations).await;
     }
 
     async fn wait_for_capture(&self) {
@@ -388,6 +394,9 @@ impl ClusterRunner {
                 if let Some(at) = earlier.filter(|_| self.plan.verify.is_some()) {
                     board.record_earlier_verification(cluster, repository, at);
                 }
+                for drill in &survey.drills {
+                    board.record_drill(cluster, repository, *drill, drill.started >= self.started);
+                }
                 board.record_survey(cluster, repository, &survey);
                 self.warn_if_revision_fell(repository, survey.fallen.as_ref());
                 Some(survey)
@@ -591,7 +600,7 @@ impl Failure {
         }
     }
 
-    fn of_panic() -> Self {
+    pub(crate) fn of_panic() -> Self {
         Self {
             reason: FailureReason::Internal,
             error: "internal error in Lifeboat; the stack trace is on stderr".to_owned(),

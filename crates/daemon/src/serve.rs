@@ -6,7 +6,7 @@ use crate::{
     board::StatusBoard,
     hooks::Hooks,
     http::{Access, HttpError, Server},
-    jobs::{DaemonJobs, JobsError, LiveJobs, is_keyless},
+    jobs::{DaemonJobs, JobsError, LiveJobs, VerifyScope, is_keyless},
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -23,7 +23,7 @@ use repository::{
 };
 use settings::{
     ClusterSettings, LogFilterError, Problem, RequiredFiles, ScheduleError, Settings,
-    SettingsError, in_settings,
+    SettingsError, VerifySettings, in_settings,
 };
 use std::{
     collections::BTreeMap,
@@ -260,6 +260,7 @@ impl Daemon {
             hooks,
             backups: Semaphore::new(self.settings.parallel_backups),
             verifications: Semaphore::new(1),
+            drills: Semaphore::new(1),
         });
         self.show_places(&plans);
         self.captures.apply(&self.settings, &shared.jobs, &self.board);
@@ -288,8 +289,10 @@ impl Daemon {
     fn show_places(&self, plans: &[ClusterPlan]) {
         for (cluster, plan) in self.settings.clusters.iter().zip(plans) {
             let interval = plan.verify.as_ref().and_then(|(it, _)| it.period(self.clock.now()));
+            let drill_interval = plan.drill.as_ref().and_then(|it| it.period(self.clock.now()));
             for name in &cluster.repositories {
                 self.board.add_place(&cluster.name, name);
+                self.board.set_drill_interval(&cluster.name, name, drill_interval);
                 let is_keyless = self.settings.repository(name).is_some_and(|repository| {
                     !repository.recipients.is_empty() && is_keyless(&self.settings, repository)
                 });
@@ -426,12 +429,16 @@ impl HttpTask {
 fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError> {
     let plan = |cluster: &ClusterSettings| {
         let verify = cluster.verify.as_ref();
-        let verify = verify.map(|v| Ok((v.schedule()?, v.sample.of.get()))).transpose()?;
+        let scope = |it: &VerifySettings| {
+            it.at.map_or(VerifyScope::Share(it.sample.of.get()), VerifyScope::Chosen)
+        };
+        let verify = verify.map(|it| Ok((it.schedule()?, scope(it)))).transpose()?;
         Ok(ClusterPlan {
             cluster: cluster.name.clone(),
             repositories: cluster.repositories.clone(),
             schedule: cluster.schedule.schedule()?,
             verify,
+            drill: cluster.drill.as_ref().map(|it| it.schedule()).transpose()?,
             defragment: cluster.defragment.as_ref().map(|it| it.schedule()).transpose()?,
             prune: cluster.prune,
             stale_after: cluster.stale_after.map(|span| span.0),

@@ -7,18 +7,18 @@ use daemon::{
     board::StatusBoard,
     hooks::Hooks,
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, PruneResult, StoreSurvey,
-        VerificationResult, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, DrillResult, Failure, NewestBackup,
+        PruneResult, StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
-use repository::{ClusterName, lease::Clock};
+use repository::{BackupId, ClusterName, drills::DrillReport, lease::Clock};
 use settings::Schedule;
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -54,6 +54,10 @@ const SILENT: &str = "silent";
 struct Counting {
     begun: AtomicUsize,
     ended: AtomicUsize,
+    /// What every repository has.
+    survey: Mutex<StoreSurvey>,
+    /// Drills that were started. Each takes a minute, and passes.
+    drills: AtomicUsize,
 }
 
 impl DaemonJobs for Counting {
@@ -62,7 +66,7 @@ impl DaemonJobs for Counting {
         _: &'a ClusterName,
         _: &'a str,
     ) -> BoxFuture<'a, Result<StoreSurvey, Failure>> {
-        async { Ok(StoreSurvey::default()) }.boxed()
+        async { Ok(self.survey.lock().unwrap().clone()) }.boxed()
     }
 
     fn backup<'a>(
@@ -98,6 +102,24 @@ impl DaemonJobs for Counting {
         .boxed()
     }
 
+    fn drill<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        _: &'a str,
+        _: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<DrillReport, Failure>> {
+        async {
+            self.drills.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            let started = "2026-01-01T10:00:00Z".parse().unwrap();
+            let mut report =
+                DrillReport::new(cluster.clone(), String::new(), String::new(), started);
+            report.passed = true;
+            Ok(report)
+        }
+        .boxed()
+    }
+
     fn prune<'a>(
         &'a self,
         _: &'a ClusterName,
@@ -122,7 +144,8 @@ impl World {
             cluster: "prod".parse().unwrap(),
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
             schedule: Schedule::new("@daily", "UTC").unwrap(),
-            verify: Some((hourly, 7)),
+            verify: Some((hourly, VerifyScope::Share(7))),
+            drill: Some(Schedule::new("0 9 * * *", "UTC").unwrap()),
             defragment: None,
             prune: false,
             stale_after: None,
@@ -130,6 +153,7 @@ impl World {
             first_wait: Duration::from_secs(1),
             longest_wait: Duration::from_secs(1),
         };
+        repositories.iter().for_each(|name| self.board.add_place(&plan.cluster, name));
         let shared = RunnerContext {
             jobs: self.jobs.clone(),
             clock: self.clock.clone(),
@@ -137,6 +161,7 @@ impl World {
             hooks: Hooks::none(),
             backups: Semaphore::new(1),
             verifications: Semaphore::new(1),
+            drills: Semaphore::new(1),
         };
         let (directive, told) = watch::channel(RunnerDirective::Run);
         let running = tokio::spawn(ClusterRunner::new(plan, Arc::new(shared), told).run());
@@ -147,7 +172,7 @@ impl World {
     }
 
     fn counted(&self) -> (usize, usize) {
-        let Counting { begun, ended } = &*self.jobs;
+        let Counting { begun, ended, .. } = &*self.jobs;
         (begun.load(Ordering::Relaxed), ended.load(Ordering::Relaxed))
     }
 }
@@ -188,4 +213,29 @@ async fn new_settings_do_not_wait_for_a_store_that_does_not_answer() {
         world.run_for(Duration::from_secs(seconds), &["near", SILENT]).await;
         assert!(world.board.list_running().is_empty(), "nothing is left behind");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn drills_run_one_at_a_time_and_not_again_after_one_has_passed() {
+    let world = World {
+        jobs: Arc::default(),
+        board: Arc::default(),
+        clock: Arc::new(Wall(Instant::now())),
+    };
+    let drills_within = async |seconds, repositories: &[&str]| {
+        world.run_for(Duration::from_secs(seconds), repositories).await;
+        world.jobs.drills.swap(0, Ordering::Relaxed)
+    };
+    assert_eq!(drills_within(100, &["a", "b"]).await, 0, "a missed drill waits for a backup");
+    let (finished, revision) = (world.clock.now(), units::Revision(1));
+    let id = BackupId::new(1, finished);
+    world.jobs.survey.lock().unwrap().newest =
+        Some(NewestBackup { id, revision, finished, bytes: 1, stored_bytes: 1 });
+    assert_eq!(drills_within(50, &["a", "b"]).await, 1, "the second waits for the first");
+    assert_eq!(drills_within(200, &["a", "b"]).await, 2, "the first was abandoned");
+    assert_eq!(drills_within(200, &["a", "b"]).await, 0);
+    let by_another = DrillResult { started: finished, recovery_seconds: None, cause: None };
+    world.jobs.survey.lock().unwrap().drills.push(by_another);
+    assert_eq!(drills_within(200, &["c"]).await, 0);
+    assert_eq!(drills_within(24 * 3600, &["c"]).await, 1);
 }

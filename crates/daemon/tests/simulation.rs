@@ -239,6 +239,7 @@ fn plan() -> ClusterPlan {
         repositories: vec!["store".to_owned()],
         schedule: Schedule::new("*/5 * * * *", "UTC").unwrap(),
         verify: None,
+        drill: None,
         defragment: None,
         prune: false,
         stale_after: None,
@@ -263,6 +264,7 @@ fn start(
         hooks: Hooks::none(),
         backups: Semaphore::new(1),
         verifications: Semaphore::new(1),
+        drills: Semaphore::new(1),
     };
     let (directive, told) = watch::channel(RunnerDirective::Run);
     (tokio::spawn(ClusterRunner::new(plan(), Arc::new(shared), told).run()), directive)

@@ -148,7 +148,8 @@ impl InitArgs {
             stderr_line!("warning: there are no backups until you run `lifeboat serve`\n");
         } else {
             info_line!(
-                "{} is protected; check it at any time with `lifeboat status`\n",
+                "{} is protected; check it at any time with `lifeboat status`\n\
+                 test a restore with `lifeboat drill`; the config file can also schedule drills\n",
                 plan.cluster
             );
         }
@@ -165,7 +166,7 @@ fn describe_plan(plan: &SetupPlan) -> String {
     for change in &plan.changes {
         text += &format!("  - {change}\n");
         if change.writes_config() {
-            let settings = plan.config.lines().filter(|line| !line.starts_with('#'));
+            let settings = plan.config.lines().filter(|line| !line.trim_start().starts_with('#'));
             text.extend(settings.map(|line| format!("      {line}\n")));
         }
     }

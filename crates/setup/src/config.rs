@@ -71,6 +71,10 @@ impl NewConfig<'_> {
         lines.push("    repositories: [main]".to_owned());
         lines.push("    schedule: '0 */6 * * *'".to_owned());
         lines.push("    verify: '30 3 * * *'".to_owned());
+        lines.push(
+            "    # Weekly restore drill; requires the private key and an etcd binary:".to_owned(),
+        );
+        lines.push("    # drill: {schedule: '0 5 * * 0', at: latest}".to_owned());
         if let Some(data_dir) = &self.etcd.data_dir {
             lines.push("    history:".to_owned());
             lines.push(format!("      fill-from: {}", path(data_dir)));
@@ -163,6 +167,8 @@ mod tests {
             assert_eq!((cluster.include[1].to_str(), repository.url.as_str()), (Some(odd), odd));
             assert_eq!(cluster.endpoints, ["https://[::1]:2379"]);
             assert!(cluster.history.is_some() && cluster.verify.is_some() && !cluster.prune);
+            let enabled = Settings::parse(&yaml.replace("# drill:", "drill:")).unwrap();
+            assert!(cluster.drill.is_none() && enabled.clusters[0].drill.is_some());
             assert_eq!(repository.retention, default_retention());
             assert_eq!(settings.http.listen.unwrap().port(), 9813);
         }

@@ -1,6 +1,7 @@
 //! The real work: crates `backup` and `repository`, as the settings say.
 
 mod defragment;
+mod drill;
 mod history;
 
 use super::{
@@ -20,18 +21,21 @@ use futures::{
     FutureExt,
     future::{BoxFuture, select},
 };
+use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Manifest, Repository, RepositoryError,
     checks::find_last_success,
+    drills::DrillReport,
     history::SegmentFindings,
     lease::{self, Clock, Holder, LeaseError, Terms},
-    listing::ListedBackup,
+    listing::{ListedBackup, Listing, Target},
     prune::{PruneError, PruneOptions, PrunePlan},
     retention::Policy,
 };
-use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
+use settings::{ClusterSettings, PointChoice, RepositoryAccess, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
+    hash::{BuildHasher, RandomState},
     num::NonZeroU32,
     ops::Deref,
     path::PathBuf,
@@ -186,6 +190,7 @@ impl LiveJobs {
             backups: listing.backups.len() as u64,
             stored_bytes: listing.stored_bytes(),
             last_verified: find_last_success(&checks),
+            drills: drill::read_results(&repository, cluster, self.clock.now()).await,
             missing_includes: missing.unwrap_or(0) as u64,
             fallen: listing.fallen_revision(self.clock.now()),
             create_only,
@@ -294,13 +299,19 @@ impl LiveJobs {
                 };
                 selection.of(&repository, &listing).await.map_err(failed)?
             }
+            VerifyScope::Chosen(choice) => {
+                let backups = Vec::from_iter(choose_backup(&listing, choice, begun));
+                SelectedBackups { share: None, backups }
+            }
             VerifyScope::Backup(id) => {
                 SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
             }
         };
         // This comes first, because the record of the check includes its result.
         let history = match scope {
-            VerifyScope::Share(_) => self.verify_history(repository.clone(), cluster, name).await,
+            VerifyScope::Share(_) | VerifyScope::Chosen(_) => {
+                self.verify_history(repository.clone(), cluster, name).await
+            }
             VerifyScope::Backup(_) => Ok(SegmentFindings::default()),
         };
         let checking = CheckRun {
@@ -409,6 +420,15 @@ impl DaemonJobs for LiveJobs {
         self.verify(cluster, repository, scope).boxed()
     }
 
+    fn drill<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        repository: &'a str,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<DrillReport, Failure>> {
+        self.drill(cluster, repository, stop).boxed()
+    }
+
     fn is_cluster_up<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
         self.is_cluster_up(cluster).boxed()
     }
@@ -433,6 +453,18 @@ impl DaemonJobs for LiveJobs {
 
     fn interrupt(&self) {
         self.interrupt.send_replace(true);
+    }
+}
+
+/// Chooses among the backups that a restore would use, so known damage is not found again.
+fn choose_backup(listing: &Listing, choice: PointChoice, now: Timestamp) -> Option<&ListedBackup> {
+    match choice {
+        PointChoice::Latest => Some(listing.find(&Target::Newest, now).ok()?.backup),
+        PointChoice::Random => {
+            let random = RandomState::new();
+            let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+            usable.max_by_key(|backup| random.hash_one(backup.id()))
+        }
     }
 }
 

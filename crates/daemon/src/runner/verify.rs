@@ -31,7 +31,7 @@ impl ClusterRunner {
 
     /// Runs the scheduled verification, or returns how long it is not due.
     async fn verify_if_due(&self) -> Option<Duration> {
-        let Some((schedule, of)) = &self.plan.verify else { return Some(WAKE) };
+        let Some((schedule, scope)) = &self.plan.verify else { return Some(WAKE) };
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         let repositories = || self.plan.repositories.iter();
         let now = self.shared.clock.now();
@@ -45,7 +45,7 @@ impl ClusterRunner {
         };
         for repository in repositories() {
             if board.verification_slot(cluster, repository).is_none_or(|done| done < slot) {
-                self.verify(repository, VerifyScope::Share(*of)).await;
+                self.verify(repository, *scope).await;
                 if !self.is_stopped() {
                     board.record_verification_slot(cluster, repository, slot);
                 }

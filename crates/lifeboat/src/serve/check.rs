@@ -136,9 +136,10 @@ impl ConfigCheckArgs {
             return Ok(problems.iter().map(|problem| fatal(problem.to_string())).collect());
         }
         let mut obstacles = self.probe(context, &config)?;
-        let of_hooks = config.check().into_iter().filter(|problem| problem.at.starts_with("hooks"));
+        let is_optional = |at: &str| at.starts_with("hooks") || at.contains(".drill.");
+        let optional = config.check().into_iter().filter(|problem| is_optional(&problem.at));
         obstacles.extend(
-            of_hooks.map(|problem| Obstacle { message: problem.to_string(), stops_backups: false }),
+            optional.map(|problem| Obstacle { message: problem.to_string(), stops_backups: false }),
         );
         Ok(obstacles)
     }

@@ -1,0 +1,84 @@
+//! Restore drills, as the settings describe them.
+
+use super::{LiveJobs, apart, unknown_name};
+use crate::jobs::{DrillResult, Failure, FailureReason};
+use drill::{ApiServerOptions, Drill, DrillTarget};
+use etcd_live::one_line;
+use futures::future::BoxFuture;
+use history::RestorePoint;
+use jiff::Timestamp;
+use repository::{
+    ClusterName, Repository,
+    drills::{DrillCause, DrillReport},
+};
+use settings::PointChoice;
+use status::DrillFacts;
+use std::sync::Arc;
+
+impl LiveJobs {
+    pub(super) async fn drill(
+        &self,
+        cluster: &ClusterName,
+        name: &str,
+        stop: BoxFuture<'static, ()>,
+    ) -> Result<DrillReport, Failure> {
+        let settings = self.cluster(cluster)?.drill.clone().ok_or_else(|| unknown_name("drill"))?;
+        let place = self.place(name)?;
+        let (store, identities) = (place.store.clone(), place.identities.clone());
+        let (scratch_parent, logged) = (self.spool.clone(), cluster.clone());
+        let (cluster, name) = (cluster.clone(), name.to_owned());
+        let work = async move |mut stop: BoxFuture<'static, ()>| {
+            let repository = tokio::select! {
+                opened = Repository::open(store) => opened.map_err(|error| Failure { reason: FailureReason::Store, ..Failure::from(&error) })?,
+                () = &mut stop => return Err(Failure::from(&backup::BackupError::Interrupted)),
+            };
+            let drill = Drill {
+                repository,
+                cluster: cluster.clone(),
+                target: match settings.at {
+                    PointChoice::Latest => DrillTarget::Point(RestorePoint::Latest),
+                    PointChoice::Random => DrillTarget::Random,
+                },
+                identities: Arc::new(move || identities.clone()),
+                scratch_parent,
+                etcd: settings.etcd,
+                api_server: settings.kube_apiserver.map(|binary| ApiServerOptions {
+                    binary,
+                    encryption_config: settings.encryption_config,
+                    etcd_prefix: settings.etcd_prefix,
+                }),
+                on_step: Arc::new(move |step| {
+                    tracing::debug!(cluster = %logged, step = step.name, seconds = step.seconds, "{}", step.detail);
+                }),
+            };
+            let outcome = drill.run(stop).await;
+            if let Some(Err(error)) = &outcome.stored {
+                tracing::warn!(%cluster, repository = name, error = one_line(error), "cannot store the drill report");
+            }
+            Ok(outcome.report)
+        };
+        apart(stop, work).await.unwrap_or(Err(Failure::from(&backup::BackupError::Interrupted)))
+    }
+}
+
+/// Reads the last drill that passed, and the last drill if it failed. Backups do not depend on
+/// these, so an error is not a failure of the store.
+pub(super) async fn read_results(
+    repository: &Repository,
+    cluster: &ClusterName,
+    now: Timestamp,
+) -> Vec<DrillResult> {
+    let facts = DrillFacts::read(repository, cluster, now).await;
+    let recovery_seconds = facts.read_recovery_seconds(repository, cluster).await;
+    let passed = facts.last_passed.map(|id| DrillResult {
+        started: id.started,
+        recovery_seconds,
+        cause: None,
+    });
+    let failed = facts.last_drill().filter(|last| !last.passed).map(|last| DrillResult {
+        started: last.started,
+        recovery_seconds: None,
+        cause: last.cause.or(Some(DrillCause::Other)),
+    });
+    passed.into_iter().chain(failed).collect()
+}

@@ -1,0 +1,113 @@
+//! Runs restore drills on their schedule, one at a time among all clusters.
+//!
+//! A slot is done once any drill has passed since, whoever ran it. A drill that failed is repeated
+//! at the next slot, or after a reload or restart, which may have corrected its cause.
+
+use super::{ClusterRunner, RunnerDirective, WAKE, catch_panic, time_until};
+use crate::{hooks::HookMessage, jobs::DrillResult};
+use futures::{FutureExt, future::join_all};
+use jiff::Timestamp;
+use repository::drills::{DrillCause, DrillFailure};
+use settings::{HookEvent, Schedule, in_settings, schedule::Due};
+use std::time::Duration;
+
+/// The longest random delay of a start. Daemons that share a repository start at different times,
+/// so the later ones usually find the first one's report.
+const JITTER_MAX: Duration = Duration::from_mins(10);
+
+impl ClusterRunner {
+    pub(super) async fn run_drills(&self) {
+        let Some(mut schedule) = self.plan.drill.clone() else { return };
+        let period = schedule.period(self.started).unwrap_or_default();
+        schedule.jitter = JITTER_MAX.min(period.unsigned_abs() / 10);
+        join_all(self.plan.repositories.iter().map(|name| self.run_drills_in(name, &schedule)))
+            .await;
+    }
+
+    async fn run_drills_in(&self, repository: &str, schedule: &Schedule) {
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
+        let (seed, mut requests, mut done) =
+            (self.started.to_string(), board.watch_requests(), None);
+        while !self.is_stopped() {
+            let now = self.shared.clock.now();
+            let wait = match schedule.due(&seed, done, now) {
+                // A missed slot waits for a backup, so that a new setup does not start with a failure.
+                Due::Now(slot) if slot >= self.started || board.has_backup(cluster, repository) => {
+                    if self.needs_drill(repository, slot) {
+                        self.drill(repository, slot).await;
+                    }
+                    done = Some(slot);
+                    continue;
+                }
+                Due::At { start, .. } => time_until(now, start),
+                Due::Now(_) | Due::Never => WAKE,
+            };
+            self.sleep_until_request(wait.min(WAKE), &mut requests).await;
+        }
+    }
+
+    fn needs_drill(&self, repository: &str, slot: Timestamp) -> bool {
+        let passed = self.shared.board.last_passed_drill(&self.plan.cluster, repository);
+        passed.is_none_or(|started| started < slot)
+    }
+
+    async fn drill(&self, repository: &str, slot: Timestamp) {
+        let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
+        let turn = async {
+            let permit = self.shared.drills.acquire().await;
+            self.survey(repository).await;
+            permit
+        };
+        let Some(_permit) = self.unless_stopped(turn).await else { return };
+        if self.is_stopped() {
+            return;
+        }
+        if !self.needs_drill(repository, slot) {
+            return tracing::info!(%cluster, repository, "drill skipped: another one has just passed");
+        }
+        tracing::info!(%cluster, repository, %slot, "drill started");
+        let (started, mut directive) = (clock.now(), self.directive.clone());
+        let stop = async move { _ = directive.wait_for(|it| *it != RunnerDirective::Run).await };
+        // After a reload, the next runner's backups must not wait for the cleanup.
+        let work = catch_panic(self.shared.jobs.drill(cluster, repository, stop.boxed()));
+        let (started, recovery_seconds, failure) = match self.unless_giving_way(work).await {
+            Some(Ok(report)) if report.passed => {
+                report
+                    .warnings
+                    .iter()
+                    .for_each(|text| tracing::warn!(%cluster, repository, "drill: {text}"));
+                (report.started, report.recovery_seconds, None)
+            }
+            Some(Ok(report)) if !self.is_stopped() => (report.started, None, report.failure),
+            Some(Err(failure)) if !self.is_stopped() => {
+                let cause = match failure.reason.is_of_store() {
+                    true => DrillCause::RepositoryError,
+                    false => DrillCause::Other,
+                };
+                let help = Some(in_settings(&failure.advice));
+                (started, None, Some(DrillFailure { cause, message: failure.error, help }))
+            }
+            _ => return tracing::info!(%cluster, repository, "drill abandoned"),
+        };
+        let cause = failure.as_ref().map(|failure| failure.cause);
+        board.record_drill(
+            cluster,
+            repository,
+            DrillResult { started, recovery_seconds, cause },
+            true,
+        );
+        let Some(DrillFailure { cause, message, help }) = failure else {
+            return tracing::info!(%cluster, repository, recovery_seconds, "drill passed");
+        };
+        let error = format!("{}: {message}", cause.summary());
+        tracing::error!(%cluster, repository, error, help, "drill failed");
+        let event = HookMessage {
+            repository: Some(repository.to_owned()),
+            scheduled_for: Some(slot),
+            reason: Some("drill"),
+            error: Some(error),
+            ..HookMessage::new(HookEvent::Failure, cluster.as_str(), clock.now())
+        };
+        self.shared.hooks.tell(HookEvent::Failure, &event);
+    }
+}
