@@ -69,6 +69,9 @@ pub enum HttpError {
     /// The address cannot be used.
     #[error("cannot listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
+    /// The console would be reachable without encryption.
+    #[error("{address} is reachable from other hosts, so the console requires TLS")]
+    NeedsTls { address: SocketAddr },
     /// The token cannot be read.
     #[error("cannot read {}", userfile::name_of(path))]
     Token { path: PathBuf, source: io::Error },
@@ -156,6 +159,8 @@ pub async fn answer(listener: TcpListener, who: impl Fn() -> (Option<TlsAcceptor
 }
 
 async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, router: Router) {
+    // Without this, the end of a response can wait for a delayed acknowledgement.
+    let _ = stream.set_nodelay(true);
     match tls {
         None => requests(stream, router).await,
         Some(tls) => {

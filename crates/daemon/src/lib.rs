@@ -15,6 +15,7 @@
 
 pub mod board;
 pub mod capture;
+pub mod console;
 pub mod hooks;
 pub mod http;
 pub mod jobs;

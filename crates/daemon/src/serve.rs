@@ -4,6 +4,7 @@ mod captures;
 
 use crate::{
     board::StatusBoard,
+    console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
     jobs::{DaemonJobs, JobsError, LiveJobs, VerifyScope, is_keyless},
@@ -27,6 +28,7 @@ use settings::{
 };
 use std::{
     collections::BTreeMap,
+    io::Write,
     path::Path,
     sync::{
         Arc,
@@ -55,6 +57,9 @@ pub enum ServeError {
     /// Nothing can be served.
     #[error("cannot start the HTTP server")]
     Http(#[from] HttpError),
+    /// The console cannot be served.
+    #[error("cannot start the console")]
+    Console(#[source] HttpError),
     /// Logging cannot start.
     #[error("cannot set up logging")]
     Log(#[from] LogFilterError),
@@ -82,6 +87,9 @@ impl Explain for ServeError {
             Self::Settings(error) => error.advice(),
             Self::Http(_) => {
                 advise!("check http.listen, http.tls and http.token-file in the settings")
+            }
+            Self::Console(_) => {
+                advise!("check console.listen, console.tls and console.token-file in the settings")
             }
             Self::Log(_) => advise!("correct log.level in the settings"),
             Self::Schedule(_) => advise!("correct the schedule in the settings"),
@@ -174,7 +182,7 @@ pub async fn serve_with(
     let settings = Settings::load_for_daemon(path)?;
     start_logging(&settings.log)?;
     settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
-    let mut daemon = Daemon::start(settings, make).await?;
+    let mut daemon = Daemon::start(settings, path, make).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), clusters = daemon.runners.len(), "started");
     loop {
         match signals.next().await {
@@ -204,6 +212,16 @@ struct Daemon {
     /// The work of these settings, and of those before them that may still be at it.
     jobs: Vec<Arc<dyn DaemonJobs>>,
     http: Option<HttpTask>,
+    console: Option<ConsoleServer>,
+}
+
+/// New settings, and everything of them that could have failed.
+struct Reload {
+    settings: Settings,
+    access: Option<Access>,
+    site: Option<Site>,
+    plans: Vec<ClusterPlan>,
+    jobs: Arc<dyn DaemonJobs>,
 }
 
 struct HttpTask {
@@ -218,12 +236,13 @@ struct RunningCluster {
 }
 
 impl Daemon {
-    async fn start(settings: Settings, make: &MakeJobs) -> Result<Self, ServeError> {
+    async fn start(settings: Settings, path: &Path, make: &MakeJobs) -> Result<Self, ServeError> {
         let board = Arc::new(StatusBoard::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let plans = plan_clusters(&settings)?;
         let jobs = make(&settings, clock.clone()).map_err(ServeError::Jobs)?;
         let http = HttpTask::start(&settings, &board).await?;
+        let console = start_console(&settings, path).await?;
         let mut daemon = Self {
             settings,
             board,
@@ -235,6 +254,7 @@ impl Daemon {
             hooks: Vec::new(),
             jobs: Vec::new(),
             http,
+            console,
         };
         daemon.run(plans, jobs);
         if let Some(http) = &daemon.http {
@@ -307,7 +327,8 @@ impl Daemon {
     /// Takes new settings if all of them can be used; otherwise keeps what it has.
     fn reload(&mut self, path: &Path, make: &MakeJobs) {
         match self.prepare(path, make) {
-            Ok((settings, access, plans, jobs)) => {
+            Ok(Reload { settings, access, site, plans, jobs }) => {
+                self.reload_console(&settings, site);
                 if settings.http.listen != self.settings.http.listen {
                     let listens = |settings: &Settings| {
                         settings
@@ -350,17 +371,30 @@ impl Daemon {
         }
     }
 
-    #[expect(clippy::type_complexity, reason = "the parts of a daemon, used once")]
-    fn prepare(
-        &self,
-        path: &Path,
-        make: &MakeJobs,
-    ) -> Result<(Settings, Option<Access>, Vec<ClusterPlan>, Arc<dyn DaemonJobs>), ServeError> {
+    /// A console that the settings no longer have is stopped at once.
+    fn reload_console(&mut self, settings: &Settings, site: Option<Site>) {
+        let listen = |settings: &Settings| settings.console.as_ref().map(|it| it.listen);
+        match self.console.as_ref().zip(site) {
+            Some((console, site)) => console.replace(site),
+            None => self.console = None,
+        }
+        if listen(settings).is_some()
+            && (self.console.is_none() || listen(settings) != listen(&self.settings))
+        {
+            tracing::warn!("enabling the console or changing console.listen requires a restart");
+        }
+    }
+
+    fn prepare(&self, path: &Path, make: &MakeJobs) -> Result<Reload, ServeError> {
         let settings = Settings::load_for_daemon(path)?;
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
         let jobs = make(&settings, self.clock.clone()).map_err(ServeError::Jobs)?;
-        Ok((settings, access, plans, jobs))
+        let site = self.console.as_ref().zip(settings.console.as_ref()).map(|(server, console)| {
+            server.prepare(console, describe_repositories(&settings, path, console))
+        });
+        let site = site.transpose().map_err(ServeError::Console)?;
+        Ok(Reload { settings, access, site, plans, jobs })
     }
 
     /// Lets attempts finish within the grace, and abandons the rest. A second signal shortens it.
@@ -424,6 +458,20 @@ impl HttpTask {
         let task = tokio::spawn(server.serve(receiver));
         Ok(Some(Self { task, access, ready }))
     }
+}
+
+/// Prints the URL on standard output, so that the token is not in a log record.
+async fn start_console(
+    settings: &Settings,
+    path: &Path,
+) -> Result<Option<ConsoleServer>, ServeError> {
+    let Some(console) = &settings.console else { return Ok(None) };
+    let options = describe_repositories(settings, path, console);
+    let server = ConsoleServer::start(console, options).await.map_err(ServeError::Console)?;
+    // Backups do not depend on a reader of the output.
+    let _ = writeln!(std::io::stdout(), "{}", server.url());
+    tracing::info!("console started");
+    Ok(Some(server))
 }
 
 fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError> {

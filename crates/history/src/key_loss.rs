@@ -5,7 +5,7 @@ use crate::{
     key_trend::{KeyCount, KeyTrend},
 };
 use etcd_schema::KeyValue;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use repository::{
     Manifest,
     history::{RevisionRange, TimelineId},
@@ -120,6 +120,18 @@ impl HistoryAccess {
         }
     }
 
+    /// Passes the time and the number of keys of each revision after `base` to `add`.
+    pub async fn fold_key_counts<T: Default + Send + 'static>(
+        &self,
+        base: &Manifest,
+        timeline: TimelineId,
+        last: Revision,
+        add: impl Fn(&mut T, Timestamp, KeyCount) + Send + 'static,
+    ) -> Result<T, HistoryError> {
+        let trend = KeyTrend::new(count_of(base), 0);
+        Ok(self.fold_trend(trend, timeline, last, add).await?.1)
+    }
+
     async fn follow_keys(
         &self,
         base: &Manifest,
@@ -127,20 +139,34 @@ impl HistoryAccess {
         last: Revision,
         earlier_peak: u64,
     ) -> Result<KeyTrend, HistoryError> {
-        let mut trend = KeyTrend::new(count_of(base), earlier_peak);
-        let revisions = RevisionRange { after: base.etcd.revision, last };
+        let trend = KeyTrend::new(count_of(base), earlier_peak);
+        Ok(self.fold_trend(trend, timeline, last, |(), _, _| {}).await?.0)
+    }
+
+    async fn fold_trend<T: Default + Send + 'static>(
+        &self,
+        mut trend: KeyTrend,
+        timeline: TimelineId,
+        last: Revision,
+        add: impl Fn(&mut T, Timestamp, KeyCount) + Send + 'static,
+    ) -> Result<(KeyTrend, T), HistoryError> {
+        let revisions = RevisionRange { after: trend.current().revision, last };
+        let mut folded = T::default();
         if revisions.is_empty() {
-            return Ok(trend);
+            return Ok((trend, folded));
         }
         self.read_changes(timeline, revisions, move |reader| {
-            reader.visit(|revision, changes, _| {
+            reader.visit(|revision, changes, summary| {
                 for change in &changes.changes {
                     let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
                     trend.observe(revision, &kv, change.is_delete);
                 }
+                if let Some(time) = summary.written.latest {
+                    add(&mut folded, time, trend.current());
+                }
                 Ok(())
             })?;
-            Ok(trend)
+            Ok((trend, folded))
         })
         .await
     }

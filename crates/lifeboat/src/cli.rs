@@ -108,6 +108,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Recover(RecoverCommand),
     Status(crate::status::StatusArgs),
+    Console(crate::console::ConsoleArgs),
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Config(serve::ConfigCommand),
@@ -154,6 +155,7 @@ const OFFLINE_COMMANDS: &[&str] = &[
     "recover status",
     "recover adopt",
     "status",
+    "console",
     "serve",
     "config",
     "completions",
@@ -317,6 +319,7 @@ impl Cli {
             Command::Rekey(args) => args.run(&context),
             Command::Recover(command) => command.run(&context),
             Command::Status(args) => args.run(&context),
+            Command::Console(args) => args.run(&context),
             Command::Serve(args) => args.run(),
             Command::Config(command) => command.run(&context),
             Command::Completions(args) => args.run(Self::build_commands()),

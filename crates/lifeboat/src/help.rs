@@ -11,7 +11,7 @@ use clap::{
 
 /// The commands that the overview describes, by task. All others are listed by name.
 const TASKS: [(&str, &[&str]); 4] = [
-    ("Set up and monitor", &["init", "status", "serve", "operator"]),
+    ("Set up and monitor", &["init", "status", "console", "serve"]),
     ("Back up", &["backup", "history", "list", "verify", "drill", "prune"]),
     ("Look inside", &["inspect", "kubectl", "diff", "log"]),
     ("Restore", &["doctor", "undelete", "restore", "recover", "repair", "export"]),

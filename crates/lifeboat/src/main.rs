@@ -29,6 +29,7 @@ mod cobra_arguments;
 mod commands;
 mod confirm;
 mod connection;
+mod console;
 mod context;
 mod control_characters;
 #[cfg(feature = "operator")]

@@ -55,8 +55,9 @@ impl StatusArgs {
         }
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
-        let report =
-            context.block_on(async { Ok(read_status(self.select_sources()?, &options).await) })?;
+        let report = context.block_on(async {
+            Ok(read_status(select_sources(&self.repository)?, &options).await)
+        })?;
 
         let (rows, details) = (render_rows(&report), render_details(&report));
         if context.format == Format::Json {
@@ -84,21 +85,21 @@ impl StatusArgs {
             Err(Failure { exit: kind.into(), error, help })
         })
     }
+}
 
-    /// The repository that was named, or else all of the config file.
-    fn select_sources(&self) -> Result<Vec<StatusSource>, Failure> {
-        let repo = setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO");
-        if let Some(settings) = load_settings(self.repository.config.as_deref())? {
-            let sources: Vec<_> = (settings.repositories.iter())
-                .filter(|each| repo.as_ref().is_none_or(|it| *it == each.name || *it == each.url))
-                .map(|each| StatusSource::configured(&settings, each, report_waiting()))
-                .collect();
-            if !sources.is_empty() {
-                return Ok(sources);
-            }
+/// The repository that was named, or else all of the config file.
+pub(crate) fn select_sources(args: &RepositoryArgs) -> Result<Vec<StatusSource>, Failure> {
+    let repo = setting(args.repo.as_deref(), "LIFEBOAT_REPO");
+    if let Some(settings) = load_settings(args.config.as_deref())? {
+        let sources: Vec<_> = (settings.repositories.iter())
+            .filter(|each| repo.as_ref().is_none_or(|it| *it == each.name || *it == each.url))
+            .map(|each| StatusSource::configured(&settings, each, report_waiting()))
+            .collect();
+        if !sources.is_empty() {
+            return Ok(sources);
         }
-        Ok(vec![StatusSource::unconfigured(self.repository.place()?.store)])
     }
+    Ok(vec![StatusSource::unconfigured(args.place()?.store)])
 }
 
 fn is_unreadable(status: &ClusterStatus) -> bool {

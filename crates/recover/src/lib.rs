@@ -70,7 +70,7 @@ pub use runbook::{
     render_shell_script, render_summary, warn_not_serving,
 };
 pub use service::PodContainers;
-pub use shell::{quote, quote_path};
+pub use shell::{quote, quote_bytes, quote_path};
 pub use source::{ChosenSource, MemberDataError, WantedMember};
 pub use spec_changes::SpecChanged;
 pub use ssh::{HostError, TemporaryAgents, ssh_command_line};

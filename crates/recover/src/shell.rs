@@ -44,6 +44,18 @@ pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
+/// Quotes a word. Control characters and bytes that are not UTF-8 are written as `$'\xNN'`.
+pub fn quote_bytes(word: &[u8]) -> String {
+    if let Some(text) = str::from_utf8(word).ok().filter(|text| !text.contains(char::is_control)) {
+        return quote(text);
+    }
+    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./:".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("\\x{byte:02x}"),
+    };
+    format!("$'{}'", word.iter().map(escape).collect::<String>())
+}
+
 /// Quotes a path, so that the shell takes it as one word.
 pub fn quote_path(path: &Path) -> String {
     quote(path.to_str().expect("paths of hosts are text: they come from YAML"))

@@ -87,8 +87,8 @@ pub struct Settings {
     /// Health, metrics and status over HTTP.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub http: HttpSettings,
-    /// The read-only web console. `true` or an empty section enables it with the defaults. Changes
-    /// require a restart. Default: `false`.
+    /// The read-only web console. `true` or an empty section enables it with the defaults.
+    /// Enabling it or changing `listen` requires a restart. Default: `false`.
     #[serde(default, deserialize_with = "short_form::console")]
     pub console: Option<ConsoleSettings>,
     /// Commands and webhooks triggered by events.

@@ -19,9 +19,11 @@ const RUN_GRACE: SignedDuration = SignedDuration::from_hours(1);
 
 /// What a repository has of a cluster.
 #[derive(Debug)]
-pub(crate) struct ClusterFacts {
-    pub(crate) listing: Listing,
-    pub(crate) catalog: HistoryCatalog,
+pub struct ClusterFacts {
+    /// Its backups.
+    pub listing: Listing,
+    /// Its history.
+    pub catalog: HistoryCatalog,
     pub(crate) checks: Vec<CheckRecord>,
     pub(crate) drills: DrillFacts,
 }

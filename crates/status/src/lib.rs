@@ -21,7 +21,8 @@ mod report;
 mod tests;
 
 pub use drills::DrillFacts;
-pub use read::{StatusOptions, StatusSource, read_status};
+pub use judge::ClusterFacts;
+pub use read::{StatusOptions, StatusSource, read_facts, read_status};
 pub use report::{
     ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource, RestorablePoint,
     Severity, StatusReport, UnconfiguredCluster,

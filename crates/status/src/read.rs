@@ -23,7 +23,7 @@ const REPOSITORIES_PARALLEL: usize = 16;
 const CLUSTERS_PARALLEL: usize = 8;
 
 /// A repository to report on.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct StatusSource {
     name: String,
     store: Result<Store, Finding>,
@@ -69,9 +69,30 @@ impl StatusSource {
         }
     }
 
+    /// Its name in the configuration, or else its URL.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Opens the repository.
+    pub async fn open_repository(&self) -> Result<Repository, Finding> {
+        Repository::open(self.store.clone()?).await.map_err(report_error)
+    }
+
+    /// Judges one of its clusters. `stale_after` overrides the age at which a backup is stale.
+    pub fn judge(&self, facts: &ClusterFacts, stale_after: Option<Duration>) -> ClusterStatus {
+        let now = Timestamp::now();
+        let last = find_last(&facts.listing, now).map_or(now, |last| last.manifest.finished);
+        let expected = match self.configured.iter().find(|it| it.name == facts.listing.cluster) {
+            Some(cluster) => Expectations::configured(cluster, &self.name, stale_after, last),
+            None => Expectations::unconfigured(stale_after),
+        };
+        judge(facts, &self.name, &expected, now)
+    }
+
     /// Opens the repository and lists its clusters.
     async fn open(&self) -> Result<(Repository, Vec<ClusterName>), Finding> {
-        let repository = Repository::open(self.store.clone()?).await.map_err(report_error)?;
+        let repository = self.open_repository().await?;
         let clusters = repository.clusters().await.map_err(report_error)?;
         Ok((repository, clusters))
     }
@@ -184,17 +205,12 @@ impl StatusReader<'_> {
         {
             return None;
         }
-        let (now, stale_after) = (Timestamp::now(), self.options.stale_after);
-        let last = find_last(&facts.listing, now).map_or(now, |last| last.manifest.finished);
-        let expected = match source.configured.iter().find(|cluster| cluster.name == *name) {
-            Some(cluster) => Expectations::configured(cluster, &source.name, stale_after, last),
-            None => Expectations::unconfigured(stale_after),
-        };
-        Some(judge(&facts, &source.name, &expected, now))
+        Some(source.judge(&facts, self.options.stale_after))
     }
 }
 
-pub(crate) async fn read_facts(
+/// Reads what the judgement of a cluster is based on.
+pub async fn read_facts(
     repository: &Repository,
     cluster: &ClusterName,
 ) -> Result<ClusterFacts, RepositoryError> {

@@ -3,17 +3,7 @@
 use crate::{cli::Cli, cobra_arguments::rewrite_arguments};
 use clap::{Args, parser::ValueSource};
 
-/// Quotes a word. Control characters and bytes that are not UTF-8 are written as `$'\xNN'`.
-pub(crate) fn quote_bytes(word: &[u8]) -> String {
-    if let Some(text) = str::from_utf8(word).ok().filter(|text| !text.contains(char::is_control)) {
-        return recover::quote(text);
-    }
-    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./:".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("\\x{byte:02x}"),
-    };
-    format!("$'{}'", word.iter().map(escape).collect::<String>())
-}
+pub(crate) use recover::quote_bytes;
 
 /// Returns the wanted flags of `A` that this command was given, each after a space. Passwords are
 /// omitted.
@@ -54,7 +44,7 @@ pub(super) fn repeat_flags<A: Args>(is_wanted: impl Fn(&str) -> bool) -> String 
 
 /// Removes `USER:PASSWORD@` from a URL and from those in its query. The query itself is kept: it
 /// selects the server, and none of its options is a secret.
-fn remove_credentials(text: &str) -> String {
+pub(crate) fn remove_credentials(text: &str) -> String {
     let mut parts = text.split("://");
     let scheme = parts.next();
     let addresses = parts.map(|rest| {

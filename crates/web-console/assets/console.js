@@ -1,0 +1,118 @@
+// Conveniences only: every page works without this script.
+"use strict";
+
+const root = document.documentElement;
+
+// Storage throws if the user has blocked it.
+function withStorage(use) {
+  try {
+    return use(localStorage);
+  } catch {
+    return null;
+  }
+}
+
+root.dataset.theme = withStorage((storage) => storage.getItem("theme")) ?? "auto";
+
+// The cookie is set now. Keep the token out of bookmarks, shared links and printouts.
+const address = new URL(location.href);
+if (address.searchParams.has("token")) {
+  address.searchParams.delete("token");
+  history.replaceState(null, "", address);
+}
+
+function toggleTheme() {
+  const isDark =
+    root.dataset.theme === "dark" ||
+    (root.dataset.theme === "auto" && matchMedia("(prefers-color-scheme: dark)").matches);
+  root.dataset.theme = isDark ? "light" : "dark";
+  withStorage((storage) => storage.setItem("theme", root.dataset.theme));
+}
+
+async function copyCommand(button) {
+  const code = button.previousElementSibling;
+  try {
+    await navigator.clipboard.writeText(code.textContent);
+    button.textContent = "Copied";
+  } catch {
+    getSelection().selectAllChildren(code);
+    button.textContent = "Press Ctrl+C";
+  }
+  setTimeout(() => (button.textContent = "Copy"), 2000);
+}
+
+document.addEventListener("click", ({ target }) => {
+  if (target.closest("[data-theme-toggle]")) toggleTheme();
+  if (target.closest("[data-print]")) print();
+  if (target.closest("[data-copy]")) copyCommand(target.closest("[data-copy]"));
+});
+
+// Dragging across the charts zooms in, and a click on history opens that moment.
+document.addEventListener("pointerdown", (down) => {
+  const plot = down.target.closest(".plot");
+  if (!plot || down.button !== 0) return;
+  const charts = plot.closest("[data-from]");
+  const box = plot.getBoundingClientRect();
+  const [from, to] = [Date.parse(charts.dataset.from), Date.parse(charts.dataset.to)];
+  const share = (event) => Math.min(1, Math.max(0, (event.clientX - box.left) / box.width));
+  const timeAt = (position) => new Date(from + position * (to - from)).toISOString();
+  const range = (event) => [share(down), share(event)].sort((a, b) => a - b);
+  const isDrag = (event) => Math.abs(event.clientX - down.clientX) > 6;
+  const select = ([left, right]) => {
+    for (const selection of charts.querySelectorAll(".selection")) {
+      selection.setAttribute("x", `${left * 100}%`);
+      selection.setAttribute("width", `${(right - left) * 100}%`);
+    }
+  };
+  const listeners = new AbortController();
+  const on = (type, listener) =>
+    document.addEventListener(type, listener, { signal: listeners.signal, capture: true });
+  const end = () => {
+    select([0, 0]);
+    // The click follows in the same task.
+    setTimeout(() => listeners.abort());
+  };
+  on("dragstart", (event) => event.preventDefault());
+  on("pointermove", (event) => isDrag(event) && select(range(event)));
+  on("pointercancel", end);
+  on("pointerup", (event) => {
+    end();
+    if (!isDrag(event)) return;
+    const [left, right] = range(event).map(timeAt);
+    location.search = `?from=${left}&to=${right}`;
+  });
+  on("click", (event) => {
+    const link = event.target.closest("a[data-history]");
+    if (isDrag(event)) event.preventDefault();
+    else if (link) link.setAttribute("href", `${link.dataset.history}?at=time:${timeAt(share(event))}`);
+  });
+});
+
+// Status 202 means that the page is still being read. Ask until it is complete.
+async function completePage() {
+  await new Promise((resolve) => setTimeout(resolve, 300));
+  const response = await fetch(location.href);
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  const [main, next] = [document, page].map((each) => each.querySelector("main"));
+  if (!next) return location.reload();
+  const [shown, progress] = [main, next].map((each) => each.querySelector("#progress"));
+  const isEdited = (field) => field.value !== (field.defaultValue ?? field.value);
+  if (response.status === 202 && shown && progress && page.title === document.title) {
+    if (!shown.isEqualNode(progress)) shown.replaceChildren(...progress.childNodes);
+  } else if (response.status !== 202 || shown) {
+    // Keep what the user has typed or focused.
+    const typed = [...main.querySelectorAll("input[name]")].filter(isEdited);
+    const focused = main.contains(document.activeElement) ? document.activeElement : null;
+    main.replaceWith(next);
+    document.title = page.title;
+    const find = (old) => [...next.querySelectorAll(old.tagName)].find((it) => it.isEqualNode(old));
+    for (const field of typed) find(field)?.replaceWith(field);
+    (focused?.isConnected ? focused : focused && find(focused))?.focus({ preventScroll: true });
+  }
+  if (response.status === 202) await completePage();
+}
+
+document.addEventListener("DOMContentLoaded", () => {
+  // If the console has stopped, the reload shows the browser's own explanation.
+  if (document.querySelector("main[data-incomplete]")) completePage().catch(() => location.reload());
+});

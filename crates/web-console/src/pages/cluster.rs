@@ -1,0 +1,255 @@
+//! The page of a cluster: its status, its timeline, and its backups and marks.
+
+use super::{
+    drills::format_seconds,
+    key_counts::{self, HistoryCounts, Sample},
+    overview::{judge, render_finding},
+    timeline,
+    window::Window,
+};
+use crate::{
+    cache::Cached,
+    layout::Page,
+    problem::{PageError, Problem},
+    scope::Scope,
+    ui::{self, Pager, Tone},
+};
+use jiff::Timestamp;
+use maud::{Markup, html};
+use repository::{
+    Repository,
+    drills::DrillId,
+    history::{HistoryCatalog, HistoryStatus},
+    listing::{ListedBackup, Listing, UnfitReason},
+};
+use status::{ClusterStatus, PointSource, read_facts};
+use std::{cmp::Reverse, sync::Arc};
+use units::humanize_bytes;
+
+const BACKUPS_PER_PAGE: usize = 20;
+
+/// Only the latest falls get a notice. The chart shows all.
+const FALL_NOTICES_MAX: usize = 2;
+
+/// What the repository has of a cluster. It needs no identity.
+pub(super) struct ClusterData {
+    pub(super) repository: Repository,
+    pub(super) listing: Listing,
+    pub(super) catalog: HistoryCatalog,
+    pub(super) history: HistoryStatus,
+    /// Oldest first.
+    pub(super) drills: Vec<DrillId>,
+    status: ClusterStatus,
+}
+
+pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, PageError> {
+    let owned = scope.clone();
+    let read = move |_| async move {
+        let (repository, cluster) = (owned.open_repository().await?, &owned.cluster);
+        let (facts, drills) =
+            futures::join!(read_facts(&repository, cluster), repository.list_drills(cluster));
+        let facts = facts?;
+        let status = owned.repository().source.judge(&facts, None);
+        let (listing, catalog) = (facts.listing, facts.catalog);
+        let history = HistoryStatus::new(&catalog, &listing);
+        // The status has a finding if drills cannot be listed.
+        let drills = drills.unwrap_or_default();
+        Ok(ClusterData { repository, listing, catalog, history, drills, status })
+    };
+    scope.console.caches.clusters.get_or_previous(scope.key(), read).await
+}
+
+pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
+    let Cached { value: data, is_refreshing } = read_cluster(scope).await?;
+    let head = html! {
+        (render_heading(scope, &data))
+        @for finding in &data.status.attention { (render_finding(&scope.console, finding)) }
+    };
+    let Some(all) = find_period(&data) else {
+        return Ok(Page { is_incomplete: is_refreshing, ..Page::new("Timeline", head) });
+    };
+    let window = Window::from_url(&scope.url, all)?;
+    let counts = key_counts::read_history(scope, &data, window).await;
+    let keys = key_counts::merge(&data, counts.as_deref().ok());
+    let mut falls = key_counts::find_falls(&keys);
+    falls.retain(|(before, after)| window.overlaps(before.time, after.time));
+    let title = html! {
+        "Timeline "
+        span.muted.small.period { (ui::time(window.from)) " to " (ui::time(window.to)) }
+    };
+    let charts = html! {
+        (timeline::render(scope, &data, window, &keys, &falls))
+        @if let Some(note) = describe_counts(scope, &counts) { div.legend { span { (note) } } }
+    };
+    let body = html! {
+        (head)
+        (render_figures(&data))
+        (ui::card(title, window.render_controls(&scope.link(""), &scope.url), charts))
+        @for (before, after) in falls.iter().rev().take(FALL_NOTICES_MAX) {
+            (render_fall(scope, before, after))
+        }
+        (render_backups(scope, &data, window)?)
+        @if !data.history.marks.is_empty() { (render_marks(scope, &data.history)) }
+    };
+    let is_incomplete = is_refreshing || matches!(counts, Err(PageError::Loading(_)));
+    Ok(Page { is_incomplete, ..Page::new("Timeline", body) })
+}
+
+/// From the first backup until now.
+fn find_period(data: &ClusterData) -> Option<Window> {
+    let backups = || data.listing.backups.iter().map(|backup| backup.manifest.started);
+    Some(Window::around(backups().min()?, backups().max()?.max(Timestamp::now())))
+}
+
+fn render_heading(scope: &Scope, data: &ClusterData) -> Markup {
+    let (tone, verdict) = judge(&data.status);
+    let title = html! { (scope.cluster.as_str()) " " (ui::badge(tone, verdict)) };
+    let latest = data.listing.backups.first().map(|backup| &backup.manifest);
+    let subtitle = html! {
+        (scope.repository().source.name())
+        @if let Some(it) = latest.and_then(|it| it.etcd.version.as_ref()) { " · etcd " (it) }
+        @if latest.is_some_and(|it| it.encryption.is_some()) { " · encrypted" }
+    };
+    let actions = html! {
+        @if latest.is_some() {
+            a.button href=(scope.link("objects")) { "Find an object" }
+            a.button.primary href=(scope.link("point")) { "Open the latest point" }
+        }
+    };
+    ui::heading(title, subtitle, actions)
+}
+
+fn render_figures(data: &ClusterData) -> Markup {
+    let status = &data.status;
+    let age = |time: Option<_>| time.map_or_else(|| html! { span.muted { "None" } }, ui::ago);
+    let until = status.restorable_until;
+    let source = until.map(|point| match point.source {
+        PointSource::Backup => format!("revision {}, a backup", point.revision),
+        PointSource::History => format!("revision {}, from history", point.revision),
+    });
+    let verified = match status.last_verification {
+        Some(time) => html! { "last verification " (ui::ago(time)) },
+        None => html! { "no verification since" },
+    };
+    let (recovery, drilled) = match status.drill {
+        Some(drill) => match drill.recovery_seconds.filter(|_| drill.passed) {
+            Some(seconds) => (
+                html! { (format_seconds(seconds)) },
+                html! { "in a drill " (ui::ago(drill.started)) },
+            ),
+            None => (html! { span.toned.bad { "Drill failed" } }, ui::ago(drill.started)),
+        },
+        None => (html! { span.muted { "Unknown" } }, html! { "no drill has run" }),
+    };
+    let stored = data.listing.stored_bytes() + data.history.stored_bytes;
+    let contents = html! {
+        (ui::plural(data.listing.backups.len(), "backup"))
+        @if data.history.segments > 0 { " and history" }
+    };
+    html! {
+        dl.stats {
+            (ui::stat("Restorable until", age(until.map(|it| it.time)), source.unwrap_or_default()))
+            (ui::stat("Last backup", age(status.last_backup.map(|it| it.finished)), verified))
+            (ui::stat("Recovery time", recovery, drilled))
+            (ui::stat("Stored", humanize_bytes(stored), contents))
+        }
+    }
+}
+
+fn render_fall(scope: &Scope, before: &Sample, after: &Sample) -> Markup {
+    let percent = (before.keys - after.keys) * 100 / before.keys;
+    let deleted = scope.link("objects").with("at", &after.point).with("state", "deleted");
+    let body = html! {
+        "From " (ui::count(before.keys)) " to " (ui::count(after.keys)) " keys, between "
+        (ui::time(before.time)) " and " (ui::time(after.time)) "."
+        div.actions {
+            a.button href=(deleted) { "Show deleted objects" }
+            a.button href=(scope.link("point").with("at", &before.point)) { "Open the point before" }
+        }
+    };
+    ui::notice(Tone::Warning, format!("The number of keys fell by {percent}%"), body)
+}
+
+/// Explains why the key count between backups is missing.
+fn describe_counts(
+    scope: &Scope,
+    counts: &Result<Arc<HistoryCounts>, PageError>,
+) -> Option<Markup> {
+    Some(match counts {
+        Ok(counts) if !counts.is_partial => return None,
+        Ok(_) => {
+            html! { "Keys are counted at backups and in the latest history. Zoom in for more." }
+        }
+        Err(PageError::Loading(_)) => html! { "Counting keys in history…" },
+        Err(PageError::Failed(Problem { message, help, .. })) => html! {
+            "Keys are counted only at backups. " (ui::sentence(message)) ". "
+            (ui::sentence(&(scope.console.options.word_advice)(help)))
+        },
+    })
+}
+
+fn render_backups(scope: &Scope, data: &ClusterData, window: Window) -> Result<Markup, Problem> {
+    let mut backups: Vec<_> = data.listing.between(Some(window.from), Some(window.to)).collect();
+    backups.sort_by_key(|backup| Reverse(backup.manifest.started));
+    let pager = Pager::new(&scope.url, BACKUPS_PER_PAGE)?;
+    let headers = ["Started", "State", "#Revision", "#Keys", "#Size", "#Stored", "Last verified"];
+    let rows = html! {
+        @for backup in &backups[pager.range(backups.len())] { (render_backup(scope, backup)) }
+    };
+    let body = if backups.is_empty() {
+        ui::empty(
+            "No backups in this period",
+            html! { a.button href=(scope.link("")) { "Show all" } },
+        )
+    } else {
+        html! { (ui::table(&headers, rows)) (pager.render(backups.len())) }
+    };
+    Ok(ui::card(ui::plural(backups.len(), "backup"), html! {}, body))
+}
+
+fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
+    let manifest = &backup.manifest;
+    let (tone, state) = match backup.unfit_reason() {
+        None => (Tone::Good, "Verified"),
+        Some(UnfitReason::Unverified) => (Tone::Warning, "Not verified"),
+        Some(UnfitReason::Damaged) => (Tone::Bad, "Damaged"),
+        Some(UnfitReason::Incomplete(_)) => (Tone::Bad, "Incomplete"),
+    };
+    let verified = backup.last_check.unwrap_or(manifest.verification.at);
+    html! {
+        tr {
+            th scope="row" {
+                a href=(scope.link("point").with("at", backup.id())) { (ui::time(manifest.started)) }
+            }
+            td {
+                (ui::badge(tone, state))
+                @for pin in &backup.pins { " " (ui::badge(Tone::Neutral, format!("Pinned: {pin}"))) }
+            }
+            td.number { (manifest.etcd.revision.0) }
+            td.number { (ui::count(manifest.etcd.live_keys)) }
+            td.number { (humanize_bytes(manifest.db.bytes)) }
+            td.number { (humanize_bytes(backup.stored_bytes())) }
+            td { @if tone == Tone::Good { (ui::ago(verified)) } @else { "–" } }
+        }
+    }
+}
+
+fn render_marks(scope: &Scope, history: &HistoryStatus) -> Markup {
+    let mut marks: Vec<_> = history.marks.iter().collect();
+    marks.sort_by_key(|(_, mark)| Reverse(mark.created));
+    let rows = html! {
+        @for (name, mark) in &marks { tr {
+            th scope="row" {
+                a href=(scope.link("point").with("at", format!("mark:{name}"))) { (name) }
+                @if history.lost_marks.contains(name) { " " (ui::badge(Tone::Bad, "Not restorable")) }
+            }
+            td { (ui::time(mark.created)) }
+            td.number { (mark.revision.0) }
+        } }
+    };
+    ui::card(
+        ui::plural(marks.len(), "mark"),
+        html! {},
+        ui::table(&["Name", "Set", "#Revision"], rows),
+    )
+}

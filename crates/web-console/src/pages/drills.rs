@@ -1,0 +1,214 @@
+//! The drill reports of a cluster, laid out to be printed for an audit.
+
+use crate::{
+    layout::Page,
+    problem::{PageError, Problem},
+    scope::{Scope, ScopeKey},
+    ui::{self, Pager, Tone},
+};
+use futures::{StreamExt, stream};
+use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use maud::{Markup, html};
+use repository::drills::{DrillId, DrillReport};
+use units::humanize_bytes;
+
+/// Enough for a year of weekly drills, or a quarter of daily ones.
+const REPORTS_PER_PAGE: usize = 100;
+
+/// The reports that a URL selects.
+pub(super) struct Selected {
+    /// All of them, latest first.
+    ids: Vec<DrillId>,
+    /// Those of the requested page.
+    reports: Vec<(DrillId, Result<DrillReport, Problem>)>,
+    pager: Pager,
+}
+
+/// The scope and the URL.
+pub(super) type CacheKey = (ScopeKey, String);
+
+/// `0.42 s`, `12.3 s`, `4 min 10 s`.
+pub(super) fn format_seconds(seconds: f64) -> String {
+    match seconds {
+        ..10.0 => format!("{seconds:.2} s"),
+        10.0..100.0 => format!("{seconds:.1} s"),
+        _ => format!("{} min {} s", seconds.round().div_euclid(60.0), seconds.round() % 60.0),
+    }
+}
+
+async fn select(scope: Scope) -> Result<Selected, Problem> {
+    let (query, pager) = (scope.query(), Pager::new(&scope.url, REPORTS_PER_PAGE)?);
+    let days = query.read("from")?.unwrap_or(Date::MIN)..=query.read("to")?.unwrap_or(Date::MAX);
+    let only = query.read::<DrillId>("report")?;
+    let repository = scope.open_repository().await?;
+    let mut ids = repository.list_drills(&scope.cluster).await?;
+    ids.reverse();
+    ids.retain(|id| days.contains(&TimeZone::UTC.to_datetime(id.started).date()));
+    ids.retain(|id| only.is_none_or(|only| only == *id));
+    let read = async |id: &DrillId| {
+        (*id, repository.read_drill(&scope.cluster, *id).await.map_err(Problem::from))
+    };
+    let reads = stream::iter(&ids[pager.range(ids.len())]).map(read);
+    let reports = reads.buffered(stores::REQUESTS_PARALLEL).collect().await;
+    Ok(Selected { ids, reports, pager })
+}
+
+pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
+    let (key, owned) = ((scope.key(), scope.url.to_string()), scope.clone());
+    let selected = scope.console.caches.drills.get(key, |_| select(owned)).await?;
+    let Selected { ids, reports, pager } = &*selected;
+    let [from, to, only] = ["from", "to", "report"].map(|name| scope.query().get(name));
+    let subtitle = html! {
+        "Cluster " (scope.cluster.as_str()) " in " (scope.repository().source.name())
+        @if let Some(from) = from { ", from " (from) }
+        @if let Some(to) = to { ", until " (to) }
+        span.print-only { "Printed " (ui::utc(Timestamp::now())) }
+    };
+    let is_filtered = from.or(to).or(only).is_some();
+    let actions = html! {
+        @if is_filtered { a.button href=(scope.link("drills")) { "All drills" } }
+        @if !ids.is_empty() { button.button.primary type="button" data-print { "Print" } }
+    };
+    let period = html! {
+        form.actions.screen-only {
+            input type="date" name="from" value=[from] aria-label="From";
+            input type="date" name="to" value=[to] aria-label="Until";
+            button.button { "Filter" }
+        }
+    };
+    let body = html! {
+        (ui::heading("Restore drills", subtitle, actions))
+        @if ids.is_empty() {
+            section.card { (render_empty(scope, is_filtered)) }
+        } @else if only.is_none() {
+            (render_figures(&selected))
+            (ui::card("Summary", period, html! { (render_summary(&selected)) (pager.render(ids.len())) }))
+        }
+        @for (id, report) in reports {
+            div.report id=(id.to_string()) {
+                @match report {
+                    Ok(report) => { (render_report(*id, report)) }
+                    Err(problem) => { (ui::problem(&scope.console, problem)) }
+                }
+            }
+        }
+    };
+    Ok(Page::new("Drills", body))
+}
+
+fn render_empty(scope: &Scope, is_filtered: bool) -> Markup {
+    let body = html! {
+        p {
+            "A drill restores a backup, starts a real etcd on it, and measures the recovery time. "
+            "It does not touch the cluster."
+        }
+        (ui::command(&scope.command(["drill"])))
+    };
+    ui::empty(if is_filtered { "No drill matches" } else { "No drill has run yet" }, body)
+}
+
+fn render_figures(Selected { ids, reports, .. }: &Selected) -> Markup {
+    let failed = ids.iter().filter(|id| !id.passed).count();
+    let passed = reports.iter().filter_map(|(_, it)| it.as_ref().ok()).filter(|it| it.passed);
+    let mut times: Vec<_> = passed.filter_map(|report| report.recovery_seconds).collect();
+    times.sort_by(f64::total_cmp);
+    let seconds = |time: Option<&f64>| time.map_or("–".to_owned(), |it| format_seconds(*it));
+    let last = ids.iter().find(|id| id.passed).map(|id| id.started);
+    let age = last.map_or_else(|| html! { "Never" }, ui::ago);
+    let share = format!("{} of {}", ui::count(ids.len() - failed), ui::count(ids.len()));
+    let basis = format!("of {} on this page", ui::plural(times.len(), "passed drill"));
+    html! {
+        dl.stats {
+            (ui::stat("Passed", share, html! { span.toned[failed > 0].bad { (failed) " failed" } }))
+            (ui::stat("Last passed", age, last.map(ui::utc).unwrap_or_default()))
+            (ui::stat("Median recovery time", seconds(times.get(times.len() / 2)), &basis))
+            (ui::stat("Longest recovery time", seconds(times.last()), &basis))
+        }
+    }
+}
+
+fn render_result(passed: bool) -> Markup {
+    if passed { ui::badge(Tone::Good, "Passed") } else { ui::badge(Tone::Bad, "Failed") }
+}
+
+fn render_summary(selected: &Selected) -> Markup {
+    let rows = html! {
+        @for (id, report) in &selected.reports { tr {
+            th scope="row" { a href=(format!("#{id}")) { (ui::time(id.started)) } }
+            @if let Ok(report) = report {
+                td {
+                    (render_result(report.passed))
+                    @if let Some(failure) = &report.failure { " " (failure.cause.summary()) }
+                    @if !report.warnings.is_empty() {
+                        " " (ui::badge(Tone::Warning, ui::plural(report.warnings.len(), "warning")))
+                    }
+                }
+                td { (report.requested) }
+                td.number { (report.point.as_ref().map_or("–".to_owned(), |it| it.revision.to_string())) }
+                td.number { (report.recovery_seconds.map_or("–".to_owned(), format_seconds)) }
+                td { (report.host) }
+            } @else {
+                td colspan="5" { (ui::badge(Tone::Warning, "Unreadable report")) }
+            }
+        } }
+    };
+    ui::table(&["Started", "Result", "Point", "#Revision", "#Recovery time", "Host"], rows)
+}
+
+fn render_report(id: DrillId, report: &DrillReport) -> Markup {
+    let steps = html! {
+        @for step in &report.steps { tr {
+            th scope="row" { (ui::sentence(&step.name.replace("api_", "API ").replace('_', " "))) }
+            td { (render_result(step.passed)) }
+            td.number { (format_seconds(step.seconds)) }
+            td.wrap { (step.detail) }
+        } }
+    };
+    let body = html! {
+        div.pad {
+            @if let Some(failure) = &report.failure {
+                @let help = ui::sentence(failure.help.as_deref().unwrap_or_default());
+                (ui::notice(Tone::Bad, ui::sentence(&failure.message), help))
+            }
+            @for warning in &report.warnings {
+                (ui::notice(Tone::Warning, "Warning", ui::sentence(warning)))
+            }
+            (render_facts(id, report))
+        }
+        @if !report.steps.is_empty() { (ui::table(&["Step", "Result", "#Time", "Detail"], steps)) }
+    };
+    ui::card(html! { "Drill of " (ui::time(report.started)) }, render_result(report.passed), body)
+}
+
+fn render_facts(id: DrillId, report: &DrillReport) -> Markup {
+    html! {
+        dl.facts {
+            @if let Some(seconds) = report.recovery_seconds {
+                dt { "Recovery time" } dd { strong { (format_seconds(seconds)) } }
+            }
+            dt { "Requested point" } dd { (report.requested) }
+            @if let Some(point) = &report.point {
+                dt { "Restored point" }
+                dd {
+                    "Revision " (point.revision.0) " of " (ui::time(point.time))
+                    @if let Some(keys) = point.keys { ", " (ui::count(keys)) " keys" }
+                }
+                dt { "Backup" }
+                dd {
+                    code { (point.backup.to_string()) } ", " (humanize_bytes(point.bytes))
+                    @if point.from_history { ", and history" }
+                }
+            }
+            @if let Some(version) = &report.etcd_version {
+                dt { "Servers" }
+                dd {
+                    "etcd " (version)
+                    @if let Some(it) = &report.kube_apiserver_version { ", kube-apiserver " (it) }
+                }
+            }
+            dt { "Run by" }
+            dd { (report.tool) " on " (report.host) ", until " (ui::time(report.finished)) }
+            dt { "Report" } dd { code { (id.to_string()) } }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The number of keys over time, from manifests and from history, and where it fell sharply.
+
+use super::{
+    chart::{GRAPH_SLOTS, thin},
+    cluster::ClusterData,
+    window::Window,
+};
+use crate::{
+    problem::{PageError, Problem},
+    scope::{Scope, ScopeKey},
+};
+use history::{HistoryAccess, KeyCount, RestorePoint};
+use jiff::Timestamp;
+use repository::{
+    Manifest,
+    history::{RevisionRange, Stretch},
+};
+use std::sync::Arc;
+
+/// The most stored history that one chart reads. Before that, it shows the backups.
+const HISTORY_BYTES_MAX: u64 = 64 << 20;
+
+/// A fall is reported if it removes this share of the keys, and at least [`FALL_KEYS_MIN`].
+const FALL_PERCENT_MIN: u64 = 20;
+const FALL_KEYS_MIN: u64 = 10;
+
+/// A fall has ended after this many samples without a new low.
+const STALLED_SAMPLES_MAX: usize = 4;
+
+/// The number of keys at a point.
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    pub(super) time: Timestamp,
+    pub(super) keys: u64,
+    pub(super) point: RestorePoint,
+}
+
+/// The counts between backups.
+#[derive(Default)]
+pub(super) struct HistoryCounts {
+    samples: Vec<Sample>,
+    /// The size of the history that was read.
+    bytes: u64,
+    /// Whether the period has more history than that.
+    pub(super) is_partial: bool,
+}
+
+/// The scope, and the parameters `from` and `to`. A relative period moves, but its text does not.
+pub(super) type CacheKey = (ScopeKey, [Option<String>; 2]);
+
+pub(super) async fn read_history(
+    scope: &Scope,
+    data: &Arc<ClusterData>,
+    window: Window,
+) -> Result<Arc<HistoryCounts>, PageError> {
+    if data.history.timelines.is_empty() {
+        return Ok(Arc::default());
+    }
+    let access = HistoryAccess {
+        repository: data.repository.clone(),
+        cluster: scope.cluster.clone(),
+        identities: scope.repository().identities.clone(),
+        spool_dir: scope.console.options.spool_dir.clone(),
+    };
+    let key = (scope.key(), ["from", "to"].map(|name| scope.query().get(name).map(str::to_owned)));
+    let data = data.clone();
+    let count = move |_| async move { count_in_window(&access, &data, window).await };
+    scope.console.caches.key_counts.peek(key, count).await
+}
+
+async fn count_in_window(
+    access: &HistoryAccess,
+    data: &ClusterData,
+    window: Window,
+) -> Result<HistoryCounts, Problem> {
+    let mut counts = HistoryCounts::default();
+    let mut stretches = data.catalog.stretches(&data.listing);
+    stretches.retain(|it| window.overlaps(it.bases[0].manifest.started, it.until()));
+    stretches.sort_by_key(|stretch| std::cmp::Reverse(stretch.until()));
+    for stretch in &stretches {
+        let Some((base, revisions)) = counts.select_range(stretch, window) else { continue };
+        let (id, timeline) = (base.id, stretch.timeline.start.id);
+        let add = move |samples: &mut Vec<Sample>, time, count: KeyCount| {
+            let point = RestorePoint::Fixed(id, count.revision);
+            let measure = |it: &Sample| (window.slot(it.time, GRAPH_SLOTS), it.keys);
+            thin(samples, Sample { time, keys: count.keys, point }, measure);
+        };
+        let mut samples = access.fold_key_counts(base, timeline, revisions.last, add).await?;
+        // The count stays the same while the cluster is idle.
+        if revisions.last == stretch.revisions.last {
+            let last = samples.last().cloned().unwrap_or_else(|| sample_of(base));
+            samples.push(Sample { time: stretch.until(), ..last });
+        }
+        counts.samples.append(&mut samples);
+    }
+    Ok(counts)
+}
+
+impl HistoryCounts {
+    /// Selects the earliest base for the window from which the rest is within the limit.
+    fn select_range<'a>(
+        &mut self,
+        stretch: &Stretch<'a>,
+        window: Window,
+    ) -> Option<(&'a Manifest, RevisionRange)> {
+        let segments = stretch.timeline.segments_along(stretch.revisions);
+        let names = segments.map(|segment| segment.name).filter(|name| name.from <= window.to);
+        let last = names.map(|name| name.revisions.last).max()?.min(stretch.revisions.last);
+        let first = stretch.bases.iter().rposition(|base| base.manifest.started <= window.from);
+        let bases = &stretch.bases[first.unwrap_or(0)..];
+        let range = |base: &Manifest| RevisionRange { after: base.etcd.revision, last };
+        let total = |base: &Manifest| {
+            let segments = stretch.timeline.segments_along(range(base));
+            self.bytes + segments.map(|segment| segment.bytes).sum::<u64>()
+        };
+        let skipped = bases.partition_point(|base| total(&base.manifest) > HISTORY_BYTES_MAX);
+        self.is_partial |= skipped > 0;
+        let base = &bases.get(skipped).filter(|base| base.manifest.etcd.revision <= last)?.manifest;
+        self.bytes = total(base);
+        Some((base, range(base)))
+    }
+}
+
+fn sample_of(backup: &Manifest) -> Sample {
+    let point = RestorePoint::Fixed(backup.id, backup.etcd.revision);
+    Sample { time: backup.started, keys: backup.etcd.live_keys, point }
+}
+
+/// The counts of all backups and of the history that was read, in time order.
+pub(super) fn merge(data: &ClusterData, history: Option<&HistoryCounts>) -> Vec<Sample> {
+    let backups = data.listing.backups.iter().map(|backup| sample_of(&backup.manifest));
+    let history = history.iter().flat_map(|counts| counts.samples.iter().cloned());
+    let mut samples: Vec<_> = backups.chain(history).collect();
+    samples.sort_by_key(|sample| sample.time);
+    samples
+}
+
+/// Returns the samples before and after each sharp fall. A fall lasts while the count declines;
+/// pauses and a few new keys do not end it.
+pub(super) fn find_falls(samples: &[Sample]) -> Vec<(&Sample, &Sample)> {
+    let Some(first) = samples.first() else { return Vec::new() };
+    let (mut falls, mut before, mut after, mut stalled) = (Vec::new(), first, first, 0);
+    for sample in samples {
+        stalled += 1;
+        if sample.keys < after.keys {
+            (after, stalled) = (sample, 0);
+        } else if sample.keys >= before.keys || stalled > STALLED_SAMPLES_MAX {
+            falls.push((before, after));
+            (before, after, stalled) = (sample, sample, 0);
+        }
+    }
+    falls.push((before, after));
+    falls.retain(|(before, after)| {
+        let lost = before.keys - after.keys;
+        lost >= FALL_KEYS_MIN && lost * 100 >= before.keys * FALL_PERCENT_MIN
+    });
+    falls
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn find(counts: &[u64]) -> Vec<(u64, u64)> {
+        let sample = |&keys| Sample { time: Timestamp::MIN, keys, point: RestorePoint::Latest };
+        let samples: Vec<_> = counts.iter().map(sample).collect();
+        find_falls(&samples).iter().map(|(before, after)| (before.keys, after.keys)).collect()
+    }
+
+    #[test]
+    fn a_gradual_deletion_is_one_fall_and_churn_is_none() {
+        assert_eq!(find(&[90, 100, 95, 96, 70, 70, 40, 41, 41]), [(100, 40)]);
+        assert_eq!(find(&[100, 50, 100, 20]), [(100, 50), (100, 20)]);
+        assert_eq!(find(&[100, 90, 101, 88, 99, 5_000]), []);
+        assert_eq!(find(&[8, 0]), []);
+    }
+}

@@ -1,0 +1,183 @@
+//! The overview: one row for each cluster of the status report, with problems first.
+
+use super::drills::format_seconds;
+use crate::{
+    Console,
+    cache::Cached,
+    layout::{Frame, Page},
+    link::Link,
+    problem::PageError,
+    scope::link_to,
+    ui::{self, Tone},
+};
+use axum::{extract::State, http::Uri, response::Response};
+use jiff::Timestamp;
+use maud::{Markup, html};
+use repository::ClusterName;
+use status::{ClusterStatus, Finding, Severity, StatusOptions, StatusReport, read_status};
+use std::sync::Arc;
+
+const HEADERS: [&str; 7] =
+    ["Cluster", "Status", "Restorable until", "Last backup", "Verified", "Last drill", "Attention"];
+
+/// Starts to read the report, so that it is ready when the user has opened the URL.
+pub(crate) fn start_reading(console: &Arc<Console>) {
+    let console = console.clone();
+    tokio::spawn(async move { drop(read_report(&console).await) });
+}
+
+async fn read_report(console: &Console) -> Result<Cached<StatusReport>, PageError> {
+    let sources = console.options.repositories.iter().map(|it| it.source.clone()).collect();
+    let read = async |_| Ok(read_status(sources, &StatusOptions::default()).await);
+    console.caches.status.get_or_previous((), read).await
+}
+
+pub(super) async fn respond(State(console): State<Arc<Console>>, uri: Uri) -> Response {
+    let page = read_report(&console).await.map(|report| Page {
+        is_incomplete: report.is_refreshing,
+        ..Page::new("Clusters", render(&console, &report, &Link::of_request(&uri)))
+    });
+    Frame::outside_cluster(&console).respond(page)
+}
+
+fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Markup {
+    let (report, name) = (&cached.value, url.query().get("name").unwrap_or_default());
+    let wanted = name.trim().to_lowercase();
+    let is_wanted = |it: &&ClusterStatus| describe(it).to_lowercase().contains(&wanted);
+    let mut shown: Vec<_> = report.clusters.iter().filter(is_wanted).collect();
+    shown.sort_by_key(|status| judge(status).0);
+    let subtitle = html! {
+        @match console.options.repositories.as_slice() {
+            [only] => { (only.source.name()) }
+            all => { (all.len()) " repositories" }
+        }
+        " · checked " (ui::ago(report.checked_at))
+        @if cached.is_refreshing { " · refreshing…" }
+    };
+    let filter = html! {
+        form.actions role="search" {
+            input type="search" name="name" value=(name) placeholder="Filter by name"
+                aria-label="Cluster name";
+            button.button { "Filter" }
+        }
+    };
+    let list = if report.clusters.is_empty() {
+        ui::empty(
+            "No clusters",
+            html! { p { "Run " code { "lifeboat init" } " on an etcd host." } },
+        )
+    } else if shown.is_empty() {
+        ui::empty("No cluster matches", html! { a.button href="/" { "Show all clusters" } })
+    } else {
+        ui::table(&HEADERS, html! { @for status in &shown { (render_row(console, status)) } })
+    };
+    html! {
+        (ui::heading("Clusters", subtitle, html! {}))
+        (render_totals(report))
+        (ui::card(ui::plural(shown.len(), "cluster"), filter, list))
+        @if !report.unconfigured.is_empty() { (render_unconfigured(console, report)) }
+    }
+}
+
+fn render_unconfigured(console: &Console, report: &StatusReport) -> Markup {
+    let links = html! {
+        @for other in &report.unconfigured {
+            @if let Some(link) = link_by_name(console, &other.repository, &other.cluster, "") {
+                a.button href=(link) title=(other.repository) { (other.cluster.as_str()) }
+            }
+        }
+    };
+    let body = html! { div.pad { div.actions { (links) } } };
+    ui::card("Not in the config file, so not checked", html! {}, body)
+}
+
+fn render_totals(report: &StatusReport) -> Markup {
+    let all = || report.clusters.iter();
+    let judged = |tone| all().filter(|status| judge(status).0 == tone).count();
+    let total = |label, number: usize, tone: Tone, note| {
+        let tone = if number > 0 { tone } else { Tone::Neutral };
+        ui::stat(label, html! { span.toned.(tone.class()) { (ui::count(number)) } }, note)
+    };
+    let undrilled = all().filter(|it| it.cluster.is_some() && it.last_drill.is_none()).count();
+    html! {
+        dl.stats {
+            (total("Not protected", judged(Tone::Bad), Tone::Bad, "need action now"))
+            (total("Warnings", judged(Tone::Warning), Tone::Warning, "still restorable"))
+            (total("Protected", judged(Tone::Good), Tone::Good, "without findings"))
+            (total("Recovery untested", undrilled, Tone::Warning, "no drill has passed"))
+        }
+    }
+}
+
+fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
+    let link = |page| link_by_name(console, &status.repository, status.cluster.as_ref()?, page);
+    let (tone, verdict) = judge(status);
+    let age = |time: Option<Timestamp>| time.map_or_else(|| html! { span.muted { "–" } }, ui::ago);
+    html! {
+        tr {
+            th scope="row" {
+                @match link("") {
+                    Some(link) => { a href=(link) { (describe(status)) } }
+                    None => { "–" }
+                }
+                @if console.options.repositories.len() > 1 {
+                    div.muted.small { (status.repository) }
+                }
+            }
+            td { (ui::badge(tone, verdict)) }
+            td { (age(status.restorable_until.map(|point| point.time))) }
+            td { (age(status.last_backup.map(|backup| backup.finished))) }
+            td { (age(status.last_verification)) }
+            td {
+                @if let Some((drill, link)) = status.drill.zip(link("drills")) {
+                    a.toned[!drill.passed].bad href=(link) {
+                        @if !drill.passed { "Failed " }
+                        (ui::ago(drill.started))
+                    }
+                    @if let Some(seconds) = drill.recovery_seconds.filter(|_| drill.passed) {
+                        span.muted title="Recovery time" { " · " (format_seconds(seconds)) }
+                    }
+                } @else { (age(None)) }
+            }
+            td.wrap {
+                @for finding in &status.attention {
+                    div { (ui::sentence(&finding.message)) }
+                    // Without a cluster, there is no other page that has the advice.
+                    @if status.cluster.is_none() { div.muted { (render_help(console, finding)) } }
+                }
+                @if status.attention.is_empty() { (age(None)) }
+            }
+        }
+    }
+}
+
+fn render_help(console: &Console, finding: &Finding) -> Markup {
+    ui::sentence(&(console.options.word_advice)(&finding.help))
+}
+
+pub(super) fn render_finding(console: &Console, finding: &Finding) -> Markup {
+    let tone = if finding.severity == Severity::Problem { Tone::Bad } else { Tone::Warning };
+    ui::notice(tone, ui::sentence(&finding.message), render_help(console, finding))
+}
+
+pub(super) fn judge(status: &ClusterStatus) -> (Tone, &'static str) {
+    match (status.protected, status.attention.is_empty()) {
+        (false, _) => (Tone::Bad, "Not protected"),
+        (true, false) => (Tone::Warning, "Warning"),
+        (true, true) => (Tone::Good, "Protected"),
+    }
+}
+
+fn describe(status: &ClusterStatus) -> &str {
+    status.cluster.as_ref().map_or(&status.repository, |name| name.as_str())
+}
+
+fn link_by_name(
+    console: &Console,
+    repository: &str,
+    cluster: &ClusterName,
+    page: &str,
+) -> Option<Link> {
+    let mut repositories = console.options.repositories.iter();
+    Some(link_to(repositories.find(|it| it.source.name() == repository)?, cluster, page))
+}

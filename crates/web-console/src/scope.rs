@@ -1,0 +1,91 @@
+//! The cluster that a request is about.
+
+use crate::{
+    Console, ConsoleRepository,
+    layout::{Frame, Page, Tab},
+    link::{Link, Query, encode_segment},
+    problem::{PageError, Problem},
+};
+use axum::{
+    extract::{FromRequestParts, Path},
+    http::request::Parts,
+    response::Response,
+};
+use repository::{ClusterName, Repository};
+use std::sync::Arc;
+
+/// One cluster in one repository. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Scope {
+    pub(crate) console: Arc<Console>,
+    /// The repository's position in the options.
+    index: usize,
+    pub(crate) cluster: ClusterName,
+    /// The requested URL.
+    pub(crate) url: Link,
+}
+
+/// Identifies a scope in a cache.
+pub(crate) type ScopeKey = (usize, ClusterName);
+
+impl FromRequestParts<Arc<Console>> for Scope {
+    type Rejection = Response;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Arc<Console>,
+    ) -> Result<Self, Response> {
+        let path = Path::<(String, String)>::from_request_parts(parts, &()).await;
+        let found = path.ok().and_then(|Path((id, cluster))| {
+            let index = console.options.repositories.iter().position(|it| it.id == id)?;
+            let (cluster, url) = (cluster.parse().ok()?, Link::of_request(&parts.uri));
+            Some(Self { console: console.clone(), index, cluster, url })
+        });
+        let unknown = || Problem::not_found("There is no such repository or cluster").into();
+        found.ok_or_else(|| Frame::outside_cluster(console).respond(Err(unknown())))
+    }
+}
+
+/// The URL of a cluster's page. `page` is empty for the timeline.
+pub(crate) fn link_to(repository: &ConsoleRepository, cluster: &ClusterName, page: &str) -> Link {
+    let (id, cluster) = (encode_segment(&repository.id), encode_segment(cluster.as_str()));
+    Link::new(format!("/clusters/{id}/{cluster}{}{page}", if page.is_empty() { "" } else { "/" }))
+}
+
+impl Scope {
+    pub(crate) fn repository(&self) -> &ConsoleRepository {
+        &self.console.options.repositories[self.index]
+    }
+
+    pub(crate) fn key(&self) -> ScopeKey {
+        (self.index, self.cluster.clone())
+    }
+
+    pub(crate) fn query(&self) -> &Query {
+        self.url.query()
+    }
+
+    /// The URL of another page of this cluster, without parameters.
+    pub(crate) fn link(&self, page: &str) -> Link {
+        link_to(self.repository(), &self.cluster, page)
+    }
+
+    /// Opens the repository, which contacts its store.
+    pub(crate) async fn open_repository(&self) -> Result<Repository, Problem> {
+        let opened = self.repository().source.open_repository().await;
+        opened.map_err(|finding| Problem::new(finding.failure, finding.message, finding.help))
+    }
+
+    /// A shell command that runs `lifeboat` with these words on this cluster.
+    pub(crate) fn command<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> String {
+        let flags = self.repository().flags.iter().map(String::as_str);
+        let flags = flags.chain(["--cluster", self.cluster.as_str()]);
+        let words = words.into_iter().map(|word| recover::quote_bytes(word.as_ref()));
+        let words = words.chain(flags.map(|flag| recover::quote_bytes(flag.as_bytes())));
+        format!("lifeboat {}", words.collect::<Vec<_>>().join(" "))
+    }
+
+    pub(crate) fn respond(&self, tab: Tab, page: Result<Page, PageError>) -> Response {
+        Frame::of_cluster(self, tab).respond(page)
+    }
+}
