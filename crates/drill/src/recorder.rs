@@ -45,6 +45,11 @@ impl Recorder {
         result.map(|(value, _)| value)
     }
 
+    /// Records a failure that was found between steps as a step of its own.
+    pub(crate) async fn fail(&self, name: &str, error: DrillError) -> Result<(), DrillError> {
+        self.step(name, async { Err(error) }).await
+    }
+
     pub(crate) fn warn(&self, warning: impl Into<String>) {
         let warning = warning.into();
         self.update(|report| {

@@ -21,9 +21,14 @@ impl Drill {
     ) -> Result<(), DrillError> {
         let point = recorder.step("choose_point", self.choose_point(scratch, recorder)).await?;
         let point = Arc::new(point);
-        let newer_damage = self.find_newer_damage(&point).await?;
-
-        let version = point.access.read_etcd_version(&point.chosen).await?;
+        let reading = async {
+            let version = point.access.read_etcd_version(&point.chosen).await?;
+            Ok((version, self.find_newer_damage(&point).await?))
+        };
+        let (version, newer_damage) = match reading.await {
+            Ok(read) => read,
+            Err(error) => return recorder.fail("fetch", error).await,
+        };
         let mut binary = None;
         if version.is_some() {
             binary = Some(self.choose_etcd(version.as_deref(), scratch, recorder).await?);
@@ -87,7 +92,10 @@ impl Drill {
         recorder.record_recovery_time();
         // Releasing gigabytes of memory and temporary files takes a while.
         run_blocking(move || drop((etcd, keys))).await;
-        newer_damage.map_or(Ok(()), Err)
+        match newer_damage {
+            Some(error) => recorder.fail("check_latest", error).await,
+            None => Ok(()),
+        }
     }
 
     async fn choose_etcd(

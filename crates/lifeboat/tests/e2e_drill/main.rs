@@ -2,15 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod failing;
+mod isolation;
 mod kubernetes;
 mod passing;
 
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Child, Command, Stdio},
 };
 
+use age::secrecy::ExposeSecret;
 use serde_json::Value;
 use tempfile::TempDir;
 use testbed::{Cluster, Etcd, Run, Security, Tool};
@@ -67,6 +70,37 @@ impl Site {
         run
     }
 
+    /// Writes an etcd for `--etcd` that runs `script` in the scratch directory when it is started
+    /// as a server. `$ETCD` and `$ETCDCTL` are the real programs, and `$SITE` is this directory.
+    fn wrap_etcd(&self, script: &str) -> String {
+        let (etcd, etcdctl, site) = (self.etcd.server(), self.etcd.etcdctl(), self.path(""));
+        let text = format!(
+            "#!/bin/sh\nETCD={etcd:?} ETCDCTL={etcdctl:?} SITE={site:?}\n\
+             [ \"$1\" != --version ] || exec $ETCD --version\n{script}\n"
+        );
+        // A file that this process has open for writing, even in a fork, cannot be executed.
+        let write = ["-c", "printf %s \"$0\" >wrapper && chmod 700 wrapper", &text];
+        Run::of(Command::new("sh").args(write).current_dir(&self.directory)).ok();
+        "drill -w json --etcd ./wrapper".to_owned()
+    }
+
+    /// Writes a new identity to the file `name`, and returns its recipient.
+    fn create_identity(&self, name: &str) -> String {
+        let identity = age::x25519::Identity::generate();
+        fs::write(self.path(name), identity.to_string().expose_secret()).unwrap();
+        identity.to_public().to_string()
+    }
+
+    /// Starts a capture, and waits until it has a base.
+    fn capture(&self, flags: &str) -> Background {
+        fs::create_dir(self.path("capture")).unwrap();
+        let line = format!("history capture --segment-age 1s --spool-dir capture {flags}");
+        let capture = Background::start(&mut self.command(&line));
+        let mark = || (self.run("history mark start").code == Some(0)).then_some(());
+        testbed::until("a base", mark, String::new);
+        capture
+    }
+
     /// The entries of a directory, sorted by name.
     fn list(&self, directory: impl AsRef<Path>) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.path(directory)).into_iter().flatten();
@@ -89,6 +123,21 @@ impl Site {
         assert_eq!(stored["failure"]["cause"], cause, "{run}");
         assert_eq!(stored["passed"], false, "{run}");
         run.code_is(code)
+    }
+}
+
+/// A command that is killed on drop.
+struct Background(Child);
+
+impl Background {
+    fn start(command: &mut Command) -> Self {
+        Self(command.stdout(Stdio::null()).spawn().unwrap())
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
     }
 }
 

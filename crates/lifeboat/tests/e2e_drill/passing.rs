@@ -1,7 +1,14 @@
 //! Drills that pass.
 
 use crate::{Site, step_names};
-use testbed::Etcd;
+use std::{
+    collections::BTreeSet,
+    env,
+    ffi::OsString,
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+};
+use testbed::{Cluster, Etcd, Run, Security, until};
 
 #[test]
 fn every_release_serves_a_restored_backup() {
@@ -21,4 +28,140 @@ fn every_release_serves_a_restored_backup() {
         assert!(report["etcd_version"].as_str().unwrap().starts_with(etcd.minor()));
         assert!(report["recovery_seconds"].as_f64().unwrap() > 0.0);
     });
+}
+
+#[test]
+fn authentication_alarms_and_etcd_variables_do_not_get_in_the_way() {
+    Etcd::for_each_release(|etcd| {
+        let (cluster, site) = Site::start(etcd);
+        for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+            cluster.etcdctl(line.split(' '));
+        }
+        site.run("backup --user root:secret").ok();
+        let mut drill = site.command("drill --etcd");
+        let run = Run::of(drill.arg(etcd.server()).env("ETCD_NAME", "conflict")).ok();
+        for text in ["Drill of prod passed\n", "authentication disabled", "Recovery time: "] {
+            assert!(run.stdout.contains(text), "{run}");
+        }
+    });
+
+    let builder = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1);
+    let cluster = builder.flag("--quota-backend-bytes=1").start();
+    cluster.try_etcdctl(["put", "key", "value"]).stderr_has(&["database space exceeded"]);
+    let site = Site::at(cluster.client_url(0), Etcd::V3_7);
+    site.run("backup").ok();
+    site.drill("").ok().stderr_has(&["NOSPACE alarm", "the point has no keys"]);
+}
+
+#[test]
+fn a_lease_that_ends_before_the_comparison_is_no_mismatch() {
+    Etcd::for_each_release(|etcd| {
+        let (cluster, site) = Site::start(etcd);
+        let lease = cluster.grant_lease(3600);
+        for key in ["a", "leased"] {
+            cluster.etcdctl(["put", key, "value", "--lease", &lease]);
+        }
+        site.run("backup").ok();
+        let line = site.wrap_etcd(&format!(
+            "$ETCD \"$@\" --listen-client-urls=unix://early:0 &
+             until $ETCDCTL --endpoints unix://early:0 lease list | grep -q 'found 0'; do
+               $ETCDCTL --endpoints unix://early:0 lease revoke {lease}
+             done
+             mv early:0 client:0; wait"
+        ));
+        let report = site.run(&line).ok().json();
+        assert_eq!(report["point"]["keys"], 4);
+        assert!(report["steps"][6]["detail"].as_str().unwrap().ends_with("1000000008"), "{report}");
+    });
+}
+
+#[test]
+fn encrypted_history_is_drilled_without_revealing_keys_or_being_captured() {
+    let (cluster, site) = Site::start(Etcd::V3_6);
+    let recipient = site.create_identity("identity");
+    let _capture = site.capture(&format!("--recipient {recipient}"));
+    cluster.put("private-name", "private-value");
+    cluster.etcdctl(["del", "", "--from-key"]);
+    site.run("history mark end").ok();
+    let revision = cluster.revision();
+
+    site.assert_failed(site.drill(""), 1, "missing_identity").stderr_has(&["--identity FILE"]);
+    let latest = site.drill("--identity identity").ok().stderr_has(&["most keys were deleted"]);
+    assert_eq!(latest.json()["point"]["revision"], revision);
+    assert_eq!(latest.json()["point"]["from_history"], true);
+
+    let before = site.drill("--identity identity --at before-delete:private-name").ok();
+    assert_eq!(before.json()["point"]["keys"], 4);
+    let absent = site.drill("--identity identity --at before-delete:private-typo");
+    let absent = site.assert_failed(absent, 1, "no_point").stderr_has(&["private-typo"]);
+    for run in [before, absent] {
+        assert!(!site.stored_report(&run).contains("private-"), "{run}");
+    }
+
+    // A drill without an etcd ends right after it has chosen its point.
+    let mut drawn = BTreeSet::new();
+    let draw = || {
+        let run = site.run("drill -w json --identity identity --at random --etcd ./none");
+        drawn.insert(run.json()["point"]["revision"].as_i64().unwrap());
+        (drawn.len() == 3).then_some(())
+    };
+    until("the backup and both later revisions", draw, String::new);
+    assert_eq!(Vec::from_iter(drawn), [revision - 2, revision - 1, revision]);
+    site.drill("--identity identity --at random").ok();
+
+    site.run("history mark after").ok();
+    let status = site.run("history status -w json").ok().json();
+    assert_eq!(status["timelines"].as_array().unwrap().len(), 1);
+    assert_eq!(status["latest"]["revision"], revision);
+}
+
+#[test]
+fn a_point_after_an_upgrade_needs_the_new_release() {
+    let (mut cluster, site) = Site::start(Etcd::V3_6);
+    let _capture = site.capture("");
+    cluster.stop_all();
+    cluster.set_version(Etcd::V3_7);
+    cluster.start_all();
+    let needs_new_release = || {
+        cluster.put("key", "value");
+        site.drill("").stderr.contains("the drill needs etcd 3.7").then_some(())
+    };
+    until("a sample of the new version", needs_new_release, String::new);
+    site.drill("--at mark:start").ok();
+    Site { etcd: Etcd::V3_7, ..site }.drill("").ok();
+}
+
+#[test]
+fn the_search_prefers_the_exact_release_and_skips_what_others_can_modify() {
+    let (_cluster, site) = Site::start(Etcd::V3_5);
+    site.run("backup").ok();
+    fs::create_dir(site.path("shared")).unwrap();
+    fs::copy(Etcd::V3_5.server(), site.path("shared/etcd")).unwrap();
+    fs::set_permissions(site.path("shared"), Permissions::from_mode(0o777)).unwrap();
+    let servers = [Etcd::V3_6, Etcd::V3_5_30, Etcd::V3_5].map(Etcd::server);
+    let installed = servers.iter().map(|server| server.parent().unwrap().to_owned());
+    let path = env::join_paths([site.path("shared")].into_iter().chain(installed)).unwrap();
+    // Without PATH, the running cluster's binary is found.
+    for path in [path, OsString::new()] {
+        let run = Run::of(site.command("drill").env("PATH", path)).ok();
+        assert!(!run.stdout.contains("shared") && !run.stdout.contains("backup is from"), "{run}");
+    }
+}
+
+#[test]
+fn other_commands_leave_reports_alone() {
+    let (cluster, site) = Site::start(Etcd::V3_7);
+    site.run("backup").ok();
+    site.drill("").ok();
+    cluster.put("d", "value");
+    site.run("backup").ok();
+    let reports = site.list("repo/prod/drills");
+    let rekey = format!("rekey --all --recipient {}", site.create_identity("identity"));
+    let prune = "prune --keep-last 1 --grace 1h";
+    for line in ["list", "verify --all", "copy --all --to ./copy", prune, &rekey] {
+        let run = site.run(line).ok();
+        assert!(!run.stdout.contains("drill") && !run.stderr.contains("drill"), "{run}");
+    }
+    assert_eq!((reports.len(), site.list("repo/prod/snapshots").len()), (1, 1));
+    assert_eq!(site.list("repo/prod/drills"), reports);
 }
