@@ -2,7 +2,7 @@
 # Fetches what parts of ./test, ./demo or ./bench need, and prints variables for the shell:
 #   env=$(tools/install.sh PART...) && eval "$env"
 # PART is a part of ./test (see ./test --help), or `test` for every server that a test can use.
-# ./demo requests `etcd`, `sshd`, `control-plane` and `compiler` separately.
+# ./demo requests `etcd`, `sshd`, `control-plane`, `console` and `compiler` separately.
 #
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
 # starts and several versions can coexist. System packages are listed before they are installed;
@@ -21,7 +21,7 @@ parts=("$@")
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane compiler '
+known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane console compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -223,9 +223,10 @@ fi
 ! wanted lint unit features deny deploy e2e old kube packages bench || provide python3 python3
 ! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
 ! wanted unit features e2e old bench || provide zstd zstd pzstd
-! wanted features deploy e2e old kube packages fresh bench || provide curl curl
+! wanted features deploy e2e old kube packages fresh bench console || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
+! wanted console || provide age age-keygen
 ! wanted unit deploy e2e old kube packages bench || provide xz-utils xz
 ! wanted lint || [ "$(uname -m)" = x86_64 ] || provide shellcheck shellcheck
 ! wanted features demo bench sshd || provide_sshd

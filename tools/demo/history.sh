@@ -6,18 +6,6 @@
 export LIFEBOAT_REPO=$folder/repository LIFEBOAT_CLUSTER=demo LIFEBOAT_SPOOL_DIR=$folder
 namespace=/registry/namespaces/shop
 
-# until_recorded: waits until the repository has all that etcd has.
-until_recorded() {
-  local revision
-  revision=$(etcdctl get / -w json | grep -o '"revision":[0-9]*')
-  for _ in $(seq 900); do
-    if [[ $(lifeboat history status -w json 2>status.log) = *"\"latest\":{$revision,"* ]]; then return; fi
-    sleep 0.2
-  done
-  echo "timed out waiting for history to reach $revision" >&2
-  return 1
-}
-
 # Every key with its value and its revisions.
 dump_keys() { etcdctl get / --prefix -w fields | sed -n '/^"Key"/,$p'; }
 show_keys() { run etcdctl get /registry/ --prefix --keys-only | grep .; }
@@ -26,10 +14,7 @@ tell "1. Start one etcd member and a continuous backup (history) that records ev
 start_etcd
 until_healthy
 steadily etcdctl put /registry/namespaces/default '{"metadata":{"name":"default"}}'
-printf '\n$ lifeboat history capture --segment-age 1s &\n'
-setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
-pids+=($!)
-until_recorded
+start_capture
 
 tell "2. Create the namespace 'shop'. No snapshot contains it."
 steadily etcdctl put $namespace '{"metadata":{"name":"shop"}}'

@@ -86,16 +86,7 @@ tell "The cluster is restored and matches the backup."
 [ "$keep" = yes ] || echo "To see one command recover all hosts over SSH, run: ./demo recover"
 
 if [ "$keep" = yes ]; then
-  cat >stop <<STOP
-#!/bin/sh
-kill -9 $(cat ./*.pid | tr '\n' ' ')
-rm -r $folder
-STOP
-  cat >environment <<ENVIRONMENT
-export PATH=$PATH
-$(env | grep -E '^(ETCDCTL_|LIFEBOAT_REPO=)' | sed 's/^/export /')
-ENVIRONMENT
-  trap - EXIT
+  write_environment LIFEBOAT_REPO
   tell "The cluster is still running. To connect:  . $folder/environment; lifeboat endpoint status -w table"
-  echo "To stop it and remove its directory:  sh $folder/stop"
+  keep_running "$(cat ./*.pid | tr '\n' ' ')"
 fi

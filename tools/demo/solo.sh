@@ -11,6 +11,25 @@ start_etcd() {
   pids+=($!)
 }
 
+# until_recorded: waits until the repository has all that etcd has.
+until_recorded() {
+  local revision
+  revision=$(etcdctl get / -w json | grep -o '"revision":[0-9]*')
+  for _ in $(seq 900); do
+    if [[ $(lifeboat history status -w json 2>status.log) = *"\"latest\":{$revision,"* ]]; then return; fi
+    sleep 0.2
+  done
+  echo "timed out waiting for history to reach $revision" >&2
+  return 1
+}
+
+start_capture() {
+  printf '\n$ lifeboat history capture --segment-age 1s &\n'
+  setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
+  pids+=($!)
+  until_recorded
+}
+
 stop_everything() {
   [ ${#pids[@]} -gt 0 ] || return 0
   kill -9 "${pids[@]}" 2>/dev/null || true
@@ -18,7 +37,11 @@ stop_everything() {
   pids=()
 }
 
+choose_etcd_ports() {
+  find_ports 2
+  peer_url=http://127.0.0.1:${ports[1]}
+  export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=http://127.0.0.1:${ports[0]}
+}
+
 cd "$folder"
-find_ports 2
-peer_url=http://127.0.0.1:${ports[1]}
-export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=http://127.0.0.1:${ports[0]}
+choose_etcd_ports
