@@ -2,10 +2,11 @@
 """Makes images as archives, where there is no docker to build them:
 
     tools/image.py ARCHIVE NAME[,NAME...] --lifeboat BINARY
-    tools/image.py ARCHIVE NAME[,NAME...] PROGRAM...
+    tools/image.py ARCHIVE NAME[,NAME...] PROGRAM... [--libraries-of BINARY]
 
 The first is that of deploy/docker/Dockerfile: the binary and the machine's CA certificates, the same user and command. The other has the
 programs on its path, with the libraries that they ask for, and does nothing by itself; a busybox brings all its tools.
+--libraries-of adds the libraries of a binary that is copied into the container when it runs.
 """
 import argparse
 import hashlib
@@ -67,9 +68,9 @@ def lifeboat(binary):
         yield entry(CERTIFICATES, 0o644, read(CERTIFICATES))
 
 
-def programs(files):
+def programs(files, guests):
     yield entry("tmp", 0o1777)
-    libraries = libraries_of(files)
+    libraries = libraries_of(files + guests)
     for file in [*files, *libraries]:
         yield entry(file if file in libraries else f"bin/{os.path.basename(file)}", 0o755, read(file))
         if os.path.basename(file) == "busybox":
@@ -82,6 +83,7 @@ def main():
     parser.add_argument("archive")
     parser.add_argument("names")
     parser.add_argument("--lifeboat")
+    parser.add_argument("--libraries-of", action="append", default=[])
     parser.add_argument("programs", nargs="*")
     arguments = parser.parse_args()
     if arguments.lifeboat:
@@ -92,7 +94,7 @@ def main():
             "Cmd": ["serve", "--config", "/etc/lifeboat/lifeboat.yaml"],
         }
     else:
-        content = archive(programs(arguments.programs))
+        content = archive(programs(arguments.programs, arguments.libraries_of))
         command = {"Env": ["PATH=/bin"], "Cmd": SLEEP}
     digest = hashlib.sha256(content).hexdigest()
     config = json.dumps({

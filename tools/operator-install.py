@@ -229,7 +229,7 @@ def check_monitoring(folder):
     of_history = pathlib.Path("crates/daemon/src/metrics/history.rs").read_text()
     for name in sorted(set(re.findall(r"\blifeboat_([a-z0-9_]+)", str(rules["spec"]) + str(panels)))):
         plain = re.sub(r"_(total|seconds|bytes)$", "", name)
-        check(f'"{plain}"' in source or f'"{name}"' in of_history, f"the operator exports lifeboat_{name}")
+        check(f'"{plain}"' in source or f'"{name}"' in source + of_history, f"the operator exports lifeboat_{name}")
 
 
 def check_notes():

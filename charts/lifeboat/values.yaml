@@ -79,6 +79,8 @@ prometheusRule:
   labels: {}
   # Alert when a schedule has no successful backup for this long. Default: 25 hours, for daily backups.
   staleAfterSeconds: 90000
+  # Alert when a schedule with `drill` or `verify` has no successful run for this many days.
+  drillStaleAfterDays: 8
 dashboard:
   enabled: false
   labels: {grafana_dashboard: "1"}

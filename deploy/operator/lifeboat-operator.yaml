@@ -447,9 +447,10 @@ spec:
                         type: object
                     type: object
                   securityContext:
-                    description: 'Pod security context. Default user for backups:
-                      the image''s. For restores: the etcd container''s if the target
-                      is a StatefulSet, otherwise root, which can write to any volume.'
+                    description: 'Pod security context. Default user for backups and
+                      verification: the image''s. For drills: 65532. For restores:
+                      the etcd container''s if the target is a StatefulSet, otherwise
+                      root, which can write to any volume.'
                     properties:
                       fsGroup:
                         description: Group that is granted access to the volume, if
@@ -698,10 +699,10 @@ spec:
                             type: object
                         type: object
                       securityContext:
-                        description: 'Pod security context. Default user for backups:
-                          the image''s. For restores: the etcd container''s if the
-                          target is a StatefulSet, otherwise root, which can write
-                          to any volume.'
+                        description: 'Pod security context. Default user for backups
+                          and verification: the image''s. For drills: 65532. For restores:
+                          the etcd container''s if the target is a StatefulSet, otherwise
+                          root, which can write to any volume.'
                         properties:
                           fsGroup:
                             description: Group that is granted access to the volume,
@@ -962,6 +963,10 @@ spec:
     - jsonPath: .status.nextScheduleTime
       name: Next
       type: string
+    - jsonPath: .status.conditions[?(@.type=="DrillPassed")].reason
+      name: Drill
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -975,6 +980,130 @@ spec:
           spec:
             description: The desired state.
             properties:
+              drill:
+                description: 'Restore drills: a Job restores a point, starts etcd
+                  on it and stores a report. To start one immediately, change the
+                  `lifeboat.dev/drill-now` annotation. Default: disabled.'
+                properties:
+                  at:
+                    default: latest
+                    description: 'What to check: the latest data, or a random choice
+                      for each run.'
+                    enum:
+                    - latest
+                    - random
+                    type: string
+                  etcdImage:
+                    description: 'Image with the cluster''s `etcd` version on its
+                      PATH. It runs with the store''s credentials and private key.
+                      Default: the image of `cluster.statefulSet`; required for other
+                      clusters.'
+                    minLength: 1
+                    type: string
+                  job:
+                    description: 'Pod options. Default: `template.spec.job`.'
+                    properties:
+                      image:
+                        description: 'Container image. Default: the operator''s image.'
+                        type: string
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node labels required to schedule the pods.
+                        type: object
+                      resources:
+                        description: Resource requests and limits.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: Resource limits for each pod.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: 'Resource requests for each pod. Default:
+                              the limits.'
+                            type: object
+                        type: object
+                      securityContext:
+                        description: 'Pod security context. Default user for backups
+                          and verification: the image''s. For drills: 65532. For restores:
+                          the etcd container''s if the target is a StatefulSet, otherwise
+                          root, which can write to any volume.'
+                        properties:
+                          fsGroup:
+                            description: Group that is granted access to the volume,
+                              if the volume type supports it.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsGroup:
+                            description: Group ID.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsUser:
+                            description: User ID. In a restore, this user owns the
+                              new data.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                        type: object
+                      serviceAccountName:
+                        description: ServiceAccount of the pods. It needs no RBAC
+                          permissions; stores without credentials use its cloud identity.
+                        type: string
+                      tolerations:
+                        description: Pod tolerations.
+                        items:
+                          description: A pod toleration.
+                          properties:
+                            effect:
+                              description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
+                                Default: all effects.'
+                              type: string
+                            key:
+                              description: 'Taint key. Default: all keys, which requires
+                                operator `Exists`.'
+                              type: string
+                            operator:
+                              description: '`Equal` for one value, `Exists` for any.
+                                Default: `Equal`.'
+                              type: string
+                            tolerationSeconds:
+                              description: 'How long a `NoExecute` taint is tolerated.
+                                Default: forever.'
+                              format: int64
+                              type: integer
+                            value:
+                              description: Taint value, for operator `Equal`.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  schedule:
+                    description: Cron expression, as in `spec.schedule`. `timeZone`
+                      and `jitterSeconds` also apply.
+                    pattern: ^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every
+                      +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
+                    type: string
+                  timeoutSeconds:
+                    default: 7200
+                    description: A run that takes longer than N seconds fails.
+                    format: int64
+                    maximum: 604800
+                    minimum: 1
+                    type: integer
+                required:
+                - schedule
+                type: object
               failedHistoryLimit:
                 default: 10
                 description: Number of failed EtcdBackup objects to keep.
@@ -1114,7 +1243,7 @@ spec:
                 type: integer
               suspend:
                 default: false
-                description: Pause backups and history capture.
+                description: Pause backups, history capture, drills and verification.
                 type: boolean
               template:
                 description: The EtcdBackups to create.
@@ -1295,10 +1424,10 @@ spec:
                                 type: object
                             type: object
                           securityContext:
-                            description: 'Pod security context. Default user for backups:
-                              the image''s. For restores: the etcd container''s if
-                              the target is a StatefulSet, otherwise root, which can
-                              write to any volume.'
+                            description: 'Pod security context. Default user for backups
+                              and verification: the image''s. For drills: 65532. For
+                              restores: the etcd container''s if the target is a StatefulSet,
+                              otherwise root, which can write to any volume.'
                             properties:
                               fsGroup:
                                 description: Group that is granted access to the volume,
@@ -1381,6 +1510,123 @@ spec:
                 description: Time zone, such as `Europe/Berlin`.
                 minLength: 1
                 type: string
+              verify:
+                description: 'Verification: a Job checks the integrity of one backup
+                  and of new history. To start it immediately, change the `lifeboat.dev/verify-now`
+                  annotation. Default: disabled.'
+                properties:
+                  at:
+                    default: latest
+                    description: 'What to check: the latest data, or a random choice
+                      for each run.'
+                    enum:
+                    - latest
+                    - random
+                    type: string
+                  job:
+                    description: 'Pod options. Default: `template.spec.job`.'
+                    properties:
+                      image:
+                        description: 'Container image. Default: the operator''s image.'
+                        type: string
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node labels required to schedule the pods.
+                        type: object
+                      resources:
+                        description: Resource requests and limits.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: Resource limits for each pod.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: 'A quantity, as a string: `"1"`, `250m`,
+                                `512Mi`.'
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: 'Resource requests for each pod. Default:
+                              the limits.'
+                            type: object
+                        type: object
+                      securityContext:
+                        description: 'Pod security context. Default user for backups
+                          and verification: the image''s. For drills: 65532. For restores:
+                          the etcd container''s if the target is a StatefulSet, otherwise
+                          root, which can write to any volume.'
+                        properties:
+                          fsGroup:
+                            description: Group that is granted access to the volume,
+                              if the volume type supports it.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsGroup:
+                            description: Group ID.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsUser:
+                            description: User ID. In a restore, this user owns the
+                              new data.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                        type: object
+                      serviceAccountName:
+                        description: ServiceAccount of the pods. It needs no RBAC
+                          permissions; stores without credentials use its cloud identity.
+                        type: string
+                      tolerations:
+                        description: Pod tolerations.
+                        items:
+                          description: A pod toleration.
+                          properties:
+                            effect:
+                              description: '`NoSchedule`, `PreferNoSchedule` or `NoExecute`.
+                                Default: all effects.'
+                              type: string
+                            key:
+                              description: 'Taint key. Default: all keys, which requires
+                                operator `Exists`.'
+                              type: string
+                            operator:
+                              description: '`Equal` for one value, `Exists` for any.
+                                Default: `Equal`.'
+                              type: string
+                            tolerationSeconds:
+                              description: 'How long a `NoExecute` taint is tolerated.
+                                Default: forever.'
+                              format: int64
+                              type: integer
+                            value:
+                              description: Taint value, for operator `Equal`.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  schedule:
+                    description: Cron expression, as in `spec.schedule`. `timeZone`
+                      and `jitterSeconds` also apply.
+                    pattern: ^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every
+                      +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
+                    type: string
+                  timeoutSeconds:
+                    default: 7200
+                    description: A run that takes longer than N seconds fails.
+                    format: int64
+                    maximum: 604800
+                    minimum: 1
+                    type: integer
+                required:
+                - schedule
+                type: object
             required:
             - schedule
             - template
@@ -1395,7 +1641,8 @@ spec:
                 description: '`Ready`: backups can run on schedule and the last one
                   succeeded. `Retained`: retention was applied after the last backup.
                   `RevisionFallen`: the latest backup has a lower revision than an
-                  earlier one. `Recording`: history can restore the latest changes.'
+                  earlier one. `Recording`: history can restore the latest changes.
+                  `DrillPassed`, `VerificationPassed`: the result of the last run.'
                 items:
                   description: A condition of the object.
                   properties:
@@ -1430,6 +1677,76 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              drill:
+                description: Restore drills.
+                properties:
+                  active:
+                    description: The running Job.
+                    type: string
+                  enabledTime:
+                    description: When the operator first saw this section of the spec.
+                    format: date-time
+                    type: string
+                  last:
+                    description: Result of the last run.
+                    properties:
+                      cause:
+                        description: Class of the failure, such as `damaged_backup`
+                          or `missing_identity`.
+                        type: string
+                      job:
+                        description: Name of the Job.
+                        type: string
+                      message:
+                        description: What was checked, or why the run failed.
+                        type: string
+                      passed:
+                        description: Whether the run passed. A run that could not
+                          start has failed.
+                        type: boolean
+                      point:
+                        description: 'What was checked: a backup name, or `BACKUP@REVISION`.'
+                        type: string
+                      recoverySeconds:
+                        description: Measured recovery time of a drill.
+                        type: number
+                      report:
+                        description: Name of a drill's report in the store.
+                        type: string
+                      time:
+                        description: When the run finished.
+                        format: date-time
+                        type: string
+                    required:
+                    - job
+                    - message
+                    - passed
+                    - time
+                    type: object
+                  lastRunNow:
+                    description: Last `lifeboat.dev/drill-now` or `lifeboat.dev/verify-now`
+                      value handled.
+                    type: string
+                  lastScheduleTime:
+                    description: Last scheduled time handled.
+                    format: date-time
+                    type: string
+                  lastStartTime:
+                    description: When the running or last run started.
+                    format: date-time
+                    type: string
+                  lastSuccessRecoverySeconds:
+                    description: Recovery time of the last successful drill.
+                    type: number
+                  lastSuccessTime:
+                    description: When the last successful run finished.
+                    format: date-time
+                    type: string
+                  nextScheduleTime:
+                    description: Next scheduled time.
+                    format: date-time
+                    type: string
+                type: object
               history:
                 description: Restorable range of history, at most 30 seconds out of
                   date.
@@ -1495,6 +1812,76 @@ spec:
                 description: Object generation that this status describes.
                 format: int64
                 type: integer
+              verify:
+                description: Verification.
+                properties:
+                  active:
+                    description: The running Job.
+                    type: string
+                  enabledTime:
+                    description: When the operator first saw this section of the spec.
+                    format: date-time
+                    type: string
+                  last:
+                    description: Result of the last run.
+                    properties:
+                      cause:
+                        description: Class of the failure, such as `damaged_backup`
+                          or `missing_identity`.
+                        type: string
+                      job:
+                        description: Name of the Job.
+                        type: string
+                      message:
+                        description: What was checked, or why the run failed.
+                        type: string
+                      passed:
+                        description: Whether the run passed. A run that could not
+                          start has failed.
+                        type: boolean
+                      point:
+                        description: 'What was checked: a backup name, or `BACKUP@REVISION`.'
+                        type: string
+                      recoverySeconds:
+                        description: Measured recovery time of a drill.
+                        type: number
+                      report:
+                        description: Name of a drill's report in the store.
+                        type: string
+                      time:
+                        description: When the run finished.
+                        format: date-time
+                        type: string
+                    required:
+                    - job
+                    - message
+                    - passed
+                    - time
+                    type: object
+                  lastRunNow:
+                    description: Last `lifeboat.dev/drill-now` or `lifeboat.dev/verify-now`
+                      value handled.
+                    type: string
+                  lastScheduleTime:
+                    description: Last scheduled time handled.
+                    format: date-time
+                    type: string
+                  lastStartTime:
+                    description: When the running or last run started.
+                    format: date-time
+                    type: string
+                  lastSuccessRecoverySeconds:
+                    description: Recovery time of the last successful drill.
+                    type: number
+                  lastSuccessTime:
+                    description: When the last successful run finished.
+                    format: date-time
+                    type: string
+                  nextScheduleTime:
+                    description: Next scheduled time.
+                    format: date-time
+                    type: string
+                type: object
             type: object
         required:
         - spec
@@ -1600,9 +1987,10 @@ spec:
                         type: object
                     type: object
                   securityContext:
-                    description: 'Pod security context. Default user for backups:
-                      the image''s. For restores: the etcd container''s if the target
-                      is a StatefulSet, otherwise root, which can write to any volume.'
+                    description: 'Pod security context. Default user for backups and
+                      verification: the image''s. For drills: 65532. For restores:
+                      the etcd container''s if the target is a StatefulSet, otherwise
+                      root, which can write to any volume.'
                     properties:
                       fsGroup:
                         description: Group that is granted access to the volume, if

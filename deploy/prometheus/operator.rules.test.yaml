@@ -215,3 +215,75 @@ tests:
         description: >-
           Points in the gap cannot be restored. Run `lifeboat history status`, and `lifeboat history
           fill` while a member's WAL still has the missing revisions.
+
+# A restore drill that never passed counts from when it was enabled.
+- interval: 5m
+  input_series:
+  - series: lifeboat_drill_enabled_timestamp_seconds{namespace="a", name="never"}
+    values: 0x2600
+  - series: lifeboat_drill_enabled_timestamp_seconds{namespace="a", name="works"}
+    values: 0x2600
+  - series: lifeboat_drill_last_success_timestamp_seconds{namespace="a", name="works"}
+    values: 0+300x2600
+  - series: lifeboat_drill_last_success_timestamp_seconds{namespace="a", name="stopped"}
+    values: 3600x2600
+  - series: lifeboat_drill_failed{namespace="a", name="works"}
+    values: 0x10
+  - series: lifeboat_drill_failed{namespace="a", name="never"}
+    values: 1x10
+  alert_rule_test:
+  - {eval_time: 8d, alertname: LifeboatDrillStale}
+  - eval_time: 8d3h
+    alertname: LifeboatDrillStale
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: never}
+      exp_annotations:
+        summary: 'No successful restore drill for schedule a/never in 8d 3h 0m 0s'
+        description: Check spec.drill and the schedule's DrillPassed condition.
+    - exp_labels: {severity: warning, namespace: a, name: stopped}
+      exp_annotations:
+        summary: 'No successful restore drill for schedule a/stopped in 8d 2h 0m 0s'
+        description: Check spec.drill and the schedule's DrillPassed condition.
+  - eval_time: 10m
+    alertname: LifeboatDrillFailed
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: never}
+      exp_annotations:
+        summary: 'The last restore drill of schedule a/never failed'
+        description: The schedule's DrillPassed condition has the cause.
+
+# A verification that never passed counts from when it was enabled.
+- interval: 5m
+  input_series:
+  - series: lifeboat_verification_enabled_timestamp_seconds{namespace="a", name="never"}
+    values: 0x2600
+  - series: lifeboat_verification_enabled_timestamp_seconds{namespace="a", name="works"}
+    values: 0x2600
+  - series: lifeboat_verification_last_success_timestamp_seconds{namespace="a", name="works"}
+    values: 0+300x2600
+  - series: lifeboat_verification_last_success_timestamp_seconds{namespace="a", name="stopped"}
+    values: 3600x2600
+  - series: lifeboat_verification_failed{namespace="a", name="works"}
+    values: 0x10
+  - series: lifeboat_verification_failed{namespace="a", name="never"}
+    values: 1x10
+  alert_rule_test:
+  - {eval_time: 8d, alertname: LifeboatVerificationStale}
+  - eval_time: 8d3h
+    alertname: LifeboatVerificationStale
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: never}
+      exp_annotations:
+        summary: 'No successful verification for schedule a/never in 8d 3h 0m 0s'
+        description: Check spec.verify and the schedule's VerificationPassed condition.
+    - exp_labels: {severity: warning, namespace: a, name: stopped}
+      exp_annotations:
+        summary: 'No successful verification for schedule a/stopped in 8d 2h 0m 0s'
+        description: Check spec.verify and the schedule's VerificationPassed condition.
+  - eval_time: 10m
+    alertname: LifeboatVerificationFailed
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: never}
+      exp_annotations:
+        summary: 'The last verification of schedule a/never failed'
+        description: The schedule's VerificationPassed condition has the cause.

@@ -7,7 +7,7 @@
 #    their own, encrypted and not; `lifeboat verify` proves what is in the bucket.
 # 2. Deletion policies, a schedule that fires, is run by hand, is pruned, and does not overlap.
 # 3. The leader is killed while a backup runs, and another takes over; the API server is killed. Backups go on.
-# 4. Its ServiceAccount can do nothing else.
+# 4. Its ServiceAccount can do nothing else. A restore drill passes in the cluster's etcd image, and a verification in ours.
 # 5. It is removed as README.md says: clusters, backups, kinds and objects stay. The chart, installed by Helm's own engine with rights
 #    in one namespace alone, goes on where it stopped; is upgraded, and removed. Without kinds, the backups are still there.
 # Needs root, LIFEBOAT_WEED, LIFEBOAT_ETCD_3_4, LIFEBOAT_HELM, age-keygen (tools/install.sh kube) and what the
@@ -25,6 +25,7 @@ tell_all() {
   kubectl logs -n lifeboat -l app.kubernetes.io/component=operator --prefix --tail 60
   kubectl logs -l app.kubernetes.io/component=operator --prefix --tail 60
   kubectl logs -l lifeboat.dev/job=backup --prefix --tail 20
+  kubectl logs -l 'lifeboat.dev/job in (drill, verify)' --all-containers --prefix --tail 20
 }
 
 begin_kube "$@"
@@ -33,7 +34,8 @@ begin_s3
 
 # --- install, and clusters
 install_operator 2
-make_image localhost/etcd:3.4 "$LIFEBOAT_ETCD_3_4"/etcd{,ctl}
+# A drill runs our binary in this image. Only the released one is static.
+make_image localhost/etcd:3.4 "$LIFEBOAT_ETCD_3_4"/etcd{,ctl} --libraries-of "$binary"
 make_image localhost/kubectl:test "$LIFEBOAT_KUBE_ASSETS/kubectl"
 # secrets NAME REPLICAS: certificates, under the names that people have today and under those of the old etcd-operator.
 secrets() {
@@ -210,6 +212,19 @@ if [ "$outage" -lt 4 ]; then [ "$(started)" = "$before" ] || fail "operators wer
 [ "$(started | cut -d' ' -f1)" = "$(echo "$before" | cut -d' ' -f1)" ] || fail "other operators: $(started), before: $before"
 say "the same operators go on; they were started again so often: $(started | cut -d' ' -f2 | paste -sd' ')"
 
+# A drill and a verification, which run while the script waits for other things.
+kubectl apply -f - >/dev/null <<YAML
+apiVersion: lifeboat.dev/v1alpha1
+kind: EtcdBackupSchedule
+metadata: {name: checked, annotations: {lifeboat.dev/drill-now: first, lifeboat.dev/verify-now: first}}
+spec:
+  schedule: "@yearly"
+  suspend: true
+  drill: {schedule: "@yearly"}
+  verify: {schedule: "@yearly"}
+  template: {spec: {storeName: sealed, cluster: {${set34//@/headless34}}}}
+YAML
+
 # --- 4. what is deleted, and what it may do
 backup doomed open "$set34" 'deletionPolicy: Delete'
 succeeds doomed
@@ -269,6 +284,16 @@ succeeds "$slow" 150
 [ "$(of "etcdbackup/$slow" attempts)" -ge 2 ] || fail 'it was the first attempt'
 verified slow slow || fail "$slow: $(cat "$work/verify.log")"
 say 'the backup that the killed leader had begun was made by the next one'
+
+has_ended() { [ -n "$(of etcdbackupschedule/checked "$1.last.passed")" ]; }
+for check in drill verify; do
+  until_true 90 "the $check Job has ended" has_ended $check
+  result=$(of etcdbackupschedule/checked $check.last)
+  [ "$(of etcdbackupschedule/checked $check.last.passed)" = true ] || fail "$result"
+  say "$result"
+done
+s3 -o /dev/null "http://$host:8333/backups/operator/sealed/headless34/drills/$(of etcdbackupschedule/checked drill.last.report).json"
+kubectl delete etcdbackupschedule checked >/dev/null
 
 # --- 5. removed
 for name in held stuck; do backup $name open "$set37" 'deletionPolicy: Delete'; done

@@ -35,7 +35,7 @@ rules:
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get]
-# Backup and restore Jobs.
+# Backup, restore, drill and verification Jobs.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, delete]

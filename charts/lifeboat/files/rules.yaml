@@ -1,5 +1,5 @@
-# Operator alerts. STALE_AFTER is prometheusRule.staleAfterSeconds. Tests:
-# deploy/prometheus/operator.rules.test.yaml.
+# Operator alerts. STALE_AFTER is prometheusRule.staleAfterSeconds, and NO_DRILL_DAYS is
+# prometheusRule.drillStaleAfterDays. Tests: deploy/prometheus/operator.rules.test.yaml.
 #
 # increase() misses a counter's first event, so counters that did not exist an hour ago also count.
 groups:
@@ -53,6 +53,38 @@ groups:
     annotations:
       summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} was due {{ $value | humanizeDuration }} ago'
       description: The operator is behind, or is waiting for a backup that has not finished.
+  - alert: LifeboatDrillFailed
+    expr: lifeboat_drill_failed == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The last restore drill of schedule {{ $labels.namespace }}/{{ $labels.name }} failed'
+      description: The schedule's DrillPassed condition has the cause.
+  - alert: LifeboatDrillStale
+    expr: |
+      time() - (lifeboat_drill_last_success_timestamp_seconds or lifeboat_drill_enabled_timestamp_seconds)
+        > NO_DRILL_DAYS * 86400
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'No successful restore drill for schedule {{ $labels.namespace }}/{{ $labels.name }} in {{ $value | humanizeDuration }}'
+      description: Check spec.drill and the schedule's DrillPassed condition.
+  - alert: LifeboatVerificationFailed
+    expr: lifeboat_verification_failed == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The last verification of schedule {{ $labels.namespace }}/{{ $labels.name }} failed'
+      description: The schedule's VerificationPassed condition has the cause.
+  - alert: LifeboatVerificationStale
+    expr: |
+      time() - (lifeboat_verification_last_success_timestamp_seconds or lifeboat_verification_enabled_timestamp_seconds)
+        > NO_DRILL_DAYS * 86400
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'No successful verification for schedule {{ $labels.namespace }}/{{ $labels.name }} in {{ $value | humanizeDuration }}'
+      description: Check spec.verify and the schedule's VerificationPassed condition.
   - alert: LifeboatStoreUnreachable
     expr: lifeboat_store_up == 0
     for: 15m

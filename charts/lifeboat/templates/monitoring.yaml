@@ -30,7 +30,7 @@ metadata:
     {{- include "lifeboat.labels" . | nindent 4 }}
     {{- with .Values.prometheusRule.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | replace "STALE_AFTER" (printf "%.0f" .Values.prometheusRule.staleAfterSeconds) | nindent 2 }}
+  {{- .Files.Get "files/rules.yaml" | replace "NO_DRILL_DAYS" (printf "%.0f" (.Values.prometheusRule.drillStaleAfterDays | default 8 | float64)) | replace "STALE_AFTER" (printf "%.0f" .Values.prometheusRule.staleAfterSeconds) | nindent 2 }}
 {{- end }}
 {{- if .Values.dashboard.enabled }}
 ---

@@ -1,6 +1,11 @@
 //! `operator`: backups and restores as objects of Kubernetes.
 
-use crate::report::{Exit, Failure};
+use crate::{
+    interrupt::Interrupt,
+    output,
+    report::{Exit, Failure},
+    volume::write_termination_message,
+};
 use clap::builder::NonEmptyStringValueParser;
 use operator::{
     context::OperatorSettings,
@@ -10,7 +15,11 @@ use operator::{
     run::{run_operator, stop_signals},
 };
 use settings::{LogFormat, LogSettings};
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// Run the Kubernetes operator
 ///
@@ -160,7 +169,45 @@ impl BackupJobArgs {
                 .map_err(|error| to_failure(OperatorError::Kubernetes(error)))
         });
         runtime.shutdown_background();
-        crate::output::print_result(&format!("{}\n", made?))
+        output::print_result(&format!("{}\n", made?))
+    }
+}
+
+/// Run the drill or verification of an EtcdBackupSchedule Job (internal)
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckJobArgs {
+    /// The operator's request, as JSON
+    #[arg(required_unless_present = "install")]
+    request: Option<String>,
+
+    /// Only copy this program to DIR, for a container of another image
+    #[arg(long, value_name = "DIR", conflicts_with = "request")]
+    install: Option<PathBuf>,
+}
+
+impl CheckJobArgs {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        if let Some(directory) = &self.install {
+            return operator::checks::install_program(directory).map_err(|error| {
+                let message = format!("cannot copy lifeboat to {}", directory.display());
+                Failure::caused(Exit::Failed, message, &error, "check the volume's free space")
+            });
+        }
+        let log = |line: &str| stderr_line!("{line}");
+        let interrupt = Interrupt::watch()?;
+        let request = self.request.unwrap_or_default();
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let ended = runtime.block_on(operator::checks::run_in_pod(&request, log, interrupt.wait()));
+        runtime.shutdown_background();
+        let result = ended.map_err(|error| to_failure(OperatorError::Kubernetes(error)))?;
+        let result = result.ok_or_else(Failure::interrupted)?;
+        let line = serde_json::to_string(&result).expect("plain data") + "\n";
+        write_termination_message(Path::new(operator::backup::job::TERMINATION_LOG), &line);
+        output::print_result(&line)?;
+        match result.passed {
+            true => Ok(()),
+            false => Err(Failure { exit: Exit::Failed, error: result.message.into(), help: None }),
+        }
     }
 }
 

@@ -75,7 +75,7 @@ impl VolumeArgs {
 }
 
 /// Writes what Kubernetes shows as the pod's termination message. Outside of a pod there is no such file.
-fn write_termination_message(log: &Path, line: &str) {
+pub(crate) fn write_termination_message(log: &Path, line: &str) {
     if log.exists()
         && let Err(error) = std::fs::write(log, line)
     {

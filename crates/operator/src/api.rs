@@ -14,6 +14,7 @@
 #![allow(clippy::duplicated_attributes, reason = "each printer column has a type and a path")]
 
 mod backup;
+mod check;
 mod cluster;
 pub mod coreos;
 mod history;
@@ -29,6 +30,7 @@ pub use backup::{
     BackupVerification, DeletionPolicy, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus, HashMismatch,
     RunAs,
 };
+pub use check::{CheckPoint, CheckResult, CheckSpec, CheckStatus, DrillSpec};
 pub use cluster::{ClusterAccess, ClusterTls, MembersRef, UrlScheme};
 pub use history::{HistorySpec, RestoredHistory, ScheduleHistoryStatus};
 pub use job::{JobOptions, JobUser};

@@ -7,6 +7,7 @@
 //! * [`api`] has the objects, [`crds`] their definitions and the reference page.
 //! * [`backup`], [`schedule`], [`store`] and [`restore`] are the controllers, [`compat`] the one for objects of the CoreOS operator.
 //!   [`run`](mod@run) starts them where this operator leads ([`lease`]).
+//! * [`checks`] runs the restore drills and the verification of a schedule.
 //! * [`volume`] is what the pods of a restore do. It knows nothing of Kubernetes.
 //! * [`secrets`] and [`files`] turn Secrets into what the libraries take; [`limits`] is what objects may use of the operator.
 
@@ -16,6 +17,7 @@ pub mod crds;
 mod attempt;
 pub mod backup;
 mod captures;
+pub mod checks;
 mod client;
 pub mod cluster;
 pub mod compat;
@@ -30,6 +32,7 @@ mod http;
 pub mod lease;
 pub mod limits;
 pub mod metrics;
+mod mounts;
 mod names;
 mod pods;
 pub mod restore;

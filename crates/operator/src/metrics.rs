@@ -3,8 +3,9 @@
 //! Their names are those of `lifeboat serve` where they mean the same. Labels are names of objects and a closed list of reasons,
 //! never the text of an error.
 
-use crate::api::EtcdBackupSpec;
+use crate::api::{CheckStatus, EtcdBackupScheduleStatus, EtcdBackupSpec};
 use daemon::metrics::HistoryMetrics;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge, info::Info},
@@ -81,6 +82,42 @@ pub struct ScheduleMetrics {
     pub success: Option<f64>,
 }
 
+/// Reads a gauge from a schedule's status. The gauge has no series while the value is unknown.
+type ReadCheck = fn(&EtcdBackupScheduleStatus) -> Option<f64>;
+
+/// The gauges of drills and verification. The unit is part of the name.
+const CHECK_GAUGES: [(&str, &str, ReadCheck); 7] = [
+    ("drill_enabled_timestamp_seconds", "Time when restore drills were enabled", |of| {
+        epoch_seconds(&of.drill.as_ref()?.enabled_time)
+    }),
+    ("drill_last_success_timestamp_seconds", "Time of the last successful restore drill", |of| {
+        epoch_seconds(&of.drill.as_ref()?.last_success_time)
+    }),
+    ("drill_failed", "1 if the last drill failed", |of| has_failed(of.drill.as_ref()?)),
+    ("drill_recovery_seconds", "Recovery time measured by the last successful drill", |of| {
+        of.drill.as_ref()?.last_success_recovery_seconds
+    }),
+    ("verification_enabled_timestamp_seconds", "Time when verification was enabled", |of| {
+        epoch_seconds(&of.verify.as_ref()?.enabled_time)
+    }),
+    (
+        "verification_last_success_timestamp_seconds",
+        "Time of the last verification that found no damage",
+        |of| epoch_seconds(&of.verify.as_ref()?.last_success_time),
+    ),
+    ("verification_failed", "1 if the last verification failed", |of| {
+        has_failed(of.verify.as_ref()?)
+    }),
+];
+
+fn epoch_seconds(time: &Option<Time>) -> Option<f64> {
+    time.as_ref().map(|time| time.0.as_duration().as_secs_f64())
+}
+
+fn has_failed(check: &CheckStatus) -> Option<f64> {
+    check.last.as_ref().map(|last| f64::from(u8::from(!last.passed)))
+}
+
 /// Objects with metrics of their own, and functions that tell whether such an object still exists.
 #[derive(Default)]
 struct TrackedObjects {
@@ -148,6 +185,8 @@ pub struct Metrics {
     /// 1 if backups can be made on schedule and the last one succeeded.
     schedule_ready: Family<ObjectLabels, Gauge>,
     schedule_fallen: Family<ObjectLabels, Gauge>,
+    /// The gauges of [`CHECK_GAUGES`], in that order.
+    checks: [Family<ObjectLabels, Seconds>; CHECK_GAUGES.len()],
     /// What the history of each schedule can restore.
     pub(crate) history: HistoryMetrics<ObjectLabels>,
     /// Objects that were reconciled.
@@ -262,6 +301,7 @@ impl Metrics {
                 "operator_reconciliation_failures",
                 "Number of failed reconciliations",
             ),
+            checks: CHECK_GAUGES.map(|(name, help, _)| register_metric(r, name, help)),
             history: HistoryMetrics::register(r),
             registry,
             shown: Mutex::default(),
@@ -305,6 +345,18 @@ impl Metrics {
         set_seconds(&self.schedule_success, schedule, shown.success);
     }
 
+    /// Sets the metrics of a schedule's drills and verification.
+    pub(crate) fn show_checks(
+        &self,
+        schedule: &ObjectLabels,
+        status: Option<&EtcdBackupScheduleStatus>,
+    ) {
+        self.tracked_objects().objects.insert((SCHEDULE, schedule.clone()));
+        for (family, (_, _, read)) in self.checks.iter().zip(CHECK_GAUGES) {
+            set_seconds(family, schedule, status.and_then(read));
+        }
+    }
+
     /// Sets the metrics of a cluster from earlier backups. Counters then start at 0, and not with the first increase,
     /// which Prometheus would miss.
     pub(crate) fn show_known_backup(
@@ -333,7 +385,8 @@ impl Metrics {
             } else {
                 self.schedule_ready.remove(&object);
                 self.schedule_fallen.remove(&object);
-                for family in [&self.schedule_created, &self.next_run, &self.schedule_success] {
+                let times = [&self.schedule_created, &self.next_run, &self.schedule_success];
+                for family in times.into_iter().chain(&self.checks) {
                     family.remove(&object);
                 }
             }

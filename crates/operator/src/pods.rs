@@ -14,7 +14,8 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
         return None;
     }
     let status = pod.status.as_ref()?;
-    let states = status.container_statuses.iter().flatten().filter_map(|c| c.state.as_ref());
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+    let states = containers.flatten().filter_map(|c| c.state.as_ref());
     let waiting = states.filter_map(|state| state.waiting.as_ref()).find_map(|waiting| {
         let reason = waiting.reason.clone()?;
         Some(match &waiting.message {

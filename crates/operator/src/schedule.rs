@@ -17,9 +17,10 @@ mod retention;
 
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
+    checks,
     conditions::{self, whole_seconds},
     context::OperatorContext,
-    controller::WatchScope,
+    controller::{WatchScope, requeue_at},
     failure::{ConditionReason, Failure},
     metrics,
     names::short_hash,
@@ -38,6 +39,7 @@ use kube::{
     },
 };
 pub use retention::RetentionRules;
+pub(crate) use retention::{open_repository, parse_cluster_name};
 use settings::schedule::{Due, Schedule, ScheduleError};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
@@ -90,7 +92,7 @@ pub fn decide_next(
     children: &[EtcdBackup],
     now: Timestamp,
 ) -> Result<ScheduleDecision, Failure> {
-    let times = parse_schedule(schedule)?;
+    let times = parse_times(schedule, &schedule.spec.schedule, "spec.schedule")?;
     let name = schedule.name_any();
     let mut status = schedule.status.clone().unwrap_or_default();
     status.observed_generation = schedule.meta().generation;
@@ -182,9 +184,14 @@ fn has_revision_fallen(status: &EtcdBackupScheduleStatus) -> bool {
     fallen.is_some_and(|fallen| fallen.status == conditions::ConditionStatus::True.as_str())
 }
 
-fn parse_schedule(schedule: &EtcdBackupSchedule) -> Result<Schedule, Failure> {
+/// Parses the cron expression in `field`, with the schedule's time zone and jitter.
+pub(crate) fn parse_times(
+    schedule: &EtcdBackupSchedule,
+    cron: &str,
+    field: &str,
+) -> Result<Schedule, Failure> {
     let spec = &schedule.spec;
-    let times = Schedule::new(&spec.schedule, &spec.time_zone);
+    let times = Schedule::new(cron, &spec.time_zone);
     let mut times = times.map_err(|error| {
         let (field, remedy) = match &error {
             ScheduleError::Zone { .. } => {
@@ -192,7 +199,7 @@ fn parse_schedule(schedule: &EtcdBackupSchedule) -> Result<Schedule, Failure> {
             }
             ScheduleError::TwoZones { .. } => ("spec.timeZone", "omit it, or the schedule's prefix"),
             _ => (
-                "spec.schedule",
+                field,
                 "specify minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), such as `0 */6 * * *`, or @hourly, @daily, @weekly, @monthly, @yearly, @every 6h",
             ),
         };
@@ -237,7 +244,7 @@ fn surplus_objects(schedule: &EtcdBackupSchedule, children: &[EtcdBackup]) -> Ve
 }
 
 /// Shortens a name so that a time can be appended, and the result is a valid name and label.
-fn short_name(name: &str) -> String {
+pub(crate) fn short_name(name: &str) -> String {
     const MAX: usize = 40;
     match name.len() <= MAX {
         true => name.to_owned(),
@@ -257,9 +264,11 @@ pub async fn run_controller(
 ) {
     let api: Api<EtcdBackupSchedule> = scope.api(&context.client);
     let backups: Api<EtcdBackup> = scope.api(&context.client);
+    let jobs: Api<k8s_openapi::api::batch::v1::Job> = scope.api(&context.client);
     let ours = watcher::Config::default().labels(SCHEDULE_LABEL).page_size(500);
     let controller = Controller::new(api, watcher::Config::default().page_size(500))
         .owns(backups, ours)
+        .owns(jobs, watcher::Config::default().labels(&checks::job_selector()).page_size(500))
         .with_config(controller::Config::default().concurrency(CONCURRENCY))
         .graceful_shutdown_on(stop);
     let schedules = controller.store();
@@ -281,11 +290,13 @@ async fn reconcile(
     if schedule.meta().deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
+    let (schedule, next_check) = checks::reconcile(&context, schedule).await?;
     let api: Api<EtcdBackup> = context.api_beside(&*schedule);
     let children = list_backups(&api, &schedule).await?;
     let now = Timestamp::now();
     match decide_next(&schedule, &children, now) {
         Ok(mut decision) => {
+            decision.wake = decision.wake.into_iter().chain(next_check).min();
             if let Some(wait) =
                 recording::report_history(&context, &schedule, &mut decision.status, now).await
             {
@@ -295,7 +306,11 @@ async fn reconcile(
                 .carry_out(decision, now)
                 .await
         }
-        Err(failure) => reject_schedule(&context, &schedule, &failure, now).await,
+        Err(failure) => {
+            reject_schedule(&context, &schedule, &failure, now).await?;
+            // Only a change of the spec helps the backups, but checks continue.
+            Ok(next_check.map_or_else(Action::await_change, |at| requeue_at(now, at)))
+        }
     }
 }
 
@@ -333,7 +348,7 @@ async fn reject_schedule(
     schedule: &EtcdBackupSchedule,
     failure: &Failure,
     now: Timestamp,
-) -> Result<Action, Failure> {
+) -> Result<(), Failure> {
     let mut status = schedule.status.clone().unwrap_or_default();
     let generation = schedule.meta().generation;
     status.observed_generation = generation;
@@ -357,8 +372,7 @@ async fn reject_schedule(
         context.publish_warning(schedule, failure.reason.as_str(), &text).await;
     }
     show_metrics(context, schedule, &status);
-    // Only a change of the spec helps.
-    Ok(Action::await_change())
+    Ok(())
 }
 
 /// Shows the status of a schedule as metrics.

@@ -5,6 +5,7 @@
 //! | `job.securityContext`, or etcd's container | that one | none, unless it is root |
 //! | nothing, in a restore | root | those needed to write the files of others |
 //! | nothing, in a backup | the image's, not root | none |
+//! | nothing, in a drill | 65532, as in our image | none |
 
 use crate::api::{JobOptions, JobUser};
 use k8s_openapi::api::core::v1::{
@@ -29,6 +30,13 @@ impl PodSecurity {
         let pod =
             PodSecurityContext { run_as_non_root: Some(true), ..PodSecurityContext::default() };
         Self { pod, ..Self::default() }.with_user(options.security_context.as_ref())
+    }
+
+    /// For a pod in etcd's image, whose own user is usually root.
+    pub(crate) fn for_drill(options: &JobOptions) -> Self {
+        let id = Some(65532);
+        let container = SecurityContext { run_as_user: id, run_as_group: id, ..Default::default() };
+        Self { container, ..Self::default() }.with_user(options.security_context.as_ref())
     }
 
     /// For a pod that writes a volume: the user of etcd's container, if that is known.
@@ -92,6 +100,7 @@ mod tests {
     fn a_restricted_namespace_takes_every_pod_that_is_not_root_for_the_data_s_sake() {
         let options = JobOptions::default();
         assert!(is_restricted(&PodSecurity::for_backup(&options)));
+        assert!(is_restricted(&PodSecurity::for_drill(&options)));
         let container = SecurityContext {
             run_as_user: Some(1001),
             privileged: Some(true),

@@ -50,7 +50,9 @@ pub(crate) async fn run(world: &World, job: &Job, mounted: &str, volume: &Path) 
         let arg = arg.replace("/etc/lifeboat/", &format!("{}/", secrets.display()));
         arg.replace(&format!("\"{mounted}"), &format!("\"{}", volume.display()))
     });
-    let run = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).run(args);
+    // As in the etcd image of a drill.
+    let path = testbed::from_environment("LIFEBOAT_ETCD_3_7");
+    let run = Run::of(Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(args).env("PATH", path));
     end(world, job, &run).await;
     run
 }
@@ -62,6 +64,7 @@ async fn end(world: &World, job: &Job, run: &Run) {
         "metadata": { "name": name, "labels": job.metadata.labels },
         "spec": { "containers": [{ "name": "lifeboat", "image": "i" }] },
     });
+    pod["metadata"]["labels"]["job-name"] = json!(name);
     pod["metadata"]["ownerReferences"] = json!([job.controller_owner_ref(&()).unwrap()]);
     let pod: Pod = serde_json::from_value(pod).unwrap();
     let pods: Api<Pod> = world.all();

@@ -17,8 +17,9 @@ pub struct JobOptions {
     /// cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account_name: Option<String>,
-    /// Pod security context. Default user for backups: the image's. For restores: the etcd
-    /// container's if the target is a StatefulSet, otherwise root, which can write to any volume.
+    /// Pod security context. Default user for backups and verification: the image's. For drills:
+    /// 65532. For restores: the etcd container's if the target is a StatefulSet, otherwise root,
+    /// which can write to any volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<JobUser>,
     /// Resource requests and limits.

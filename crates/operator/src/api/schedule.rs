@@ -1,13 +1,19 @@
 //! `EtcdBackupSchedule`: recurring backups.
 
 use super::schemas::{ConditionSchema, TimeSchema};
-use super::{EtcdBackupSpec, HistorySpec, RetentionSpec, ScheduleHistoryStatus};
+use super::{
+    CheckSpec, CheckStatus, DrillSpec, EtcdBackupSpec, HistorySpec, RetentionSpec,
+    ScheduleHistoryStatus,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use units::Revision;
+
+/// The forms that a cron expression can have.
+pub(super) const CRON_PATTERN: &str = r"^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$";
 
 /// Creates backups on a schedule and applies a retention policy. A backup that is due while the
 /// previous one is running is skipped. To start a backup immediately, change the
@@ -40,21 +46,25 @@ use units::Revision;
     printcolumn(name = "Last success", type_ = "date", json_path = ".status.lastSuccessTime"),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.lastSuccessRevision"),
     printcolumn(name = "Next", type_ = "string", json_path = ".status.nextScheduleTime"),
+    printcolumn(
+        name = "Drill",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"DrillPassed\")].reason",
+        priority = 1
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleSpec {
     /// Cron expression (minute, hour, day, month, weekday) as in a CronJob, or `@hourly`, `@daily`,
     /// `@weekly`, `@monthly`, `@yearly`, `@every 6h`.
-    #[schemars(regex(
-        pattern = r"^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$"
-    ))]
+    #[schemars(regex(pattern = CRON_PATTERN))]
     pub schedule: String,
     /// Time zone, such as `Europe/Berlin`.
     #[serde(default = "default_time_zone")]
     #[schemars(length(min = 1))]
     pub time_zone: String,
-    /// Pause backups and history capture.
+    /// Pause backups, history capture, drills and verification.
     #[serde(default)]
     pub suspend: bool,
     /// Skip a backup that is more than N seconds late. Default: no deadline, so the latest missed
@@ -76,6 +86,14 @@ pub struct EtcdBackupScheduleSpec {
     /// `runAs`. Default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySpec>,
+    /// Restore drills: a Job restores a point, starts etcd on it and stores a report. To start one
+    /// immediately, change the `lifeboat.dev/drill-now` annotation. Default: disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<DrillSpec>,
+    /// Verification: a Job checks the integrity of one backup and of new history. To start it
+    /// immediately, change the `lifeboat.dev/verify-now` annotation. Default: disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<CheckSpec>,
     /// The EtcdBackups to create.
     pub template: BackupTemplate,
     /// Number of successful EtcdBackup objects to keep. `retention` controls the stored backups.
@@ -108,7 +126,8 @@ pub struct BackupTemplate {
 pub struct EtcdBackupScheduleStatus {
     /// `Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was
     /// applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than
-    /// an earlier one. `Recording`: history can restore the latest changes.
+    /// an earlier one. `Recording`: history can restore the latest changes. `DrillPassed`,
+    /// `VerificationPassed`: the result of the last run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
@@ -118,6 +137,12 @@ pub struct EtcdBackupScheduleStatus {
     /// Restorable range of history, at most 30 seconds out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<ScheduleHistoryStatus>,
+    /// Restore drills.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<CheckStatus>,
+    /// Verification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<CheckStatus>,
     /// The running EtcdBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active: Option<String>,

@@ -27,6 +27,8 @@ macro_rules! declare_schema {
 
 declare_schema!(TimeSchema, { "type": "string", "format": "date-time" });
 
+declare_schema!(NumberSchema, { "type": "number" });
+
 declare_schema!(ConditionSchema, {
     "description": "A condition of the object.",
     "type": "object",

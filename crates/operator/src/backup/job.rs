@@ -35,20 +35,21 @@ use kube::{
 };
 pub use request::BackupRequest;
 use request::{build_job, build_request, job_name};
-use termination::{read_failure, termination_message};
+pub(crate) use termination::read_failure;
+use termination::termination_message;
 
 /// The label that says what one of our Jobs is for.
 pub const JOB_LABEL: &str = "lifeboat.dev/job";
 
 /// How long a pod may take to start. A node or an image may have to come first.
-const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+pub(crate) const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// How long a pod may be pending before the condition reports it, and before an event does.
 const REPORT_DELAYS: [SignedDuration; 2] =
     [SignedDuration::from_secs(10), SignedDuration::from_mins(1)];
 
 /// How often a pending pod is checked.
-const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
+pub(crate) const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
 
 /// How often a pod with sidecars is checked.
 const SIDECAR_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
@@ -150,7 +151,7 @@ fn result_despite_sidecars(pods: &[Pod]) -> Option<bool> {
 }
 
 /// Deletes a Job that does not end by itself, with its pod.
-async fn delete_job(jobs: &Api<Job>, name: &str) -> Result<(), Failure> {
+pub(crate) async fn delete_job(jobs: &Api<Job>, name: &str) -> Result<(), Failure> {
     match jobs.delete(name, &DeleteParams::background()).await {
         Err(error) if !crate::context::is_gone(&error) => Err(error.into()),
         _ => Ok(()),
@@ -253,7 +254,7 @@ pub(super) async fn stop_attempt(
 }
 
 /// Whether a Job that has ended was successful.
-fn job_result(job: &Job) -> Option<bool> {
+pub(crate) fn job_result(job: &Job) -> Option<bool> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
     let holds = |type_: &str| conditions.iter().any(|c| c.type_ == type_ && c.status == "True");
     match (holds("Complete"), holds("Failed")) {
@@ -264,12 +265,12 @@ fn job_result(job: &Job) -> Option<bool> {
 }
 
 /// Lists the pods of a Job.
-async fn list_pods(
+pub(crate) async fn list_pods(
     context: &OperatorContext,
-    backup: &EtcdBackup,
+    owner: &impl ResourceExt,
     job: &str,
 ) -> Result<Vec<Pod>, Failure> {
-    let pods: Api<Pod> = context.api_beside(backup);
+    let pods: Api<Pod> = context.api_beside(owner);
     let ours = ListParams::default().labels(&format!("job-name={job}"));
     Ok(pods.list(&ours).await?.items)
 }

@@ -32,7 +32,7 @@ const SHARED: [SharedPart; 3] = [
     SharedPart {
         field: "job",
         title: "Job options",
-        about: "Options for backup and restore pods.",
+        about: "Options for the pods of backups, restores, drills and verification.",
     },
     SharedPart {
         field: "retention",
@@ -176,6 +176,7 @@ fn type_name(name: &str, schema: &Value) -> String {
         "string" if schema["format"] == "date-time" => "time".to_owned(),
         "string" => "string".to_owned(),
         "integer" => format!("integer{}", number_range(schema)),
+        "number" => "number".to_owned(),
         "boolean" => "boolean".to_owned(),
         "array" if schema["items"]["type"] == "string" => "string list".to_owned(),
         "array" => "list".to_owned(),

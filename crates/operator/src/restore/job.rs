@@ -7,6 +7,7 @@
 use super::{decide::VolumeStep, layout::StatefulSetLayout};
 use crate::{
     api::{BackupStoreSpec, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions},
+    mounts::SecretMounts,
     pods::CONTAINER,
     security::PodSecurity,
     volume::{DataToBuild, StoreAccess, VolumeRequest, VolumeTarget, split_object_url},
@@ -199,19 +200,7 @@ impl RestoreJobBuilder<'_> {
                 credentials.map(|from| secrets.mount_secret("credentials", &from.secret_name));
             return Ok(StoreAccess { url, credentials, ..StoreAccess::default() });
         }
-        let store = self.store.ok_or("the BackupStore no longer exists")?;
-        let key = |secrets: &mut SecretMounts, name, from: &crate::api::SecretKey| {
-            secrets.mount_secret(name, &from.secret_name).join(&from.key)
-        };
-        let identities = store.encryption.as_ref().and_then(|found| found.identities.as_ref());
-        let from = store.credentials.as_ref();
-        Ok(StoreAccess {
-            url: store.url.clone(),
-            options: store.options.clone(),
-            credentials: from.map(|from| secrets.mount_secret("credentials", &from.secret_name)),
-            ca: store.ca.as_ref().map(|from| key(secrets, "ca", from)),
-            identities: identities.map(|from| key(secrets, "identities", from)),
-        })
+        Ok(secrets.mount_store(self.store.ok_or("the BackupStore no longer exists")?))
     }
 
     fn data_to_build(&self) -> Result<DataToBuild, String> {
@@ -254,23 +243,6 @@ pub(super) fn initial_cluster(restore: &EtcdRestore, status: &EtcdRestoreStatus)
     match &restore.spec.target.pvc {
         Some(pvc) => format_members(pvc.members.iter().map(|m| (&*m.name, &*m.peer_urls))),
         None => format_members(status.volumes.iter().map(|v| (&*v.member, &*v.peer_urls))),
-    }
-}
-
-/// The Secrets of a pod, each mounted as a folder.
-#[derive(Default)]
-struct SecretMounts {
-    volumes: Vec<Value>,
-    mounts: Vec<Value>,
-}
-
-impl SecretMounts {
-    fn mount_secret(&mut self, what: &str, secret: &str) -> PathBuf {
-        let name = format!("lifeboat-{what}");
-        let path = format!("/etc/lifeboat/{what}");
-        self.volumes.push(json!({ "name": name, "secret": { "secretName": secret } }));
-        self.mounts.push(json!({ "name": name, "mountPath": path, "readOnly": true }));
-        path.into()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs a capture of history for each schedule that asks for one.
 
-use super::{parse_schedule, retention};
+use super::{parse_times, retention};
 use crate::{
     api::{EtcdBackupSchedule, HistorySpec},
     cluster,
@@ -82,7 +82,7 @@ pub(super) fn choose_capture_options(
     let Some(history) = schedule.spec.history.as_ref().filter(|_| is_active) else {
         return Ok(None);
     };
-    parse_schedule(schedule)?;
+    parse_times(schedule, &schedule.spec.schedule, "spec.schedule")?;
     parse_options(history).map(Some).map_err(|what| Failure {
         reason: ConditionReason::Invalid,
         ..Failure::settings(format!("spec.history.{what}"), "correct or omit it")

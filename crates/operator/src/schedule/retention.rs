@@ -183,7 +183,7 @@ pub(super) async fn find_fallen_revision(
 }
 
 /// Opens the repository of a schedule's cluster.
-pub(super) async fn open_repository(
+pub(crate) async fn open_repository(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
 ) -> Result<(Repository, ClusterName), Failure> {
@@ -194,7 +194,7 @@ pub(super) async fn open_repository(
     Ok((repository, cluster))
 }
 
-pub(super) fn parse_cluster_name(schedule: &EtcdBackupSchedule) -> Result<ClusterName, Failure> {
+pub(crate) fn parse_cluster_name(schedule: &EtcdBackupSchedule) -> Result<ClusterName, Failure> {
     schedule.spec.template.spec.cluster.name.parse().map_err(|error| {
         Failure::of_setting("spec.template.spec.cluster.name", &error, "use a different name")
     })

@@ -22,7 +22,7 @@ pub(super) fn termination_message(pod: &Pod) -> Option<String> {
 }
 
 /// Why a pod failed, if it has: what it says itself, or else what Kubernetes says.
-pub(super) fn read_failure(pod: &Pod) -> Option<Failure> {
+pub(crate) fn read_failure(pod: &Pod) -> Option<Failure> {
     let ended = own_termination(pod)?;
     let text = ended.message.as_deref().unwrap_or_default().trim();
     if let Ok(report) = serde_json::from_str::<FailureReport>(text) {
