@@ -27,7 +27,7 @@ pub use inspector::Inspector;
 pub use selection::{Filter, Selection};
 pub use size::{KeySize, SizeGroup, SizeReport};
 pub use timeline::{
-    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, ObjectName, Occurrence, Stop,
+    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, KeyHistory, Limit, ObjectName, Occurrence, Stop,
     Timeline, TimelineOptions, Version, group_deletions,
 };
 pub use undone::{

@@ -4,11 +4,13 @@
 //! revisions between them are unknown, the change is not exact and [`Coverage`] counts a gap.
 
 mod deletions;
+mod key_history;
 mod names;
 mod scope;
 mod tracker;
 
 pub use deletions::{Deletion, DeletionGroup, group_deletions};
+pub use key_history::KeyHistory;
 pub use scope::ObjectName;
 
 use crate::{InspectError, Inspector, Selection, View, keyring::OlderKeys};
@@ -30,6 +32,19 @@ pub struct TimelineOptions {
     pub since: Option<Timestamp>,
     /// The most snapshots to read, besides that of the view.
     pub max_backups: usize,
+}
+
+/// Bounds the memory of a [`Timeline`]. The latest changes are kept.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    /// The number of changes.
+    pub changes: usize,
+    /// The total size of their values, if it keeps any.
+    pub value_bytes: usize,
+}
+
+impl Limit {
+    const NONE: Self = Self { changes: usize::MAX, value_bytes: usize::MAX };
 }
 
 /// Which changes a [`Timeline`] keeps.
@@ -108,6 +123,8 @@ pub struct KeyChange {
     pub old: Option<Version>,
     /// The version after it, unless this is a deletion.
     pub new: Option<Version>,
+    /// The stored value of `new`. Only the timeline of one key keeps it.
+    value: Option<Box<[u8]>>,
     /// False for a namespace or CRD that is followed only for the sake of its objects.
     is_selected: bool,
     /// The key of its namespace or CRD, if that was terminating.
@@ -129,6 +146,8 @@ pub struct Coverage {
     pub routine: usize,
     /// The number of versions whose labels or deletion mark could not be read.
     pub unreadable: usize,
+    /// Whether older changes were dropped because of the [`Limit`].
+    pub is_truncated: bool,
 }
 
 /// Why a search ended before the start of the source.
@@ -145,6 +164,8 @@ pub enum Stop {
 pub struct Timeline {
     past: Past,
     options: TimelineOptions,
+    /// What is left of the limit.
+    limit: Limit,
     scope: Scope,
     older_keys: OlderKeys,
     notices: Notices,
@@ -167,9 +188,19 @@ impl Inspector {
         options: TimelineOptions,
     ) -> Result<Timeline, InspectError> {
         let scope = Scope::resolve(self, view, selection, options).await?;
+        self.start_timeline(scope, options).await
+    }
+
+    async fn start_timeline(
+        &self,
+        scope: Scope,
+        options: TimelineOptions,
+    ) -> Result<Timeline, InspectError> {
+        let view = scope.view.clone();
         Ok(Timeline {
             past: self.open_past(view.keys(), view.point(), options.max_backups).await?,
             options,
+            limit: Limit::NONE,
             doomed_parents: scope.find_doomed_parents(),
             scope,
             older_keys: OlderKeys::new(self),
@@ -196,6 +227,11 @@ impl Timeline {
     /// Changes the time at which the search stops.
     pub fn set_since(&mut self, since: Option<Timestamp>) {
         self.options.since = since;
+    }
+
+    /// Limits the changes that are read from now on.
+    pub fn set_limit(&mut self, limit: Limit) {
+        self.limit = limit;
     }
 
     /// How far back it has read.
@@ -231,6 +267,9 @@ impl Timeline {
 
     /// Reads the next older period, and the gap after it. Returns false if there is none.
     pub async fn read_previous(&mut self) -> Result<bool, InspectError> {
+        if self.coverage.is_truncated {
+            return Ok(false);
+        }
         let TimelineOptions { since, max_backups, .. } = self.options;
         if let Some((since, reached)) = since.zip(self.coverage.written.latest)
             && reached <= since
@@ -249,7 +288,7 @@ impl Timeline {
         let stored = period.snapshot().unwrap_or(&period.start);
         self.older_keys.add_to(&mut self.scope.view, stored, &self.notices).await;
         self.scope.learn_keys(&period.start);
-        let track = |period: &Period| Tracker::new(self.scope.clone(), period.clone(), self.steps);
+        let track = |period: &Period| Tracker::new(self.scope.clone(), period.clone(), self.steps, self.limit);
         let mut tracker = match period.read(track(&period)).await {
             Ok(tracker) => tracker,
             Err(error) => {
@@ -260,11 +299,17 @@ impl Timeline {
             }
         };
         self.close_gap(&mut tracker, &period);
+        self.limit.changes -= tracker.changes.len();
+        self.limit.value_bytes -= tracker.value_bytes;
         self.coverage.routine += tracker.routine;
         self.coverage.unreadable += tracker.unreadable;
         self.coverage.oldest = period.start.revision();
         self.coverage.written = period.date(period.start.revision());
         self.changes.extend(tracker.changes.into_iter().rev());
+        self.coverage.is_truncated = tracker.is_truncated;
+        if let Some(KeyChange { when, .. }) = self.changes.last().filter(|_| tracker.is_truncated) {
+            (self.coverage.oldest, self.coverage.written) = (when.after.revision, when.written);
+        }
         (self.scope, self.oldest) = (tracker.scope, Some(period));
         Ok(true)
     }
@@ -292,11 +337,12 @@ impl Timeline {
     /// Returns the changes that were read, oldest first, preceded by the versions that existed
     /// before them. This needs [`Follow::Versions`].
     pub fn into_versions(mut self) -> Vec<KeyChange> {
-        if let Some(oldest) = self.oldest {
-            let mut tracker = Tracker::new(self.scope, oldest, self.steps + 2);
+        if let Some(oldest) = self.oldest.filter(|_| !self.coverage.is_truncated) {
+            let mut tracker = Tracker::new(self.scope, oldest, self.steps + 2, Limit::NONE);
             tracker.add_initial_versions();
             self.changes.extend(tracker.changes.into_iter().rev());
         }
+        self.changes.retain(|change| change.is_selected);
         self.changes.reverse();
         // Of the versions before `since`, only the one that was current then is of interest.
         let is_old = |change: &KeyChange| change.when.is_before(self.options.since);

@@ -157,7 +157,8 @@ impl View {
         &self.keyring
     }
 
-    pub(crate) fn add_keys(&mut self, keyring: &Keyring) {
+    /// Adds encryption-at-rest keys, such as those that were found for earlier versions.
+    pub fn add_keys(&mut self, keyring: &Keyring) {
         Arc::make_mut(&mut self.keyring).add_keys(keyring);
     }
 

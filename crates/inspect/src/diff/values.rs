@@ -39,6 +39,21 @@ pub(super) struct ValueReader<'a> {
     pub(super) options: DiffOptions,
 }
 
+impl View {
+    /// Compares two versions of one key. `None` means that nothing reportable differs.
+    pub fn compare_versions(
+        &self,
+        [old, new]: [KeyValue<'_>; 2],
+        options: DiffOptions,
+    ) -> Option<Detail> {
+        let reader = ValueReader { views: [self; 2], later_keys: self.keyring(), options };
+        match reader.compare(old, new) {
+            Outcome::Modified(detail) => Some(detail),
+            Outcome::Rewritten | Outcome::Routine => None,
+        }
+    }
+}
+
 impl ValueReader<'_> {
     /// Tries the keys of both sides, because a file or a live cluster brings none of its own.
     fn decrypt<'v>(&self, kv: KeyValue<'v>) -> Result<Cow<'v, [u8]>, DecryptError> {

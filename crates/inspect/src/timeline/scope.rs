@@ -59,6 +59,7 @@ pub(super) struct Scope {
     pub(super) view: View,
     pub(super) names: Names,
     pub(super) follow: Follow,
+    pub(super) keeps_values: bool,
     /// Has no catalog: `names` also knows the resources of the past.
     filter: Filter,
     needs_object: bool,
@@ -97,7 +98,21 @@ impl Scope {
             (object.is_container() && options.follow != Follow::Versions).then_some((key, object))
         });
         let (view, needs_object) = (view.clone(), catalog.is_some());
-        Ok(Self { view, names, follow: options.follow, filter, needs_object, container })
+        let follow = options.follow;
+        Ok(Self { view, names, follow, keeps_values: false, filter, needs_object, container })
+    }
+
+    /// Follows the versions of exactly this key, with their values.
+    pub(super) fn of_key(view: &View, key: &[u8]) -> Self {
+        Self {
+            view: view.clone(),
+            names: Names::new(view),
+            follow: Follow::Versions,
+            keeps_values: true,
+            filter: Filter { key: Some(key.to_vec()), ..Filter::default() },
+            needs_object: false,
+            container: None,
+        }
     }
 
     pub(super) fn learn_keys(&mut self, keys: &KeyView) {
@@ -140,8 +155,12 @@ impl Scope {
     /// Returns true if the key is selected, or if its deletion may delete selected objects.
     pub(super) fn follows(&self, key: &[u8]) -> bool {
         let is_parent = |it| is_built_in(it, NAMESPACES) || is_built_in(it, CRDS);
+        let has_parents = self.follow != Follow::Versions || self.keeps_values;
+        let is_own = |own: &Vec<u8>| self.names.parents(own).iter().any(|parent| parent == key);
         self.selects(key)
-            || self.follow != Follow::Versions && self.names.locate(key).is_some_and(is_parent)
+            || has_parents
+                && self.names.locate(key).is_some_and(is_parent)
+                && (!self.keeps_values || self.filter.key.as_ref().is_some_and(is_own))
     }
 
     pub(super) fn describe(&self, kv: &KeyValue<'_>) -> Version {

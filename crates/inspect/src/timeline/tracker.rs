@@ -1,16 +1,19 @@
 //! Replays one period for the followed keys. Memory follows the number of keys that it changes.
 
-use super::{ChangeKind, Follow, KeyChange, Occurrence, Version, scope::Scope};
+use super::{ChangeKind, Follow, KeyChange, Limit, Occurrence, Version, scope::Scope};
 use data_dir::TimeBounds;
 use history::{ChangeVisitor, DatedChange};
 use source::{KeyView, Period};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use units::Revision;
 
 pub(super) struct Tracker {
     pub(super) scope: Scope,
     /// Oldest first.
-    pub(super) changes: Vec<KeyChange>,
+    pub(super) changes: VecDeque<KeyChange>,
+    pub(super) value_bytes: usize,
+    pub(super) is_truncated: bool,
+    limit: Limit,
     pub(super) routine: usize,
     pub(super) unreadable: usize,
     period: Period,
@@ -20,9 +23,9 @@ pub(super) struct Tracker {
 }
 
 impl Tracker {
-    pub(super) fn new(scope: Scope, period: Period, step: usize) -> Self {
-        let (changes, changed) = (Vec::new(), BTreeMap::new());
-        Self { scope, changes, routine: 0, unreadable: 0, period, step, changed }
+    pub(super) fn new(scope: Scope, period: Period, step: usize, limit: Limit) -> Self {
+        let (changes, value_bytes, is_truncated, routine, unreadable, changed) = Default::default();
+        Self { scope, changes, value_bytes, is_truncated, limit, routine, unreadable, period, step, changed }
     }
 
     fn get(&self, key: &[u8]) -> Option<Version> {
@@ -65,7 +68,7 @@ impl Tracker {
             if let Some(gone) =
                 old.take_if(|old| new.is_none_or(|new| new.create_revision != old.create_revision))
             {
-                self.record(&key, Some(gone), None, |_| gap.clone());
+                self.record(&key, Some(gone), None, &[], |_| gap.clone());
             }
             let Some(new) = new else { continue };
             let revision = Revision(new.mod_revision);
@@ -77,7 +80,8 @@ impl Tracker {
             };
             let written = if is_new { written } else { gap.written };
             let when = Occurrence { revision: Some(revision), written, ..gap.clone() };
-            self.record(&key, old, Some(new), |_| when);
+            let value = keys.get(&key).unwrap_or_default().value;
+            self.record(&key, old, Some(new), value, |_| when);
         }
     }
 
@@ -99,7 +103,7 @@ impl Tracker {
                 step: self.step,
                 previous_snapshot: None,
             };
-            self.record(kv.key, None, Some(self.scope.describe(&kv)), |_| when);
+            self.record(kv.key, None, Some(self.scope.describe(&kv)), kv.value, |_| when);
         }
     }
 
@@ -108,6 +112,7 @@ impl Tracker {
         key: &[u8],
         old: Option<Version>,
         new: Option<Version>,
+        value: &[u8],
         when: impl FnOnce(&Period) -> Occurrence,
     ) {
         let was_terminating = old.is_some_and(|old| old.is_terminating);
@@ -119,12 +124,12 @@ impl Tracker {
         };
         let Some(subject) = old.or(new) else { return };
         let is_selected = self.scope.selects(key) && subject.has_labels;
-        let mut terminating_parent = None;
         if self.scope.follow == Follow::Versions {
-            if !is_selected {
+            // Of a namespace or CRD, only the deletion mark matters.
+            if !is_selected && kind != ChangeKind::Terminating {
                 return;
             }
-            self.unreadable += usize::from(new.is_some_and(|new| new.is_unreadable));
+            self.unreadable += usize::from(is_selected && new.is_some_and(|new| new.is_unreadable));
         } else {
             let is_cancelled = was_terminating && new.is_some_and(|new| !new.is_terminating);
             if old.is_none()
@@ -143,22 +148,37 @@ impl Tracker {
                     return;
                 }
             }
-            let mut parents = self.scope.names.parents(key).into_iter();
-            terminating_parent =
-                parents.find(|it| self.get(it).is_some_and(|it| it.is_terminating));
         }
+        let parents = match kind {
+            ChangeKind::Terminating | ChangeKind::Deleted => self.scope.names.parents(key),
+            ChangeKind::Created | ChangeKind::Modified => Vec::new(),
+        };
+        let terminating_parent =
+            parents.into_iter().find(|it| self.get(it).is_some_and(|it| it.is_terminating));
+        let value = (self.scope.keeps_values && is_selected && new.is_some()).then(|| value.into());
         let (object, when) = (self.scope.names.locate(key).map(Into::into), when(&self.period));
         let key = key.to_vec();
-        self.changes.push(KeyChange {
+        self.push(KeyChange {
             key,
             object,
             kind,
             when,
             old,
             new,
+            value,
             is_selected,
             terminating_parent,
         });
+    }
+
+    fn push(&mut self, change: KeyChange) {
+        let size = |change: &KeyChange| change.value.as_ref().map_or(0, |value| value.len());
+        self.value_bytes += size(&change);
+        self.changes.push_back(change);
+        while self.changes.len() > self.limit.changes || self.value_bytes > self.limit.value_bytes {
+            self.value_bytes -= self.changes.pop_front().as_ref().map_or(0, size);
+            self.is_truncated = true;
+        }
     }
 }
 
@@ -171,7 +191,7 @@ impl ChangeVisitor for Tracker {
         }
         let (old, new) = (self.get(kv.key), (!is_deletion).then(|| self.scope.describe(&kv)));
         let step = self.step;
-        self.record(kv.key, old, new, |period| Occurrence {
+        self.record(kv.key, old, new, kv.value, |period| Occurrence {
             revision: Some(revision),
             written,
             before: period.point(Revision(revision.0 - 1)),

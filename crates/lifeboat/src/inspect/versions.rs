@@ -80,18 +80,12 @@ impl VersionsArgs {
             output::print_columns(&headers[skipped..], rows)?;
         }
         report_coverage(&coverage);
-        let missing: i64 = versions.iter().map(count_missing_versions).sum();
+        let missing: i64 = versions.iter().map(KeyChange::missing_versions).sum();
         if missing > 0 {
             stderr_line!("warning: versions that etcd had, but that were not found: {missing}");
         }
         Ok(())
     }
-}
-
-/// Counts the versions between a change and the previous known one, by etcd's counter.
-fn count_missing_versions(change: &KeyChange) -> i64 {
-    let previous = change.old.map_or(0, |old| old.number);
-    change.new.map_or(0, |new| (new.number - previous - 1).max(0))
 }
 
 fn to_json_line(change: &KeyChange) -> String {
