@@ -27,8 +27,8 @@ pub use inspector::Inspector;
 pub use selection::{Filter, Selection};
 pub use size::{KeySize, SizeGroup, SizeReport};
 pub use timeline::{
-    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, KeyHistory, Limit, ObjectName, Occurrence, Stop,
-    Timeline, TimelineOptions, Version, group_deletions,
+    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, KeyHistory, Limit,
+    ObjectName, Occurrence, Stop, Timeline, TimelineOptions, Version, group_deletions,
 };
 pub use undone::{
     LaterSource, LaterState, ObjectNames, Undone, UndoneChanges, UndoneReport, UndoneSearch,

@@ -288,7 +288,9 @@ impl Timeline {
         let stored = period.snapshot().unwrap_or(&period.start);
         self.older_keys.add_to(&mut self.scope.view, stored, &self.notices).await;
         self.scope.learn_keys(&period.start);
-        let track = |period: &Period| Tracker::new(self.scope.clone(), period.clone(), self.steps, self.limit);
+        let track = |period: &Period| {
+            Tracker::new(self.scope.clone(), period.clone(), self.steps, self.limit)
+        };
         let mut tracker = match period.read(track(&period)).await {
             Ok(tracker) => tracker,
             Err(error) => {

@@ -49,7 +49,7 @@ document.addEventListener("click", ({ target }) => {
 
 // Dragging across the charts zooms in, and a click on history opens that moment.
 document.addEventListener("pointerdown", (down) => {
-  const plot = down.target.closest(".plot");
+  const plot = down.target.closest(".charts .plot");
   if (!plot || down.button !== 0) return;
   const charts = plot.closest("[data-from]");
   const box = plot.getBoundingClientRect();
@@ -92,6 +92,8 @@ document.addEventListener("pointerdown", (down) => {
 async function completePage() {
   await new Promise((resolve) => setTimeout(resolve, 300));
   const response = await fetch(location.href);
+  // A moving point, such as `latest`, has been replaced with a pinned one.
+  if (response.redirected) history.replaceState(null, "", response.url);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   const [main, next] = [document, page].map((each) => each.querySelector("main"));
   if (!next) return location.reload();

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{
     http::StatusCode,
-    response::{Html, IntoResponse, Response},
+    response::{Html, IntoResponse, Redirect, Response},
 };
 use maud::{DOCTYPE, Markup, html};
 use units::humanize_bytes;
@@ -68,6 +68,7 @@ impl<'a> Frame<'a> {
                 let page = Page::new("Loading", render_progress(&progress.get()));
                 (StatusCode::ACCEPTED, Page { is_incomplete: true, ..page })
             }
+            Err(PageError::Moved(url)) => return Redirect::to(&url.to_string()).into_response(),
             Err(PageError::Failed(problem)) => {
                 let body = html! {
                     h1 { "This page cannot be shown" }

@@ -61,6 +61,10 @@ impl Link {
         link
     }
 
+    pub(crate) fn without_query(&self) -> Self {
+        Self::new(&self.path)
+    }
+
     pub(crate) fn without(&self, name: &str) -> Self {
         let mut link = self.clone();
         link.query.0.retain(|(key, _)| key != name);

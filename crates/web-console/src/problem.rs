@@ -1,6 +1,6 @@
 //! Why a page has no content.
 
-use crate::cache::Progress;
+use crate::{cache::Progress, link::Link};
 use advice::{Advice, Explain, FailureKind, advise};
 use axum::http::StatusCode;
 use etcd_live::one_line;
@@ -54,6 +54,8 @@ impl<E: Explain + 'static> From<E> for Problem {
 pub(crate) enum PageError {
     /// The data is being read. The browser asks again.
     Loading(Progress),
+    /// The page has another URL.
+    Moved(Link),
     Failed(Problem),
 }
 

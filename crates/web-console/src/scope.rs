@@ -78,8 +78,17 @@ impl Scope {
 
     /// A shell command that runs `lifeboat` with these words on this cluster.
     pub(crate) fn command<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> String {
+        self.command_with("--cluster", words)
+    }
+
+    /// The same for a command that selects the cluster with another flag.
+    pub(crate) fn command_with<W: AsRef<[u8]>>(
+        &self,
+        cluster_flag: &str,
+        words: impl IntoIterator<Item = W>,
+    ) -> String {
         let flags = self.repository().flags.iter().map(String::as_str);
-        let flags = flags.chain(["--cluster", self.cluster.as_str()]);
+        let flags = flags.chain([cluster_flag, self.cluster.as_str()]);
         let words = words.into_iter().map(|word| recover::quote_bytes(word.as_ref()));
         let words = words.chain(flags.map(|flag| recover::quote_bytes(flag.as_bytes())));
         format!("lifeboat {}", words.collect::<Vec<_>>().join(" "))

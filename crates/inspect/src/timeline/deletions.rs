@@ -49,7 +49,8 @@ impl Timeline {
         let mut marks = HashMap::<&[u8], &KeyChange>::new();
         for change in self.changes.iter().rev() {
             let key = &change.key[..];
-            if change.kind == ChangeKind::Modified && change.new.is_some_and(|it| it.is_terminating) {
+            if change.kind == ChangeKind::Modified && change.new.is_some_and(|it| it.is_terminating)
+            {
                 continue;
             }
             if change.kind == ChangeKind::Terminating {

@@ -25,7 +25,18 @@ pub(super) struct Tracker {
 impl Tracker {
     pub(super) fn new(scope: Scope, period: Period, step: usize, limit: Limit) -> Self {
         let (changes, value_bytes, is_truncated, routine, unreadable, changed) = Default::default();
-        Self { scope, changes, value_bytes, is_truncated, limit, routine, unreadable, period, step, changed }
+        Self {
+            scope,
+            changes,
+            value_bytes,
+            is_truncated,
+            limit,
+            routine,
+            unreadable,
+            period,
+            step,
+            changed,
+        }
     }
 
     fn get(&self, key: &[u8]) -> Option<Version> {

@@ -180,7 +180,7 @@ fn describe_counts(
         Ok(_) => {
             html! { "Keys are counted at backups and in the latest history. Zoom in for more." }
         }
-        Err(PageError::Loading(_)) => html! { "Counting keys in history…" },
+        Err(PageError::Loading(_) | PageError::Moved(_)) => html! { "Counting keys in history…" },
         Err(PageError::Failed(Problem { message, help, .. })) => html! {
             "Keys are counted only at backups. " (ui::sentence(message)) ". "
             (ui::sentence(&(scope.console.options.word_advice)(help)))

@@ -1,23 +1,53 @@
-//! The pages that look inside a point.
+//! The pages that look inside a point. They are thin layers over the `inspect` crate.
 
-use crate::{
-    layout::Page,
-    problem::{PageError, Problem},
-    scope::Scope,
-};
+mod commands;
+mod differences;
+mod names;
+mod object;
+mod objects;
+mod open;
+mod past;
+mod pin;
+mod point;
+mod search;
+mod value;
 
-/// The open points, and what was computed from them.
-#[derive(Default)]
-pub(super) struct Caches {}
+pub(super) use object::show_object;
+pub(super) use objects::show_objects;
+pub(super) use point::show_point;
 
-pub(super) async fn show_point(_: &Scope) -> Result<Page, PageError> {
-    Err(Problem::not_found("No such page").into())
+use crate::{cache::Cache, scope::ScopeKey};
+use history::RestorePoint;
+use std::time::Duration;
+
+/// For this long, a moving point such as `latest` resolves to the same pinned one.
+const PIN_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// A backup's state can change, for example when a verification finds damage.
+const FACTS_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// A pinned point of a cluster.
+type PointKey = (ScopeKey, RestorePoint);
+
+/// Only `points` keeps files. The size of every other result is limited where it is computed.
+pub(super) struct Caches {
+    pins: Cache<(ScopeKey, String), pin::Pin>,
+    facts: Cache<PointKey, point::Facts>,
+    points: Cache<PointKey, open::OpenPoint>,
+    differences: Cache<(PointKey, RestorePoint), differences::Differences>,
+    deletions: Cache<(PointKey, past::Depth, inspect::Follow), past::Past<Vec<search::Deleted>>>,
+    versions: Cache<(PointKey, past::Depth, Vec<u8>), past::Past<inspect::KeyHistory>>,
 }
 
-pub(super) async fn show_objects(_: &Scope) -> Result<Page, PageError> {
-    Err(Problem::not_found("No such page").into())
-}
-
-pub(super) async fn show_object(_: &Scope) -> Result<Page, PageError> {
-    Err(Problem::not_found("No such page").into())
+impl Default for Caches {
+    fn default() -> Self {
+        Self {
+            pins: Cache::new("Finding the point", 16, PIN_AGE_MAX),
+            facts: Cache::new("Reading the manifest", 16, FACTS_AGE_MAX),
+            points: Cache::new("Opening the point", 4, Duration::MAX),
+            differences: Cache::new("Comparing the points", 4, Duration::MAX),
+            deletions: Cache::new("Searching for deleted objects", 4, Duration::MAX),
+            versions: Cache::new("Searching for versions", 4, Duration::MAX),
+        }
+    }
 }

@@ -1,0 +1,108 @@
+//! The commands that restore a point or a version.
+
+use super::search::State;
+use crate::{scope::Scope, ui};
+use history::RestorePoint;
+use inspect::{InspectError, ObjectName, View};
+use maud::{Markup, html};
+use source::RepositoryPoint;
+
+/// Appends the console's encryption configuration to the words of a command.
+fn with_keyring<'a>(scope: &'a Scope, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let path = scope.console.options.keyring.iter().map(|(_, path)| path.as_os_str());
+    let flag = path.flat_map(|path| [b"--encryption-config", path.as_encoded_bytes()]);
+    words.iter().copied().chain(flag).collect()
+}
+
+pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &RepositoryPoint) -> Markup {
+    let at = at.to_string();
+    let needs_identity = point.check_decryptable().is_err();
+    let identity = if needs_identity { " --identity IDENTITY_FILE" } else { "" };
+    let has_members = !point.chosen.backup.manifest.etcd.members.is_empty();
+    let target = if has_members { "--all-members" } else { "--data-dir" };
+    let restore = ["restore", target, "restored", "--at", &at].map(str::as_bytes);
+    let recover = ["recover", "run", "CLUSTER.yaml", "--at", &at].map(str::as_bytes);
+    html! {
+        div.pad {
+            p { strong { "To a directory. " } "Writes new etcd data to " code { "./restored" } ". The running cluster is not changed." }
+            (ui::command(&(scope.command(with_keyring(scope, &restore)) + identity)))
+            p {
+                strong { "To the cluster's hosts. " } "Rolls the whole cluster back over SSH, after you confirm the plan. Replace "
+                code { "CLUSTER.yaml" } " with your cluster file; " code { "lifeboat recover plan --discover" } " generates one."
+            }
+            (ui::command(&(scope.command_with("--backup-cluster", with_keyring(scope, &recover)) + identity)))
+            @if needs_identity {
+                p.muted { "Replace " code { "IDENTITY_FILE" } " with the private key file that decrypts this backup." }
+            }
+        }
+    }
+}
+
+/// One version of a key.
+pub(super) struct Undelete<'a> {
+    pub(super) view: &'a View,
+    pub(super) key: &'a [u8],
+    pub(super) object: Option<&'a ObjectName>,
+    /// A point that has the version.
+    pub(super) at: &'a RestorePoint,
+    pub(super) state: Option<State>,
+}
+
+impl Undelete<'_> {
+    pub(super) fn render(&self, scope: &Scope) -> Markup {
+        let (at, exists) = (self.at.to_string(), self.view.keys().get(self.key).is_some());
+        let Some(object) = self.object else { return self.render_plain(scope, &at, exists) };
+        let target = format!("{}/{}", object.resource, object.name);
+        let mut words = vec!["undelete", &target];
+        words.extend(object.namespace.iter().flat_map(|name| ["--namespace", name]));
+        let command = |flags: &[&str]| ui::command(&self.command(scope, &[&words, flags].concat()));
+        html! {
+            @if self.state == Some(State::Terminating) {
+                p { "If the object is still terminating, first cancel its deletion. This writes directly to etcd, so add your connection flags." }
+                (command(&["--stuck"]))
+            }
+            p {
+                @if exists { "Overwrites the object with this version" } @else { "Recreates the object" }
+                @if object.is_container() { ", together with its contents," }
+                " in the cluster of your current kubeconfig context. It prints a plan and asks first."
+                @if exists { " Existing claims, volumes, CRDs, Jobs and Pods are never overwritten." }
+            }
+            (command(&["--at", &at, "--replace"][..2 + usize::from(exists)]))
+        }
+    }
+
+    fn render_plain(&self, scope: &Scope, at: &str, exists: bool) -> Markup {
+        if self.key.contains(&0) {
+            return html! { p {
+                "A command line cannot contain this key's NUL byte. Select it by its start, with "
+                code { "lifeboat undelete --raw --prefix PREFIX --at " (at) } "."
+            } };
+        }
+        let separator = if self.key.starts_with(b"-") { "-- " } else { "" };
+        let key = format!("{separator}{}", recover::quote_bytes(self.key));
+        html! {
+            @if exists {
+                p { "Overwrites the key with this value, without asking. Add your connection flags to " code { "etcdctl" } "." }
+                (ui::command(&format!("{} {key} | etcdctl put {key}", self.command(scope, &["inspect", "get", "--at", at]))))
+            } @else {
+                p { "Recreates the key directly in etcd, after you confirm the plan. Add " code { "--endpoints" } " and your other connection flags." }
+                (ui::command(&format!("{} {key}", self.command(scope, &["undelete", "--raw", "--at", at]))))
+            }
+        }
+    }
+
+    fn command(&self, scope: &Scope, words: &[&str]) -> String {
+        let prefix = match self.view.catalog() {
+            Err(InspectError::SeveralPrefixes(prefixes)) => {
+                let own = prefixes
+                    .into_iter()
+                    .filter(|it| self.key.starts_with(format!("{it}/").as_bytes()));
+                own.max_by_key(String::len)
+            }
+            _ => scope.console.options.etcd_prefix.clone(),
+        };
+        let prefix = prefix.iter().flat_map(|prefix| ["--etcd-prefix", prefix]);
+        let words: Vec<_> = words.iter().copied().chain(prefix).map(str::as_bytes).collect();
+        scope.command(with_keyring(scope, &words))
+    }
+}

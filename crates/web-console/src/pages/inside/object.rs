@@ -1,0 +1,287 @@
+//! The page of one object or key: its versions, their values and differences, and how to restore one.
+
+use super::{
+    commands::Undelete,
+    names::{decode_key, display_name},
+    objects::render_state,
+    open::{OpenPoint, inspector, open, point_key, render_warnings},
+    past::{Depth, Past, render_inferred, render_time},
+    pin::{AT, Pin, pin, render_chooser, render_point},
+    search::{State, exactly},
+    value::{Value, render_diff},
+};
+use crate::{
+    cache::run_blocking,
+    layout::Page,
+    link::Link,
+    problem::{PageError, Problem},
+    scope::Scope,
+    ui::{self, Pager, Tone},
+};
+use inspect::{ChangeKind, KeyChange, KeyHistory, Limit, ObjectName, Timeline, View};
+use jiff::Timestamp;
+use maud::{Markup, html};
+use units::humanize_bytes;
+
+const PAGE_SIZE: usize = 12;
+const LIMIT: Limit = Limit { changes: 500, value_bytes: 32 << 20 };
+
+pub(crate) async fn show_object(scope: &Scope) -> Result<Page, PageError> {
+    let key = scope.query().get("key").map(decode_key);
+    let key = key.ok_or_else(|| Problem::not_found("The URL names no key"))?;
+    let (depth, pin) = (Depth::of_request(scope)?, pin(scope, AT).await?);
+    let point = open(scope, &pin.at).await?;
+    let (owner, view, wanted) = (scope.clone(), point.view.clone(), key.clone());
+    let work = move |progress| async move {
+        let (inspector, warnings) = inspector(&owner, progress).await?;
+        let mut timeline = inspector.key_timeline(&view, &wanted, depth.max_backups).await?;
+        depth.read(&mut timeline, LIMIT).await?;
+        Ok(Past::new(timeline, &warnings, Timeline::into_key_history))
+    };
+    let cache = &scope.console.caches.inside.versions;
+    let past = cache.get((point_key(scope, &pin.at), depth, key.clone()), work).await?;
+    let scope = scope.clone();
+    // Decrypting may call a KMS plugin, and a diff takes time.
+    Ok(run_blocking(move || render(&scope, (&pin, &point), &key, (depth, &past))).await??)
+}
+
+/// The changes of a key, and which of them the URL selects.
+struct Versions<'a> {
+    scope: &'a Scope,
+    changes: &'a [KeyChange],
+    /// Names each version in URLs. A deletion has an empty name.
+    ids: Vec<String>,
+    shown: usize,
+    compared: Option<[usize; 2]>,
+}
+
+/// Names versions by their revision. After a restore one can recur, so earlier ones get a suffix.
+fn name_versions(revisions: &[Option<i64>]) -> Vec<String> {
+    let name = |(index, revision): (usize, &Option<i64>)| match (
+        revision,
+        revisions[index + 1..].iter().filter(|it| *it == revision).count(),
+    ) {
+        (None, _) => String::new(),
+        (Some(revision), 0) => revision.to_string(),
+        (Some(revision), later) => format!("{revision}-{later}"),
+    };
+    revisions.iter().enumerate().map(name).collect()
+}
+
+fn render(
+    scope: &Scope,
+    (pin, point): (&Pin, &OpenPoint),
+    key: &[u8],
+    (depth, past): (Depth, &Past<KeyHistory>),
+) -> Result<Page, Problem> {
+    let (history, mut view) = (&past.found, point.view.clone());
+    view.add_keys(&history.keyring);
+    let object = history.changes.iter().find_map(|it| it.object.clone());
+    let object = view.locate(key).map(ObjectName::from).or(object);
+    let (name, state) =
+        (display_name(key, object.as_ref()), history.current_deletion().map(State::of));
+    let subtitle = html! {
+        (ui::text(object.as_ref().map_or("etcd key", |it| &it.resource).as_bytes()))
+        @if let Some(namespace) = object.as_ref().and_then(|it| it.namespace.as_ref()) {
+            " in " a href=(scope.link("objects").with("at", &pin.at).with("namespace", exactly(namespace))) { (ui::text(namespace.as_bytes())) }
+        }
+        ", up to " (render_point(scope, &pin.at, &view))
+    };
+    let head = html! {
+        (ui::heading(html! { (name) " " @if let Some(state) = state { (render_state(state)) } }, subtitle, render_chooser(scope, &["key", "back"])))
+        (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(&past.warnings)))
+    };
+    let coverage = past.render_coverage(scope, depth, "Versions", html! {});
+    let Some(default) = history.last_intact() else {
+        let advice = html! {
+            p { "Check the name, search further back, or open a later point." }
+            a.button href=(scope.link("objects")) { "Search objects" }
+        };
+        return Ok(Page::new(
+            name,
+            html! { (head) section.card { (coverage) (ui::empty("No version was found", advice)) } },
+        ));
+    };
+
+    let revisions: Vec<_> =
+        history.changes.iter().map(|it| Some(it.key_value()?.mod_revision)).collect();
+    let ids = name_versions(&revisions);
+    let wanted = ["version", "from", "to"].map(|name| scope.query().get(name));
+    let found = wanted.map(|id| ids.iter().position(|it| Some(&**it) == id));
+    let missing = wanted.iter().zip(found).find_map(|(id, found)| id.filter(|_| found.is_none()));
+    let [version, from, to] = found;
+    let (shown, compared) = (version.or(from).unwrap_or(default), from.zip(to).map(Into::into));
+    let versions = Versions { scope, changes: &history.changes, ids, shown, compared };
+    let at = history.last_point(shown).map_or(&pin.at, |point| &point.at);
+    let undelete = Undelete { view: &view, key, object: object.as_ref(), at, state };
+    let restore = html! { div.pad { (render_deletion(scope, history)) (undelete.render(scope)) } };
+    let body = html! {
+        (head)
+        @if let Some(id) = missing {
+            (ui::notice(Tone::Warning, html! { "Version " (ui::text(id.as_bytes())) " was not found" }, "Search further back, or choose one from the list."))
+        }
+        section.card { (coverage) (versions.render_chart(view.time())) }
+        div.split {
+            (ui::card("Versions", html! {}, versions.render_list()?))
+            div.stack {
+                (ui::card(html! { "Restore revision " (versions.ids[shown]) }, html! {}, restore))
+                (versions.render_content(&view))
+            }
+        }
+    };
+    Ok(Page::new(name, body))
+}
+
+fn render_deletion(scope: &Scope, history: &KeyHistory) -> Markup {
+    let Some(deletion) = history.current_deletion() else { return html! {} };
+    let search = scope.link("objects").with("at", scope.query().get("at").unwrap_or_default());
+    html! {
+        @if let Some(parent) = &deletion.parent {
+            p {
+                "It was deleted with "
+                a href=(search.with("kind", &parent.resource).with("name", exactly(&parent.name))) {
+                    (ui::text(format!("{}/{}", parent.resource, parent.name).as_bytes()))
+                }
+                ". Restore that to get all of its objects back."
+            }
+        }
+        @if !deletion.is_start_known {
+            (ui::notice(Tone::Warning, "The deletion started before the searched range", "Search further back to find a complete state."))
+        }
+    }
+}
+
+fn style(change: &KeyChange) -> (Tone, &'static str) {
+    match change.kind {
+        ChangeKind::Deleted => (Tone::Bad, "Deleted"),
+        _ if change.new.is_some_and(|new| new.is_terminating) => (Tone::Warning, "Terminating"),
+        ChangeKind::Created => (Tone::Good, "Created"),
+        _ => (Tone::Neutral, "Modified"),
+    }
+}
+
+impl Versions<'_> {
+    fn base_url(&self) -> Link {
+        self.scope.url.without("version").without("from").without("to")
+    }
+
+    fn link(&self, index: usize) -> Link {
+        self.base_url().with("version", &self.ids[index])
+    }
+
+    fn previous(&self, index: usize) -> Option<usize> {
+        self.ids[..index].iter().rposition(|id| !id.is_empty())
+    }
+
+    fn is_selected(&self, index: usize) -> bool {
+        self.compared.map_or(index == self.shown, |pair| pair.contains(&index))
+    }
+
+    /// Draws when the key existed, and each change at the latest time that it can have had.
+    fn render_chart(&self, end: Option<Timestamp>) -> Markup {
+        let time = |it: &KeyChange| it.when.written.latest.or(it.when.written.earliest);
+        let times = || self.changes.iter().filter_map(time).chain(end);
+        let Some((from, to)) = times().min().zip(times().max()) else { return html! {} };
+        let span = from.duration_until(to).as_secs_f64().max(0.001);
+        let x = |it: &KeyChange| {
+            from.duration_until(time(it).unwrap_or(from)).as_secs_f64() / span * 100.0
+        };
+        let percent = |share: f64| format!("{:.2}%", share.max(0.0));
+        html! {
+            div.lifetime { svg.plot height="56" role="img" aria-label="The versions over time, as in the list below" {
+                line.grid x2="100%" y1="20" y2="20" {}
+                @for (index, change) in self.changes.iter().enumerate().filter(|(_, it)| it.new.is_some()) {
+                    @let until = self.changes.get(index + 1).map_or(100.0, x);
+                    a href=(self.link(index)) tabindex="-1" {
+                        title { "Revision " (self.ids[index]) }
+                        rect.span.selected[self.is_selected(index)] x=(percent(x(change))) y="16" width=(percent(until - x(change))) height="8" {}
+                    }
+                }
+                @for (index, change) in self.changes.iter().enumerate() {
+                    @let (tone, label) = style(change);
+                    a href=(self.link(index)) tabindex="-1" {
+                        title { (label) " " (change.when.describe_time()) }
+                        circle.event.(tone.class()) cx=(percent(x(change))) cy="20" r=(if self.is_selected(index) { 8 } else { 6 }) {}
+                    }
+                }
+                text y="50" { (ui::utc(from)) }
+                text x="100%" y="50" text-anchor="end" { (ui::utc(to)) }
+            } }
+        }
+    }
+
+    fn render_list(&self) -> Result<Markup, Problem> {
+        let (pager, total) = (Pager::new(&self.scope.url, PAGE_SIZE)?, self.changes.len());
+        Ok(html! {
+            ol.versions { @for index in pager.range(total).map(|position| total - 1 - position) {
+                @let (change, id) = (&self.changes[index], &self.ids[index]);
+                @let (tone, label) = style(change);
+                li aria-current=[self.is_selected(index).then_some("true")] {
+                    div.actions {
+                        @match (change.new, change.when.revision) {
+                            (Some(_), _) => a href=(self.link(index)) { "Revision " (id) },
+                            (None, Some(revision)) => span { "Revision " (revision) },
+                            (None, None) => {}
+                        }
+                        (ui::badge(tone, label)) (render_inferred(&change.when))
+                        @if let Some(previous) = change.new.and(self.previous(index)) {
+                            a.small.end href=(self.base_url().with("from", &self.ids[previous]).with("to", id))
+                                aria-label={ "Diff of revision " (id) " and the previous one" } { "Diff" }
+                        }
+                    }
+                    div.muted.small {
+                        (render_time(&change.when))
+                        @if let Some(new) = change.new { " · " (humanize_bytes(new.bytes as u64)) }
+                        @if change.missing_versions() > 0 { " · earlier versions not found: " (ui::count(change.missing_versions())) }
+                    }
+                }
+            } }
+            (pager.render(total))
+        })
+    }
+
+    fn render_content(&self, view: &View) -> Markup {
+        let kv = |index: usize| self.changes[index].key_value().expect("only versions have an id");
+        let pair = self.compared.or_else(|| match self.previous(self.shown) {
+            Some(previous) => Some([previous, self.shown]),
+            None => Some([self.shown, self.ids.iter().rposition(|id| !id.is_empty())?]),
+        });
+        let form = html! { @if let Some(pair) = pair.filter(|[from, to]| from != to || self.compared.is_some()) {
+            form.actions {
+                @for name in ["at", "key", "back", "page"] {
+                    @if let Some(value) = self.scope.query().get(name) { input type="hidden" name=(name) value=(value); }
+                }
+                @for ((name, label), chosen) in [("from", "From"), ("to", "to")].into_iter().zip(pair) {
+                    label.actions.muted.small { (label) select name=(name) {
+                        @for (index, id) in self.ids.iter().enumerate().rev().filter(|(_, id)| !id.is_empty()) {
+                            option selected[index == chosen] { (id) }
+                        }
+                    } }
+                }
+                button.button { "Compare" }
+            }
+        } };
+        match self.compared {
+            Some([from, to]) => {
+                let title = format!("Changes from revision {} to {}", self.ids[from], self.ids[to]);
+                ui::card(title, form, render_diff(self.scope, view, [from, to].map(kv)))
+            }
+            None => {
+                let value = Value::read(self.scope, view, &kv(self.shown));
+                let title = format!("{} of revision {}", value.format, self.ids[self.shown]);
+                ui::card(title, form, value.render(self.scope))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_that_recurs_after_a_restore_has_another_name() {
+        let names = name_versions(&[Some(5), Some(9), None, Some(5), None]);
+        assert_eq!(names, ["5-1", "9", "", "5", ""]);
+    }
+}

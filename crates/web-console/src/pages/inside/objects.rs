@@ -1,0 +1,196 @@
+//! The page that searches existing and deleted objects.
+
+use super::{
+    names::{headers, link_to_object, render_cells},
+    open::{OpenPoint, inspector, open, point_key, render_warnings},
+    past::{Depth, Past, render_inferred, render_time},
+    pin::{AT, Pin, pin, render_chooser, render_point},
+    search::{Deleted, Search, State},
+};
+use crate::{
+    cache::run_blocking,
+    layout::{Page, render_progress},
+    problem::{PageError, Problem},
+    scope::Scope,
+    ui::{self, Pager, Tone},
+};
+use history::RestorePoint;
+use inspect::{Filter, Follow, Limit, ObjectName, Selection, SizeGroup, TimelineOptions, View};
+use maud::{Markup, html};
+use std::{collections::HashSet, sync::Arc};
+use units::humanize_bytes;
+
+const PAGE_SIZE: usize = 50;
+const SUGGESTIONS_MAX: usize = 300;
+const LIMIT: Limit = Limit { changes: 100_000, value_bytes: 0 };
+const STATES: [(&str, &str); 3] =
+    [("", "Existing and deleted"), ("deleted", "Deleted"), ("existing", "Existing")];
+
+/// The parameters of a search, besides the point.
+const PARAMETERS: [&str; 6] = ["kind", "namespace", "name", "state", "back", "routine"];
+
+type Deletions = Result<Arc<Past<Vec<Deleted>>>, PageError>;
+
+pub(crate) async fn show_objects(scope: &Scope) -> Result<Page, PageError> {
+    let (depth, state) =
+        (Depth::of_request(scope)?, scope.query().get("state").unwrap_or_default());
+    if !STATES.iter().any(|(known, _)| *known == state) {
+        return Err(
+            Problem::bad_request("Invalid value of “state”: use existing or deleted").into()
+        );
+    }
+    let pin = pin(scope, AT).await?;
+    let point = open(scope, &pin.at).await?;
+    let deletions = match state {
+        "existing" => None,
+        _ => Some(find_deletions(scope, &pin.at, &point.view, depth).await),
+    };
+    let is_incomplete = matches!(deletions, Some(Err(PageError::Loading(_))));
+    let scope = scope.clone();
+    let body =
+        run_blocking(move || render(&scope, &pin, &point, depth, deletions.as_ref())).await??;
+    Ok(Page { is_incomplete, ..Page::new("Objects", body) })
+}
+
+async fn find_deletions(scope: &Scope, at: &RestorePoint, view: &View, depth: Depth) -> Deletions {
+    let follow = scope.query().get("routine").map_or(Follow::Deletions, |_| Follow::AllDeletions);
+    let (cache, key) =
+        (&scope.console.caches.inside.deletions, (point_key(scope, at), depth, follow));
+    let (scope, view) = (scope.clone(), view.clone());
+    let work = move |progress| async move {
+        let (inspector, warnings) = inspector(&scope, progress).await?;
+        let options = TimelineOptions { follow, since: None, max_backups: depth.max_backups };
+        let mut timeline = inspector.timeline(&view, &Selection::default(), options).await?;
+        depth.read(&mut timeline, LIMIT).await?;
+        Ok(Past::new(timeline, &warnings, Deleted::list))
+    };
+    cache.peek(key, work).await
+}
+
+fn render(
+    scope: &Scope,
+    pin: &Pin,
+    point: &OpenPoint,
+    depth: Depth,
+    deletions: Option<&Deletions>,
+) -> Result<Markup, Problem> {
+    let (view, search) = (&point.view, Search::of_request(scope.query(), &point.view));
+    let past = deletions.and_then(|result| result.as_ref().ok());
+    let all_deleted = past.map_or(&[][..], |past| &past.found);
+    let deleted: Vec<_> =
+        all_deleted.iter().filter(|it| search.matches(&it.key, it.object.as_ref())).collect();
+    let listed: HashSet<_> =
+        deleted.iter().filter(|it| it.state != State::Deleted).map(|it| &it.key[..]).collect();
+    let (everything, mut existing) = (Filter::default(), Vec::new());
+    if scope.query().get("state") != Some("deleted") {
+        let keys = view.select(&everything).flatten().map(|kv| kv.key);
+        existing.extend(
+            keys.filter(|key| {
+                search.matches_existing(key, view.locate(key)) && !listed.contains(key)
+            }),
+        );
+    }
+
+    let has_objects =
+        !point.sizes.kinds.is_empty() || all_deleted.iter().any(|it| it.object.is_some());
+    let (pager, total) = (Pager::new(&scope.url, PAGE_SIZE)?, deleted.len() + existing.len());
+    let cells = |key, object: Option<&ObjectName>| {
+        render_cells(
+            &link_to_object(scope, &pin.at, key).with("back", depth.name),
+            key,
+            object,
+            has_objects,
+        )
+    };
+    let rows = html! { @for index in pager.range(total) { tr {
+        @if let Some(row) = deleted.get(index) {
+            (cells(&row.key, row.object.as_ref()))
+            td { (render_state(row.state)) (render_inferred(&row.when)) }
+            td.wrap { @if row.state == State::Recreated { "deleted " } (render_time(&row.when)) }
+        } @else if let Some(kv) = view.keys().get(existing[index - deleted.len()]) {
+            (cells(kv.key, view.locate(kv.key).map(ObjectName::from).as_ref()))
+            td.muted { "Exists" }
+            td.muted { "revision " (kv.mod_revision) " · " (humanize_bytes(kv.value.len() as u64)) }
+        }
+    } } };
+    let gone = deleted.len() - listed.len();
+    let counts =
+        html! { @if gone > 0 { (ui::badge(Tone::Bad, format!("{} deleted", ui::count(gone)))) } };
+    let is_loading = matches!(deletions, Some(Err(PageError::Loading(_))));
+    let results = html! {
+        @match deletions {
+            Some(Ok(past)) => (past.render_coverage(scope, depth, "Deletions", render_routine(scope, past.coverage.routine))),
+            Some(Err(PageError::Loading(progress))) => div.coverage { (render_progress(&progress.get())) },
+            Some(Err(PageError::Failed(problem))) => div.pad { p { "Deleted objects cannot be listed." } (ui::problem(&scope.console, problem)) },
+            _ => {}
+        }
+        @if total > 0 {
+            (ui::table(&headers(has_objects, &["State", "Last change"]), rows))
+            (pager.render(total))
+        } @else if !is_loading {
+            (ui::empty("Nothing matches", html! {
+                p { "Shorten the search, or search further back. Changes after this point are not listed." }
+                a.button href=(scope.link("objects")) { "Show everything at the latest point" }
+            }))
+        }
+    };
+    let older_warnings = past.into_iter().flat_map(|past| &past.warnings);
+    Ok(html! {
+        (ui::heading("Objects", html! { "At " (render_point(scope, &pin.at, view)) }, render_chooser(scope, &PARAMETERS)))
+        (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(older_warnings)))
+        (render_form(scope, point, has_objects))
+        (ui::card(ui::plural(total, if has_objects { "result" } else { "key" }), counts, results))
+    })
+}
+
+pub(super) fn render_state(state: State) -> Markup {
+    match state {
+        State::Deleted => ui::badge(Tone::Bad, "Deleted"),
+        State::Terminating => ui::badge(Tone::Warning, "Terminating"),
+        State::Recreated => ui::badge(Tone::Good, "Recreated"),
+    }
+}
+
+fn render_routine(scope: &Scope, hidden: usize) -> Markup {
+    let url = scope.url.without("page");
+    html! {
+        @if scope.query().get("routine").is_some() {
+            a href=(url.without("routine")) { "Hide routine deletions" } "."
+        } @else if hidden > 0 {
+            a href=(url.with("routine", "show")) { "Show " (ui::plural(hidden, "routine deletion")) }
+            ", such as Events, leased keys and objects that a controller owns."
+        }
+    }
+}
+
+fn render_form(scope: &Scope, point: &OpenPoint, has_objects: bool) -> Markup {
+    let value = |name: &str| scope.query().get(name).unwrap_or_default();
+    let field = |label: &str, name: &str, hint: &str, groups: &[SizeGroup]| {
+        html! {
+            label {
+                (label)
+                input type="search" name=(name) value=(value(name)) placeholder=(hint) list={ (name) "-list" }
+                    autocomplete="off" autocapitalize="none" spellcheck="false";
+            }
+            datalist id={ (name) "-list" } {
+                @for group in groups.iter().take(SUGGESTIONS_MAX) { option value=(group.name) {} }
+            }
+        }
+    };
+    html! {
+        section.card { div.pad { form.fields role="search" {
+            @for name in ["at", "back", "routine"] {
+                @if !value(name).is_empty() { input type="hidden" name=(name) value=(value(name)); }
+            }
+            (field(if has_objects { "Name" } else { "Key" }, "name", "Any part, or \"exact\"", &point.sizes.prefixes))
+            @if has_objects {
+                (field("Kind", "kind", "secret, deploy, cm…", &point.sizes.kinds))
+                (field("Namespace", "namespace", "All namespaces", &point.sizes.namespaces))
+            }
+            label { "State" select name="state" {
+                @for (state, label) in STATES { option value=(state) selected[state == value("state")] { (label) } }
+            } }
+            button.button.primary { "Search" }
+        } } }
+    }
+}

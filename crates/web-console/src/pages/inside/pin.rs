@@ -1,0 +1,97 @@
+//! Replaces a moving point in a URL, such as `latest`, with one that always names the same data.
+//!
+//! Otherwise a page would start loading again whenever history grows, and a copied command could
+//! restore something other than what was shown.
+
+use super::open::read_options;
+use crate::{
+    problem::{PageError, Problem},
+    scope::Scope,
+    ui,
+};
+use history::RestorePoint;
+use inspect::View;
+use maud::{Markup, html};
+use repository::BackupId;
+use source::RepositoryPoint;
+use std::sync::Arc;
+
+/// A parameter that names a point, and the one that keeps the request if it had warnings.
+pub(super) type Parameter = (&'static str, &'static str);
+pub(super) const AT: Parameter = ("at", "requested");
+pub(super) const AGAINST: Parameter = ("against", "against_requested");
+
+pub(super) struct Pin {
+    pub(super) at: RestorePoint,
+    /// Why this may not be the point that was meant.
+    pub(super) warnings: Vec<String>,
+}
+
+/// Returns the pinned point of a parameter, or redirects to it. The default is `latest`.
+pub(super) async fn pin(scope: &Scope, (name, original): Parameter) -> Result<Pin, PageError> {
+    let at = scope.query().read(name)?.unwrap_or(RestorePoint::Latest);
+    if !is_pinned(&at) {
+        let pin = resolve(scope, name).await?;
+        let requested = if pin.warnings.is_empty() { String::new() } else { at.to_string() };
+        return Err(PageError::Moved(scope.url.with(name, &pin.at).with(original, requested)));
+    }
+    let warnings = match scope.query().get(original) {
+        Some(_) => resolve(scope, original).await?.warnings.clone(),
+        None => Vec::new(),
+    };
+    Ok(Pin { at, warnings })
+}
+
+fn is_pinned(at: &RestorePoint) -> bool {
+    match at {
+        RestorePoint::Backup(name) => name.parse::<BackupId>().is_ok(),
+        at => matches!(at, RestorePoint::Fixed(..)),
+    }
+}
+
+async fn resolve(scope: &Scope, name: &str) -> Result<Arc<Pin>, PageError> {
+    let at = scope.query().read(name)?.unwrap_or(RestorePoint::Latest);
+    // The key is the text, because a relative time is parsed to another point every time.
+    let key = (scope.key(), scope.query().get(name).unwrap_or("latest").to_owned());
+    let (pins, scope) = (&scope.console.caches.inside.pins, scope.clone());
+    pins.get(key, move |_| choose(scope, at)).await
+}
+
+async fn choose(scope: Scope, at: RestorePoint) -> Result<Pin, Problem> {
+    let (repository, (options, warnings)) = (scope.open_repository().await?, read_options(&scope));
+    let (cluster, identities) = (scope.cluster.clone(), || scope.repository().identities.clone());
+    let chosen =
+        RepositoryPoint::choose(repository, cluster, &at, identities, &options).await?.chosen;
+    let mut warnings = warnings.take();
+    warnings.extend(chosen.fallen.as_ref().map(ToString::to_string));
+    if !chosen.is_exact {
+        warnings
+            .push(format!("this is the nearest stored point before `{at}`, not that exact point"));
+    }
+    Ok(Pin { at: chosen.to_fixed_point(), warnings })
+}
+
+/// A form that opens the same page at another point, with the parameters in `kept`.
+pub(super) fn render_chooser(scope: &Scope, kept: &[&str]) -> Markup {
+    let kept: Vec<_> = kept.iter().filter_map(|it| Some((*it, scope.query().get(it)?))).collect();
+    let latest =
+        kept.iter().fold(scope.url.without_query(), |url, (name, value)| url.with(name, value));
+    html! {
+        form.actions.chooser {
+            input name="at" required aria-label="Another point" spellcheck="false" autocomplete="off"
+                placeholder="time:90m, mark:NAME, revision:N, backup"
+                title="A time (time:90m, time:2026-11-22T16:00:00Z), mark:NAME, revision:N or a backup name";
+            @for (name, value) in &kept { input type="hidden" name=(name) value=(value); }
+            button.button { "Open" }
+            a.button href=(latest.with("at", "latest")) { "Latest" }
+        }
+    }
+}
+
+/// `revision 1,234 (12m ago)`, linked to the point's page.
+pub(super) fn render_point(scope: &Scope, at: &RestorePoint, view: &View) -> Markup {
+    html! {
+        a href=(scope.link("point").with("at", at)) { "revision " (view.revision()) }
+        @if let Some(time) = view.time() { " (" (ui::ago(time)) ")" }
+    }
+}

@@ -1,0 +1,155 @@
+//! Matches keys by their names alone, so a search decodes no value.
+
+use crate::link::Query;
+use inspect::{Deletion, ObjectName, Occurrence, Timeline, View};
+use kube_objects::{Catalog, ObjectRef};
+use std::collections::HashSet;
+
+/// What the user has typed into a field: a substring in any case, or an exact text in quotes.
+enum Pattern {
+    Contains(String),
+    Exact(String),
+}
+
+impl Pattern {
+    fn parse(text: &str) -> Option<Self> {
+        let text = Some(text.trim()).filter(|text| !text.is_empty())?;
+        Some(match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(exact) => Self::Exact(exact.to_owned()),
+            None => Self::Contains(text.to_lowercase()),
+        })
+    }
+
+    fn matches(&self, text: &str) -> bool {
+        match self {
+            Self::Contains(part) => text.to_lowercase().contains(part),
+            Self::Exact(exact) => text == exact,
+        }
+    }
+}
+
+/// The text that matches only this name.
+pub(super) fn exactly(name: &str) -> String {
+    format!("\"{name}\"")
+}
+
+pub(super) struct Search {
+    kind: Option<Pattern>,
+    namespace: Option<Pattern>,
+    name: Option<Pattern>,
+    /// A name with a slash can only be meant as a part of an etcd key.
+    is_for_keys: bool,
+}
+
+impl Search {
+    pub(super) fn of_request(query: &Query, view: &View) -> Self {
+        let fields = ["kind", "namespace", "name"].map(|name| query.get(name).unwrap_or_default());
+        // Deleted objects have kinds even if nothing is left of the cluster.
+        let built_in = Catalog::new(b"");
+        Self::new(fields, view.catalog().map_or(&built_in, |catalog| catalog))
+    }
+
+    fn new([kind, namespace, name]: [&str; 3], catalog: &Catalog) -> Self {
+        let known = catalog.find(kind.trim()).ok().map(|resource| Pattern::Exact(resource.name()));
+        Self {
+            kind: known.or_else(|| Pattern::parse(kind)),
+            namespace: Pattern::parse(namespace),
+            name: Pattern::parse(name),
+            is_for_keys: name.contains('/'),
+        }
+    }
+
+    pub(super) fn matches_existing(&self, key: &[u8], object: Option<ObjectRef<'_>>) -> bool {
+        let needs_names = self.kind.is_some() || self.namespace.is_some() || self.name.is_some();
+        !needs_names || self.matches(key, object.map(ObjectName::from).as_ref())
+    }
+
+    pub(super) fn matches(&self, key: &[u8], object: Option<&ObjectName>) -> bool {
+        let allows = |pattern: &Option<Pattern>, text: Option<&str>| {
+            pattern.as_ref().is_none_or(|pattern| text.is_some_and(|text| pattern.matches(text)))
+        };
+        allows(&self.kind, object.map(|object| &*object.resource))
+            && allows(&self.namespace, object.and_then(ObjectName::group_name))
+            && match object.filter(|_| !self.is_for_keys) {
+                Some(object) => allows(&self.name, Some(&object.name)),
+                None => allows(&self.name, Some(&String::from_utf8_lossy(key))),
+            }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    Deleted,
+    Terminating,
+    Recreated,
+}
+
+impl State {
+    pub(super) fn of(deletion: &Deletion) -> Self {
+        match (&deletion.end, deletion.is_recreated) {
+            (None, _) => Self::Terminating,
+            (Some(_), true) => Self::Recreated,
+            (Some(_), false) => Self::Deleted,
+        }
+    }
+}
+
+/// The latest deletion of a key.
+pub(super) struct Deleted {
+    pub(super) key: Vec<u8>,
+    pub(super) object: Option<ObjectName>,
+    pub(super) state: State,
+    pub(super) when: Occurrence,
+}
+
+impl Deleted {
+    /// Lists the latest first, but keys that exist again last.
+    pub(super) fn list(timeline: Timeline) -> Vec<Self> {
+        let (mut seen, deletions) = (HashSet::new(), timeline.deletions());
+        let latest = deletions.into_iter().rev().filter(|it| seen.insert(it.key.clone()));
+        let to_row = |deletion: Deletion| {
+            let (state, Deletion { key, object, start, end, .. }) =
+                (State::of(&deletion), deletion);
+            Self { key, object, state, when: end.unwrap_or(start) }
+        };
+        let mut rows: Vec<_> = latest.map(to_row).collect();
+        rows.sort_by_key(|row| row.state == State::Recreated);
+        rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: [&str; 5] = [
+        "/registry/namespaces/shop",
+        "/registry/deployments/shop/Web",
+        "/registry/pods/shop-staging/web-1",
+        "/registry/podtemplates/shop/job",
+        "/app/WEB/mode",
+    ];
+
+    fn find(fields: [&str; 3]) -> Vec<usize> {
+        let catalog = Catalog::new(b"/registry");
+        let search = Search::new(fields, &catalog);
+        let matches = |key: &[u8]| search.matches_existing(key, catalog.locate(key));
+        (0..KEYS.len()).filter(|index| matches(KEYS[*index].as_bytes())).collect()
+    }
+
+    #[test]
+    fn a_kind_is_looked_up_as_by_kubectl_or_else_is_a_substring() {
+        assert_eq!(find(["po", "", ""]), [2]);
+        assert_eq!(find([" Deployment", "", ""]), [1]);
+        assert_eq!(find(["templ", "", ""]), [3]);
+    }
+
+    #[test]
+    fn names_are_substrings_in_any_case_unless_they_are_quoted() {
+        assert_eq!(find(["", "", "wEb"]), [1, 2, 4]);
+        assert_eq!(find(["", "SHOP", ""]), [0, 1, 2, 3]);
+        assert_eq!(find(["", &exactly("shop"), ""]), [0, 1, 3]);
+        assert_eq!(find(["", "", "/pods/"]), [2]);
+        assert!(find(["", "", "registry"]).is_empty());
+    }
+}
