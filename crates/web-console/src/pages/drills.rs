@@ -71,8 +71,8 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
     };
     let period = html! {
         form.actions.screen-only {
-            input type="date" name="from" value=[from] aria-label="From";
-            input type="date" name="to" value=[to] aria-label="Until";
+            label.muted { "From " input type="date" name="from" value=[from]; }
+            label.muted { "Until " input type="date" name="to" value=[to]; }
             button.button { "Filter" }
         }
     };
@@ -119,7 +119,7 @@ fn render_figures(Selected { ids, reports, .. }: &Selected) -> Markup {
     let basis = format!("of {} on this page", ui::plural(times.len(), "passed drill"));
     html! {
         dl.stats {
-            (ui::stat("Passed", share, html! { span.toned[failed > 0].bad { (failed) " failed" } }))
+            (ui::stat("Passed", share, html! { span.bad.toned[failed > 0] { (failed) " failed" } }))
             (ui::stat("Last passed", age, last.map(ui::utc).unwrap_or_default()))
             (ui::stat("Median recovery time", seconds(times.get(times.len() / 2)), &basis))
             (ui::stat("Longest recovery time", seconds(times.last()), &basis))
@@ -158,7 +158,7 @@ fn render_summary(selected: &Selected) -> Markup {
 fn render_report(id: DrillId, report: &DrillReport) -> Markup {
     let steps = html! {
         @for step in &report.steps { tr {
-            th scope="row" { (ui::sentence(&step.name.replace("api_", "API ").replace('_', " "))) }
+            th scope="row" { (name_step(&step.name)) }
             td { (render_result(step.passed)) }
             td.number { (format_seconds(step.seconds)) }
             td.wrap { (step.detail) }
@@ -178,6 +178,11 @@ fn render_report(id: DrillId, report: &DrillReport) -> Markup {
         @if !report.steps.is_empty() { (ui::table(&["Step", "Result", "#Time", "Detail"], steps)) }
     };
     ui::card(html! { "Drill of " (ui::time(report.started)) }, render_result(report.passed), body)
+}
+
+/// Later releases may add steps, so the title is derived from the name.
+fn name_step(name: &str) -> Markup {
+    ui::sentence(&name.replace("api_", "API ").replace("_read", " and read").replace('_', " "))
 }
 
 fn render_facts(id: DrillId, report: &DrillReport) -> Markup {

@@ -10,7 +10,7 @@ use crate::{
     scope::{Scope, ScopeKey},
 };
 use history::{HistoryAccess, KeyCount, RestorePoint};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use repository::{
     Manifest,
     history::{RevisionRange, Stretch},
@@ -24,8 +24,8 @@ const HISTORY_BYTES_MAX: u64 = 64 << 20;
 const FALL_PERCENT_MIN: u64 = 20;
 const FALL_KEYS_MIN: u64 = 10;
 
-/// A fall has ended after this many samples without a new low.
-const STALLED_SAMPLES_MAX: usize = 4;
+/// A fall has ended after this time without a new low. Pods take a while to terminate.
+const FALL_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(2);
 
 /// The number of keys at a point.
 #[derive(Clone, Debug)]
@@ -139,14 +139,14 @@ pub(super) fn merge(data: &ClusterData, history: Option<&HistoryCounts>) -> Vec<
 /// pauses and a few new keys do not end it.
 pub(super) fn find_falls(samples: &[Sample]) -> Vec<(&Sample, &Sample)> {
     let Some(first) = samples.first() else { return Vec::new() };
-    let (mut falls, mut before, mut after, mut stalled) = (Vec::new(), first, first, 0);
+    let (mut falls, mut before, mut after) = (Vec::new(), first, first);
     for sample in samples {
-        stalled += 1;
-        if sample.keys < after.keys {
-            (after, stalled) = (sample, 0);
-        } else if sample.keys >= before.keys || stalled > STALLED_SAMPLES_MAX {
+        let has_paused = sample.time.duration_since(after.time) > FALL_PAUSE_MAX;
+        if sample.keys >= before.keys || has_paused && sample.keys >= after.keys {
             falls.push((before, after));
-            (before, after, stalled) = (sample, sample, 0);
+            (before, after) = (sample, sample);
+        } else if sample.keys < after.keys {
+            after = sample;
         }
     }
     falls.push((before, after));
@@ -161,9 +161,13 @@ pub(super) fn find_falls(samples: &[Sample]) -> Vec<(&Sample, &Sample)> {
 mod tests {
     use super::*;
 
+    /// The counts are 10 s apart.
     fn find(counts: &[u64]) -> Vec<(u64, u64)> {
-        let sample = |&keys| Sample { time: Timestamp::MIN, keys, point: RestorePoint::Latest };
-        let samples: Vec<_> = counts.iter().map(sample).collect();
+        let sample = |(index, &keys): (i64, _)| {
+            let time = Timestamp::from_second(10 * index).unwrap();
+            Sample { time, keys, point: RestorePoint::Latest }
+        };
+        let samples: Vec<_> = (0..).zip(counts).map(sample).collect();
         find_falls(&samples).iter().map(|(before, after)| (before.keys, after.keys)).collect()
     }
 
@@ -173,5 +177,7 @@ mod tests {
         assert_eq!(find(&[100, 50, 100, 20]), [(100, 50), (100, 20)]);
         assert_eq!(find(&[100, 90, 101, 88, 99, 5_000]), []);
         assert_eq!(find(&[8, 0]), []);
+        assert_eq!(find(&[&[100][..], &[99; 10], &[50]].concat()), [(100, 50)]);
+        assert_eq!(find(&[&[100][..], &[99; 20], &[50]].concat()), [(99, 50)]);
     }
 }

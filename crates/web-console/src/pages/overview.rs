@@ -130,7 +130,7 @@ fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
             td { (age(status.last_verification)) }
             td {
                 @if let Some((drill, link)) = status.drill.zip(link("drills")) {
-                    a.toned[!drill.passed].bad href=(link) {
+                    a.bad.toned[!drill.passed] href=(link) {
                         @if !drill.passed { "Failed " }
                         (ui::ago(drill.started))
                     }
@@ -141,7 +141,7 @@ fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
             }
             td.wrap {
                 @for finding in &status.attention {
-                    div { (ui::sentence(&finding.message)) }
+                    div.clamp title=(finding.message) { (ui::sentence(&finding.message)) }
                     // Without a cluster, there is no other page that has the advice.
                     @if status.cluster.is_none() { div.muted { (render_help(console, finding)) } }
                 }
