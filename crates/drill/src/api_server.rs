@@ -13,7 +13,7 @@ use crate::{
 };
 use client::{Client, Listed};
 use repository::drills::DrillCause;
-use server::Launch;
+use server::{ALL_APIS, KMS_V1, Launch};
 use source::{KeyView, RepositoryPoint};
 use std::{future::pending, time::Duration};
 use stored::{Lookup, Stored, StoredResource};
@@ -53,7 +53,7 @@ pub(crate) async fn run(
         {
             recorder.warn(format!("{NAME} is {version}, but the cluster ran Kubernetes {cluster}"));
         }
-        Ok((check.start(false).await?, format!("{NAME} {version} is ready on 127.0.0.1")))
+        Ok((check.start(&[]).await?, format!("{NAME} {version} is ready on 127.0.0.1")))
     };
     let server = recorder.step("start_api_server", starting).await?;
     recorder.step("list_objects", check.list_all(server, recorder)).await
@@ -68,10 +68,10 @@ struct Check<'a> {
 
 impl Check<'_> {
     /// Starts a server, and waits until it is ready.
-    async fn start(&self, enables_all: bool) -> Result<(Process, Client), DrillError> {
-        let mut attempts = 3;
+    async fn start(&self, more_flags: &[&str]) -> Result<(Process, Client), DrillError> {
+        let (mut flags, mut attempts) = (more_flags.to_vec(), 4);
         loop {
-            let (mut process, client) = self.launch.start(enables_all)?;
+            let (mut process, client) = self.launch.start(&flags)?;
             // A server that cannot read a resource keeps running, but never gets ready.
             let diagnosing = async {
                 sleep(SLOW_START).await;
@@ -87,12 +87,15 @@ impl Check<'_> {
                     failure = diagnosing => failure,
                 }
             };
+            let Err(error) = process.supervise(self.limit, waiting).await else {
+                return Ok((process, client));
+            };
             attempts -= 1;
-            let is_port_taken = |line: &String| line.contains("address already in use");
-            match process.supervise(self.limit, waiting).await {
-                Ok(()) => return Ok((process, client)),
-                Err(_) if attempts > 0 && process.log().iter().any(is_port_taken) => {}
-                Err(error) => return Err(error),
+            let logged = |text| attempts > 0 && process.log().iter().any(|it| it.contains(text));
+            if logged(KMS_V1) {
+                flags.push(KMS_V1);
+            } else if !logged("address already in use") {
+                return Err(error);
             }
         }
     }
@@ -115,7 +118,7 @@ impl Check<'_> {
         // The cluster's flags are unknown. Alpha features are enabled only for what needs them.
         let mut reason = "this kube-apiserver does not serve it, even with all APIs enabled";
         if !unserved.is_empty() {
-            match self.start(true).await {
+            match self.start(&ALL_APIS).await {
                 Ok((mut process, client)) => {
                     unserved = process.supervise(self.limit, self.list(&client, unserved)).await?;
                 }

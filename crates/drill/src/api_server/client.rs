@@ -19,7 +19,7 @@ const ACCEPT: &str =
 
 /// Parts of the server's messages about a value that it cannot decrypt.
 const DECRYPTION_ERRORS: [&str; 4] =
-    ["transform", "no matching prefix", "decrypt", "encrypted data"];
+    ["unable to transform", "not transformable", "no matching prefix", "read encrypted data"];
 
 pub(super) struct Client {
     http: reqwest::Client,
@@ -67,9 +67,14 @@ impl Client {
 
     /// Waits until a health check passes. A KMS provider that no stored value needs is ignored.
     pub(super) async fn wait_for(&self, check: &str) {
-        let mut url = self.url([check]);
-        url.set_query(Some("exclude=kms-providers"));
-        while !matches!(self.get(url.clone()).await, Ok((StatusCode::OK, _))) {
+        // The names of the KMS checks depend on the release and on the configuration.
+        let passes = |(status, body): (StatusCode, Vec<u8>)| {
+            let body = String::from_utf8_lossy(&body);
+            let failed: Vec<_> = body.lines().filter_map(|it| it.strip_prefix("[-]")).collect();
+            status == StatusCode::OK
+                || !failed.is_empty() && failed.iter().all(|it| it.starts_with("kms-provider"))
+        };
+        while !self.get(self.url([check])).await.is_ok_and(passes) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -153,7 +158,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, DrillError> {
 fn explain_failed_list(stored: &StoredResource, status: StatusCode, body: &[u8]) -> DrillError {
     let response: Value = serde_json::from_slice(body).unwrap_or_default();
     let said = response["message"].as_str().unwrap_or_default();
-    let error = if stored.is_encrypted && DECRYPTION_ERRORS.iter().any(|it| said.contains(it)) {
+    let error = if DECRYPTION_ERRORS.iter().any(|it| said.contains(it)) {
         DrillError::new(
             DrillCause::MissingEncryptionKey,
             format!("{NAME} cannot decrypt {stored}, although the configuration has the keys"),

@@ -37,8 +37,12 @@ const FLAGS: [&str; 18] = [
     "--request-timeout=5m",
 ];
 
-const ALL_APIS: [&str; 2] =
+pub(super) const ALL_APIS: [&str; 2] =
     ["--runtime-config=api/all=true", "--feature-gates=AllAlpha=true,AllBeta=true"];
+
+/// Kubernetes 1.29 and later ask for this flag if the configuration has a KMS v1 provider. Older
+/// releases reject it.
+pub(super) const KMS_V1: &str = "--feature-gates=KMSv1=true";
 
 /// What an API server is started from.
 #[derive(Clone, Copy)]
@@ -60,7 +64,7 @@ impl Launch<'_> {
     }
 
     /// Starts a server with new credentials, without waiting for it.
-    pub(super) fn start(self, enables_all: bool) -> Result<(Process, Client), DrillError> {
+    pub(super) fn start(self, more_flags: &[&str]) -> Result<(Process, Client), DrillError> {
         let failed = |error: &dyn std::error::Error| {
             DrillError::new(FAILED, format!("cannot prepare {NAME}: {error}"), "")
         };
@@ -82,9 +86,7 @@ impl Launch<'_> {
             self.write("encryption.yaml", &configuration.bytes)?;
             flags.push("--encryption-provider-config=encryption.yaml".to_owned());
         }
-        if enables_all {
-            flags.extend(ALL_APIS.map(str::to_owned));
-        }
+        flags.extend(more_flags.iter().map(|flag| (*flag).to_owned()));
         let client = Client::new(address, pair.cert.der(), token).map_err(|it| failed(&*it))?;
         Ok((Process::start(NAME, FAILED, self.binary, flags, self.scratch)?, client))
     }

@@ -5,7 +5,7 @@ use crate::{ApiServerOptions, DrillError, recorder::Recorder, run_blocking};
 use backup::include::{EncryptionFile, find_included_file};
 use etcd_schema::KeyValue;
 use inspect::{InspectError, View};
-use kube_encryption::{ConfigError, KeySamples, Keyring, ObjectCheck, is_encrypted};
+use kube_encryption::{ConfigError, KeySamples, Keyring, ObjectCheck};
 use kube_objects::{Catalog, Encoding, Resource, find_clusters};
 use repository::drills::DrillCause;
 use source::{KeyView, RepositoryPoint};
@@ -28,7 +28,6 @@ pub(super) struct Stored {
 pub(super) struct StoredResource {
     pub(super) resource: Resource,
     pub(super) objects: u64,
-    pub(super) is_encrypted: bool,
     pub(super) lookup: Lookup,
 }
 
@@ -186,8 +185,9 @@ fn check_objects(view: &View) -> Result<(), DrillError> {
         let total: u64 = report.keys.iter().map(|usage| usage.values).sum();
         let (count, error) = (report.unchecked(), etcd_live::one_line(first));
         let mut message = format!("cannot decrypt {count} of {total} encrypted objects: {error}");
-        for key in unchecked.filter_map(|(_, error)| error.key()) {
-            message += &format!("; {key} is also needed");
+        let others: Vec<_> = unchecked.filter_map(|it| Some(it.1.key()?.to_string())).collect();
+        if !others.is_empty() {
+            message += &format!("; also needed: {}", others.join(", "));
         }
         return Err(
             DrillError::explain(DrillCause::MissingEncryptionKey, first).with_message(message)
@@ -212,11 +212,9 @@ fn survey(view: &View, catalog: &Catalog, resource: &Resource) -> Option<StoredR
         true => choose_version(view, catalog, resource, stored()),
         false => Lookup::BuiltIn,
     };
-    let is_encrypted = stored().any(|kv| is_encrypted(kv.value));
     (objects > 0 || !resource.is_optional).then(|| StoredResource {
         resource: resource.clone(),
         objects,
-        is_encrypted,
         lookup,
     })
 }

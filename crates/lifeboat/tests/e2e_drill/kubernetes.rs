@@ -148,6 +148,10 @@ fn an_api_server_checks_the_objects_of_a_control_plane() {
 
     let site = Site::at(plane.etcd_endpoint(), Etcd::V3_7);
     let keys = fs::read_to_string(plane.encryption_config().unwrap()).unwrap();
+    // No value needs this provider. It has no plugin, and requires a feature gate.
+    let socket = site.path("kms");
+    let kms = format!("      - kms: {{name: old, endpoint: 'unix://{}'}}\n", socket.display());
+    fs::write(site.path("with-kms.yaml"), keys.clone() + &kms).unwrap();
     fs::write(site.path("keys.yaml"), &keys).unwrap();
     fs::write(site.path("rotated.yaml"), keys.replace("key1", "key2")).unwrap();
     let missing_key = (1, "missing_encryption_key");
@@ -161,7 +165,7 @@ fn an_api_server_checks_the_objects_of_a_control_plane() {
 
     // The configuration comes from the backup, and proxy variables do not apply.
     etcd.put("other", "1");
-    site.run("backup --include-unencrypted --include keys.yaml").ok();
+    site.run("backup --include-unencrypted --include with-kms.yaml").ok();
     let mut command = site.command("drill -w json");
     command.arg("--etcd").arg(site.etcd.server()).arg("--kube-apiserver").arg(api_server());
     let run = Run::of(command.env("HTTPS_PROXY", format!("http://{address}")).env("NO_PROXY", ""));
