@@ -140,7 +140,8 @@ if [ "$keep" = yes ]; then
   keep_running "${pids[*]}"
 elif [ -t 0 ]; then
   [ -z "${DISPLAY:-}${WAYLAND_DISPLAY:-}" ] || setsid --fork xdg-open "$url" >/dev/null 2>&1 </dev/null || true
-  read -r -p "Press Enter to stop the demo and remove its files. " || true
+  trap 'exit 0' INT TERM HUP
+  read -r -p "Press Enter or Ctrl-C to stop the demo and remove its files. " || true
 else
   cluster=/clusters/repo/production
   eventually shows / edge-berlin
