@@ -226,7 +226,7 @@ fi
 ! wanted features deploy e2e old kube packages fresh bench console || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
-! wanted console || provide age age-keygen
+! wanted console bench || provide age age-keygen
 ! wanted unit deploy e2e old kube packages bench || provide xz-utils xz
 ! wanted lint || [ "$(uname -m)" = x86_64 ] || provide shellcheck shellcheck
 ! wanted features demo bench sshd || provide_sshd

@@ -348,22 +348,24 @@ def recover_cases(data, work):
     ]  # fmt: skip
 
 
-def multiply(manifest, count, folder):
-    """Writes so many backups, each the one given but for its name and its time, with a snapshot of one byte."""
+def multiply(manifest, count, folder, stored: Path | None = None):
+    """Writes hourly copies of a backup. Each links to its `stored` snapshot, or else has a placeholder of one byte."""
     begun = time.time() - count * 3600
     for number in range(count):
         second = time.gmtime(begun + number * 3600)
-        revision = manifest["etcd"]["revision"] + number
+        revision = manifest["etcd"]["revision"] + (0 if stored else number)
         name = f"{revision:020}-{time.strftime('%Y%m%dT%H%M%SZ', second)}"
         one = json.loads(json.dumps(manifest))
         one["id"] = name
         one["started"] = one["finished"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", second)
         one["etcd"]["revision"] = revision
-        one["object"]["bytes"] = 1
         place = Path(folder) / name
         place.mkdir(parents=True)
+        if stored:
+            (place / one["object"]["name"]).hardlink_to(stored)
+        else:
+            one["object"]["bytes"] = (place / one["object"]["name"]).write_bytes(b"x")
         (place / "manifest.json").write_text(json.dumps(one, indent=2))
-        (place / one["object"]["name"]).write_bytes(b"x")
 
 
 def url(n):

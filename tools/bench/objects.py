@@ -52,9 +52,9 @@ class Case:
     theirs: list[str] | None = None
 
 
-def make_snapshots(objects: int, work: Path) -> tuple[Path, Path]:
-    """Returns a snapshot, and a later one of the same cluster."""
-    needed, free = 3 * objects * FILE_BYTES_PER_OBJECT, shutil.disk_usage(work).free
+def make_snapshots(objects: int, work: Path, files: int = 3) -> tuple[Path, Path]:
+    """Returns a snapshot, and a later one of the same cluster. Requires disk space for `files` of that size."""
+    needed, free = files * objects * FILE_BYTES_PER_OBJECT, shutil.disk_usage(work).free
     if free < needed:
         raise SystemExit(f"{objects:,} objects need {needed / 1e9:.0f} GB in {work}, but {free / 1e9:.0f} GB are free")
     fixture, before, after = work / "fixture.db", work / "before.db", work / "after.db"
@@ -139,8 +139,8 @@ def measure(objects: int, runs: int) -> list[list[str]]:
     return rows
 
 
-def format_table(rows: list[list[str]]) -> str:
-    return "\n".join("| " + " | ".join(line) + " |" for line in [HEADINGS, ["---"] * len(HEADINGS), *rows])
+def format_table(rows: list[list[str]], headings: list[str] = HEADINGS) -> str:
+    return "\n".join("| " + " | ".join(line) + " |" for line in [headings, ["---"] * len(headings), *rows])
 
 
 def renew_rows(rows: list[list[str]]) -> list[list[str]]:
