@@ -50,10 +50,13 @@ pub(crate) fn verify_copy(
     let (chosen, recorded) = (&point.chosen, &point.chosen.backup.manifest.etcd);
     let mut facts =
         vec![("revision", chosen.revision().to_unsigned(), keys.revision().to_unsigned())];
-    facts.extend(point.keys.map(|counted| ("key count", counted, keys.len() as u64)));
+    let snapshot = keys.snapshot();
+    if let Some(counted) = point.keys {
+        // Unlike the view, a manifest counts the marker of an earlier revision bump.
+        facts.push(("key count", counted, snapshot.live_keys()?));
+    }
     // A replay has compared its base with the manifest, and its result with etcd's own hashes.
     if !chosen.replays_changes() {
-        let snapshot = keys.snapshot();
         facts.push(("hash", recorded.hash.into(), snapshot.survey().status_hash.into()));
         facts.push(("HashKV", recorded.hash_kv.hash.into(), snapshot.hash_kv(None)?.hash.into()));
     }

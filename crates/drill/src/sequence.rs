@@ -105,7 +105,10 @@ impl Drill {
         recorder: &Recorder,
     ) -> Result<EtcdBinary, DrillError> {
         let finding = async {
-            let binary = find_etcd(self.etcd.as_deref(), wanted, scratch).await?;
+            // Data of an unsupported release is restored for the oldest supported one.
+            let oldest = TargetVersion::OLDEST.to_string();
+            let needed = wanted.map(|it| TargetVersion::of_release(it).map_or(&*oldest, |_| it));
+            let binary = find_etcd(self.etcd.as_deref(), needed, scratch).await?;
             recorder.update(|report| report.etcd_version = Some(binary.version.clone()));
             let mut detail = format!("etcd {} at {}", binary.version, binary.path.display());
             match wanted {

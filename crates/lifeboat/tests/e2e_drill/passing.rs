@@ -27,6 +27,13 @@ fn every_release_serves_a_restored_backup() {
         assert_eq!(report["warnings"], serde_json::json!([]));
         assert!(report["etcd_version"].as_str().unwrap().starts_with(etcd.minor()));
         assert!(report["recovery_seconds"].as_f64().unwrap() > 0.0);
+
+        // A cluster that was restored before has the marker of its revision bump.
+        site.run("restore --all-members restored").ok();
+        site.run("backup --from-file restored/m1/member/snap/db --skip-hash-check").ok();
+        let report = site.drill("").ok().json();
+        assert!(report["point"]["revision"].as_i64().unwrap() > revision);
+        assert_eq!(report["point"]["keys"], keys);
     });
 }
 
