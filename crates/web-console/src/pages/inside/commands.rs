@@ -46,6 +46,8 @@ pub(super) struct Undelete<'a> {
     /// A point that has the version.
     pub(super) at: &'a RestorePoint,
     pub(super) state: Option<State>,
+    /// Whether the version is encrypted at rest with a key that the console does not have.
+    pub(super) lacks_key: bool,
 }
 
 impl Undelete<'_> {
@@ -55,6 +57,11 @@ impl Undelete<'_> {
         let target = format!("{}/{}", object.resource, object.name);
         let mut words = vec!["undelete", &target];
         words.extend(object.namespace.iter().flat_map(|name| ["--namespace", name]));
+        let mut flags = vec!["--at", &at];
+        flags.extend(exists.then_some("--replace"));
+        if self.lacks_key && scope.console.options.keyring.is_none() {
+            flags.extend(["--encryption-config", "ENCRYPTION_CONFIG_FILE"]);
+        }
         let command = |flags: &[&str]| ui::command(&self.command(scope, &[&words, flags].concat()));
         html! {
             @if self.state == Some(State::Terminating) {
@@ -67,7 +74,10 @@ impl Undelete<'_> {
                 " in the cluster of your current kubeconfig context. It prints a plan and asks first."
                 @if exists { " Existing claims, volumes, CRDs, Jobs and Pods are never overwritten." }
             }
-            (command(&["--at", &at, "--replace"][..2 + usize::from(exists)]))
+            (command(&flags))
+            @if self.lacks_key {
+                p.muted { "The value of " code { "--encryption-config" } " must be a file that has this version's encryption key." }
+            }
         }
     }
 

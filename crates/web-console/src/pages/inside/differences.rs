@@ -196,7 +196,7 @@ impl Differences {
             @if self.rows.is_empty() {
                 (ui::empty("No differences", html! { p { "Compare with an earlier point to see more." } }))
             } @else {
-                (ui::table(&headers(self.has_objects, &["Change", "Changed fields"]), rows))
+                div.keys { (ui::table(&headers(self.has_objects, &["Change", "Changed fields"]), rows)) }
                 (pager.render(self.rows.len()))
             }
         })

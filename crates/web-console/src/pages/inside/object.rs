@@ -1,4 +1,4 @@
-//! The page of one object or key: its versions, their values and differences, and how to restore one.
+//! The page of one object or key: its versions, their differences, and how to restore one.
 
 use super::{
     commands::Undelete,
@@ -18,7 +18,7 @@ use crate::{
     scope::Scope,
     ui::{self, Pager, Tone},
 };
-use inspect::{ChangeKind, KeyChange, KeyHistory, Limit, ObjectName, Timeline, View};
+use inspect::{ChangeKind, KeyChange, KeyHistory, Limit, ObjectError, ObjectName, Timeline, View};
 use jiff::Timestamp;
 use maud::{Markup, html};
 use units::humanize_bytes;
@@ -113,7 +113,9 @@ fn render(
     let (shown, compared) = (version.or(from).unwrap_or(default), from.zip(to).map(Into::into));
     let versions = Versions { scope, changes: &history.changes, ids, shown, compared };
     let at = history.last_point(shown).map_or(&pin.at, |point| &point.at);
-    let undelete = Undelete { view: &view, key, object: object.as_ref(), at, state };
+    let read = history.changes[shown].key_value().map(|kv| view.metadata(&kv));
+    let lacks_key = matches!(read, Some(Err(ObjectError::Decrypt(_))));
+    let undelete = Undelete { view: &view, key, object: object.as_ref(), at, state, lacks_key };
     let restore = html! { div.pad { (render_deletion(scope, history)) (undelete.render(scope)) } };
     let body = html! {
         (head)
@@ -180,8 +182,11 @@ impl Versions<'_> {
     /// Draws when the key existed, and each change at the latest time that it can have had.
     fn render_chart(&self, end: Option<Timestamp>) -> Markup {
         let time = |it: &KeyChange| it.when.written.latest.or(it.when.written.earliest);
-        let times = || self.changes.iter().filter_map(time).chain(end);
-        let Some((from, to)) = times().min().zip(times().max()) else { return html! {} };
+        let times = || self.changes.iter().filter_map(time);
+        let Some((from, last)) = times().min().zip(times().max()) else { return html! {} };
+        // A long time without changes would crowd them into a corner.
+        let margin = last.checked_add(from.duration_until(last) / 8).ok().filter(|_| from < last);
+        let to = end.into_iter().chain(margin).min().unwrap_or(last).max(last);
         let span = from.duration_until(to).as_secs_f64().max(0.001);
         let x = |it: &KeyChange| {
             from.duration_until(time(it).unwrap_or(from)).as_secs_f64() / span * 100.0

@@ -23,8 +23,7 @@ use units::humanize_bytes;
 const PAGE_SIZE: usize = 50;
 const SUGGESTIONS_MAX: usize = 300;
 const LIMIT: Limit = Limit { changes: 100_000, value_bytes: 0 };
-const STATES: [(&str, &str); 3] =
-    [("", "Existing and deleted"), ("deleted", "Deleted"), ("existing", "Existing")];
+const STATES: [(&str, &str); 3] = [("", "All"), ("deleted", "Deleted"), ("existing", "Existing")];
 
 /// The parameters of a search, besides the point.
 const PARAMETERS: [&str; 6] = ["kind", "namespace", "name", "state", "back", "routine"];
@@ -84,11 +83,9 @@ fn render(
     let (everything, mut existing) = (Filter::default(), Vec::new());
     if scope.query().get("state") != Some("deleted") {
         let keys = view.select(&everything).flatten().map(|kv| kv.key);
-        existing.extend(
-            keys.filter(|key| {
-                search.matches_existing(key, view.locate(key)) && !listed.contains(key)
-            }),
-        );
+        existing.extend(keys.filter(|key| {
+            search.matches_existing(key, |key| view.locate(key)) && !listed.contains(key)
+        }));
     }
 
     let has_objects =
@@ -109,8 +106,8 @@ fn render(
             td.wrap { @if row.state == State::Recreated { "deleted " } (render_time(&row.when)) }
         } @else if let Some(kv) = view.keys().get(existing[index - deleted.len()]) {
             (cells(kv.key, view.locate(kv.key).map(ObjectName::from).as_ref()))
-            td.muted { "Exists" }
-            td.muted { "revision " (kv.mod_revision) " · " (humanize_bytes(kv.value.len() as u64)) }
+            td.muted.wide-only { "Exists" }
+            td.muted.wide-only { "revision " (kv.mod_revision) " · " (humanize_bytes(kv.value.len() as u64)) }
         }
     } } };
     let gone = deleted.len() - listed.len();
@@ -125,7 +122,7 @@ fn render(
             _ => {}
         }
         @if total > 0 {
-            (ui::table(&headers(has_objects, &["State", "Last change"]), rows))
+            div.keys { (ui::table(&headers(has_objects, &["State", "Last change"]), rows)) }
             (pager.render(total))
         } @else if !is_loading {
             (ui::empty("Nothing matches", html! {
@@ -182,7 +179,7 @@ fn render_form(scope: &Scope, point: &OpenPoint, has_objects: bool) -> Markup {
             @for name in ["at", "back", "routine"] {
                 @if !value(name).is_empty() { input type="hidden" name=(name) value=(value(name)); }
             }
-            (field(if has_objects { "Name" } else { "Key" }, "name", "Any part, or \"exact\"", &point.sizes.prefixes))
+            (field(if has_objects { "Name" } else { "Key" }, "name", "part, or \"exact\"", &point.sizes.prefixes))
             @if has_objects {
                 (field("Kind", "kind", "secret, deploy, cm…", &point.sizes.kinds))
                 (field("Namespace", "namespace", "All namespaces", &point.sizes.namespaces))

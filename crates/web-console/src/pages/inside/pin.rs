@@ -78,7 +78,8 @@ pub(super) fn render_chooser(scope: &Scope, kept: &[&str]) -> Markup {
         kept.iter().fold(scope.url.without_query(), |url, (name, value)| url.with(name, value));
     html! {
         form.actions.chooser {
-            input name="at" required aria-label="Another point" spellcheck="false" autocomplete="off"
+            label.muted.small.wide-only for="at" { "Go to point" }
+            input #at name="at" required aria-label="Go to point" spellcheck="false" autocomplete="off"
                 placeholder="time:90m, mark:NAME, revision:N, backup"
                 title="A time (time:90m, time:2026-11-22T16:00:00Z), mark:NAME, revision:N or a backup name";
             @for (name, value) in &kept { input type="hidden" name=(name) value=(value); }

@@ -67,10 +67,7 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
         (render_warnings(warnings))
         (render_stats(&facts.point))
         @match &opened {
-            Ok(opened) => {
-                (differences::render(scope, facts.previous, compared.as_ref())?)
-                (render_contents(scope, &pin.at, opened))
-            }
+            Ok(_) => (differences::render(scope, facts.previous, compared.as_ref())?),
             Err(PageError::Loading(progress)) => (ui::card("Contents", html! {}, render_progress(&progress.get()))),
             Err(PageError::Failed(problem)) => (ui::card("Contents", html! {}, html! { div.pad {
                 p { "The contents cannot be listed. The other details on this page are from the backup's manifest." }
@@ -82,6 +79,7 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
             (ui::card("Restore this point", html! {}, render_restore(scope, &pin.at, &facts.point)))
             (ui::card("Details", html! {}, render_details(scope, &facts.point)))
         }
+        @if let Ok(opened) = &opened { (render_contents(scope, &pin.at, opened)) }
     };
     Ok(Page { is_incomplete, ..Page::new("Restore point", body) })
 }
@@ -181,10 +179,12 @@ fn render_contents(scope: &Scope, at: &RestorePoint, opened: &OpenPoint) -> Mark
     let prefixes = if sizes.kinds.is_empty() { "Key prefixes" } else { "Other keys" };
     html! {
         div.columns {
-            (render_groups(scope, ["Namespaces", "Namespace", "#Objects"], &sizes.namespaces, |name| search.with("namespace", exactly(name))))
+            div.stack {
+                (render_groups(scope, ["Namespaces", "Namespace", "#Objects"], &sizes.namespaces, |name| search.with("namespace", exactly(name))))
+                (render_groups(scope, [prefixes, "Prefix", "#Keys"], &sizes.prefixes, by_prefix))
+            }
             (render_groups(scope, ["Kinds", "Kind", "#Objects"], &sizes.kinds, |name| search.with("kind", name)))
         }
-        (render_groups(scope, [prefixes, "Prefix", "#Keys"], &sizes.prefixes, by_prefix))
         @if sizes.keys == 0 {
             section.card { (ui::empty("This point has no keys", html! {
                 a.button href=(search.with("state", "deleted")) { "Search deleted keys" }

@@ -22,6 +22,12 @@ impl Pattern {
 
     fn matches(&self, text: &str) -> bool {
         match self {
+            // Most names are in lower case, and need no copy.
+            Self::Contains(part)
+                if text.bytes().all(|it| it.is_ascii() && !it.is_ascii_uppercase()) =>
+            {
+                text.contains(part)
+            }
             Self::Contains(part) => text.to_lowercase().contains(part),
             Self::Exact(exact) => text == exact,
         }
@@ -59,9 +65,22 @@ impl Search {
         }
     }
 
-    pub(super) fn matches_existing(&self, key: &[u8], object: Option<ObjectRef<'_>>) -> bool {
+    pub(super) fn matches_existing<'a>(
+        &self,
+        key: &'a [u8],
+        locate: impl FnOnce(&'a [u8]) -> Option<ObjectRef<'a>>,
+    ) -> bool {
         let needs_names = self.kind.is_some() || self.namespace.is_some() || self.name.is_some();
-        !needs_names || self.matches(key, object.map(ObjectName::from).as_ref())
+        // A name is a part of its key, so most keys are ruled out before they are parsed.
+        let may_have = |pattern: &Option<Pattern>| match pattern {
+            Some(pattern @ Pattern::Contains(_)) => pattern.matches(&String::from_utf8_lossy(key)),
+            Some(Pattern::Exact(name)) => String::from_utf8_lossy(key).contains(name),
+            None => true,
+        };
+        !needs_names
+            || may_have(&self.name)
+                && may_have(&self.namespace)
+                && self.matches(key, locate(key).map(ObjectName::from).as_ref())
     }
 
     pub(super) fn matches(&self, key: &[u8], object: Option<&ObjectName>) -> bool {
@@ -133,7 +152,7 @@ mod tests {
     fn find(fields: [&str; 3]) -> Vec<usize> {
         let catalog = Catalog::new(b"/registry");
         let search = Search::new(fields, &catalog);
-        let matches = |key: &[u8]| search.matches_existing(key, catalog.locate(key));
+        let matches = |key: &'static [u8]| search.matches_existing(key, |key| catalog.locate(key));
         (0..KEYS.len()).filter(|index| matches(KEYS[*index].as_bytes())).collect()
     }
 
