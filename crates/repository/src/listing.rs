@@ -8,7 +8,7 @@
 
 use crate::{
     BackupId, ClusterName, Manifest,
-    checks::{DAMAGED, last_verified},
+    checks::{CheckRecord, DAMAGED, last_verified},
     keep::Pins,
     layout::backups_folder,
     manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
@@ -54,6 +54,8 @@ pub struct Listing {
     pub began_anew: Vec<BackupId>,
     /// The first backup after each rollback. They count like those in `began_anew`.
     pub rollbacks: Vec<BackupId>,
+    /// The records of verifications, oldest first.
+    pub checks: Vec<CheckRecord>,
 }
 
 /// A backup in the repository, with all that is known of it.
@@ -377,7 +379,7 @@ impl Repository {
         orphans.sort_by_key(|orphan| orphan.id);
         unreadable.sort_by_key(|folder| folder.id);
         let cluster = cluster.clone();
-        Ok(Listing { cluster, backups, orphans, unreadable, pins, began_anew, rollbacks })
+        Ok(Listing { cluster, backups, orphans, unreadable, pins, began_anew, rollbacks, checks })
     }
 
     /// Says what a folder is, by its manifest of the highest generation that is one.

@@ -7,7 +7,7 @@ use crate::{
 use advice::advise;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
-    checks::{CheckRecord, find_last_success},
+    checks::find_last_success,
     history::{HistoryCatalog, HistoryStatus, find_latest},
     listing::{ListedBackup, Listing, Target},
 };
@@ -24,7 +24,6 @@ pub struct ClusterFacts {
     pub listing: Listing,
     /// Its history.
     pub catalog: HistoryCatalog,
-    pub(crate) checks: Vec<CheckRecord>,
     pub(crate) drills: DrillFacts,
 }
 
@@ -34,10 +33,10 @@ pub(crate) fn judge(
     expected: &Expectations,
     now: Timestamp,
 ) -> ClusterStatus {
-    let ClusterFacts { listing, catalog, checks, drills } = facts;
+    let ClusterFacts { listing, catalog, drills } = facts;
     let recorded = HistoryStatus::new(catalog, listing);
     let last = backups::find_last(listing, now);
-    let last_verification = find_last_success(checks);
+    let last_verification = find_last_success(&listing.checks);
 
     // A capture without a schedule creates no further backups while nothing is written.
     let is_idle = |last: &ListedBackup| {

@@ -216,10 +216,9 @@ pub async fn read_facts(
 ) -> Result<ClusterFacts, RepositoryError> {
     // History is listed last, so that a slow listing of backups does not make it look behind.
     let listing = repository.backups_by_index(cluster).await?;
-    let drills = async { Ok(DrillFacts::read(repository, cluster, Timestamp::now()).await) };
-    let (checks, catalog, drills) =
-        futures::try_join!(repository.read_checks(cluster), repository.history(cluster), drills)?;
-    Ok(ClusterFacts { listing, catalog, checks, drills })
+    let drills = DrillFacts::read(repository, cluster, Timestamp::now());
+    let (catalog, drills) = futures::join!(repository.history(cluster), drills);
+    Ok(ClusterFacts { listing, catalog: catalog?, drills })
 }
 
 fn report_error(error: RepositoryError) -> Finding {

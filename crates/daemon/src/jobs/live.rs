@@ -181,7 +181,6 @@ impl LiveJobs {
             .map_err(|e| Failure::from(&e))?;
         let listing = repository.backups_by_index(cluster).await.map_err(|e| Failure::from(&e))?;
         let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
-        let checks = repository.read_checks(cluster).await.map_err(|e| Failure::from(&e))?;
         let include = &self.cluster(cluster)?.include;
         let missing = newest.map(|newest| listing.list_missing_includes(newest, include).len());
         Ok(StoreSurvey {
@@ -189,7 +188,7 @@ impl LiveJobs {
             newest: newest.map(describe_newest),
             backups: listing.backups.len() as u64,
             stored_bytes: listing.stored_bytes(),
-            last_verified: find_last_success(&checks),
+            last_verified: find_last_success(&listing.checks),
             drills: drill::read_results(&repository, cluster, self.clock.now()).await,
             missing_includes: missing.unwrap_or(0) as u64,
             fallen: listing.fallen_revision(self.clock.now()),
