@@ -41,7 +41,8 @@ pub(crate) async fn run(
 ) -> Result<(), DrillError> {
     let stored = recorder.step("decode_objects", Stored::read(options, point, keys, recorder));
     let stored = stored.await?;
-    let launch = Launch { binary: &options.binary, scratch, stored: &stored };
+    let binary = crate::find_etcd::locate(&options.binary);
+    let launch = Launch { binary: &binary, scratch, stored: &stored };
     let check = Check { launch, stored: &stored, revision, limit: etcd.limit };
 
     let starting = async {

@@ -125,6 +125,16 @@ impl Drill {
     }
 }
 
+/// Checks that a drill would find an etcd for the `wanted` version, or any etcd if that is unknown.
+pub async fn check_etcd(
+    given: Option<PathBuf>,
+    wanted: Option<&str>,
+    scratch_parent: PathBuf,
+) -> Result<(), DrillError> {
+    let scratch = run_blocking(move || Scratch::create(&scratch_parent)).await?;
+    find_etcd::find_etcd(given.as_deref(), wanted, &scratch).await.map(drop)
+}
+
 /// Runs blocking work on its own thread, once the future is polled.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     tokio::task::spawn_blocking(work).await.expect("the work does not panic")

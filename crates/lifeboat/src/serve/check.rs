@@ -12,12 +12,19 @@ use crate::{
 use jiff::Timestamp;
 use serde::Serialize;
 use settings::{
-    Obstacle, ProbeScope, Problem, RequiredFiles, Settings, SettingsError, SettingsSummary,
+    ClusterSettings, Obstacle, ProbeScope, Problem, RequiredFiles, Settings, SettingsError,
+    SettingsSummary, connect_to_cluster, spool_folder,
 };
 use std::{
+    collections::BTreeSet,
     ffi::OsStr,
     path::{Path, PathBuf},
+    time::Duration,
 };
+use tokio::time::timeout;
+
+/// How long a cluster may take to report its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validate a config file and test what the daemon will do
 ///
@@ -99,7 +106,11 @@ impl ConfigCheckArgs {
 
     fn probe(&self, context: &CommandContext, config: &Settings) -> Result<Vec<Obstacle>, Failure> {
         let scope = if self.offline { ProbeScope::Offline } else { ProbeScope::Online };
-        context.block_on(async { Ok(config.probe(scope).await) })
+        context.block_on(async {
+            let mut obstacles = config.probe(scope).await;
+            obstacles.extend(probe_drills(config, scope).await);
+            Ok(obstacles)
+        })
     }
 
     /// Runs the tests as the service, if it uses this file. Also returns the service's user.
@@ -159,6 +170,33 @@ impl CheckReport {
         };
         format!("tested as {tester}{skipped}\n{} {verdict}\n", file.display())
     }
+}
+
+/// Looks for the etcd binaries of scheduled drills, once for each `etcd` setting and version.
+async fn probe_drills(config: &Settings, scope: ProbeScope) -> Vec<Obstacle> {
+    let start = |cluster: &ClusterSettings| {
+        let etcd = cluster.drill.as_ref()?.etcd.clone();
+        let connection = connect_to_cluster(cluster).ok().filter(|_| scope == ProbeScope::Online);
+        let version = tokio::spawn(async move {
+            let (connector, endpoints) = connection?;
+            let choice = timeout(VERSION_TIMEOUT, etcd_live::choose(&connector, &endpoints)).await;
+            Some(choice.ok()?.ok()?.candidates.first()?.status.version.clone())
+        });
+        Some((cluster.name.clone(), etcd, version))
+    };
+    let queries: Vec<_> = config.clusters.iter().filter_map(start).collect();
+    let (mut obstacles, mut tested) = (Vec::new(), BTreeSet::new());
+    for (cluster, etcd, version) in queries {
+        let (version, spool) = (version.await.ok().flatten(), spool_folder(Some(config)));
+        if tested.insert((etcd.clone(), version.clone()))
+            && let Err(error) = drill::check_etcd(etcd, version.as_deref(), spool).await
+        {
+            let cure = "set `etcd` to a binary of the cluster's version";
+            let message = format!("clusters.{cluster}.drill: {error}; {cure}");
+            obstacles.push(Obstacle { message, stops_backups: false });
+        }
+    }
+    obstacles
 }
 
 /// The name of the effective user, or its ID if it is not a local account.

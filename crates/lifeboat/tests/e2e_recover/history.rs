@@ -86,4 +86,9 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["resuming run"]);
     scene.assert_serves_old_data("wanted");
     assert!(scene.client().revision() >= recorded + 1_000_000_000);
+
+    let mut drill = lifeboat().command(["drill", "--repo", &repo, "--etcd"]);
+    Run::of(drill.arg(Etcd::V3_6.server()).envs(s3.env(Identity::Admin))).ok();
+    let script = Run::of(&mut recover("plan", "--as-shell")).ok();
+    assert!(script.stdout.contains(" ago, recovery time "), "{script}");
 }

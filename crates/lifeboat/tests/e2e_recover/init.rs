@@ -1,6 +1,8 @@
 //! `lifeboat init` on hosts with systemd. `tools/kube/protect.sh` covers a kubeadm host.
 
-use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, S3, until};
+use testbed::{
+    Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, S3, from_environment, until,
+};
 
 use crate::stripped_binary;
 
@@ -158,4 +160,28 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     host.ssh("grep -q newer /etc/systemd/system/etcd.service.d/newer.conf");
     assert_eq!(cluster.client().keys_at(cluster.client().revision()), keys);
     assert_eq!(host.ssh("stat -c %a / /etc /etc/default").stdout, "755\n755\n755\n");
+}
+
+#[test]
+fn a_scheduled_drill_passes_in_the_sandbox() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let host = &hosts[0];
+    install(host);
+    let api_server = from_environment("LIFEBOAT_KUBE_ASSETS").join("kube-apiserver");
+    std::fs::copy(api_server, host.path("/usr/local/bin/kube-apiserver")).unwrap();
+    let namespace = r#"{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"default"}}"#;
+    cluster.client().put("/registry/namespaces/default", namespace);
+    host.ssh("lifeboat init --yes --repo /srv/backups").stderr_has(&["lifeboat drill"]);
+    let binaries = format!("etcd: {}, kube-apiserver: kube-apiserver", cluster.server_on_host());
+    host.ssh(&format!("sed -i 's|# drill: {{|drill: {{{binaries}, |' /etc/lifeboat/lifeboat.yaml"));
+    let check = host.ssh("lifeboat config check");
+    assert!(check.stdout.contains("next drill") && !check.stderr.contains("drill"), "{check}");
+    host.ssh("systemctl reload lifeboat");
+    let result = || {
+        let drill = host.try_ssh("lifeboat status --json").json()["clusters"][0]["drill"].clone();
+        drill["passed"].as_bool()
+    };
+    let journal = || host.journal("lifeboat");
+    assert!(until("the drill", result, journal), "{}", journal());
 }

@@ -8,6 +8,7 @@
 mod access;
 mod check;
 mod defragment;
+mod drills;
 mod history;
 mod life;
 mod pair;

@@ -1,0 +1,82 @@
+//! Scheduled drills, as metrics, hooks and `status` show them.
+
+use testbed::{Cluster, Etcd, Security, until};
+
+use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+
+#[test]
+fn a_drill_that_cannot_run_fails_and_passes_once_its_settings_are_corrected() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    cluster.put("key", "value");
+    let slot = minutes_ago(60);
+    let yaml = |etcd: &str| {
+        format!(
+            "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], schedule: '{slot}',
+   drill: {{schedule: '{slot}', at: random, etcd: '{etcd}'}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
+",
+            cluster.client_url(0),
+        )
+    };
+    let settings = Settings::new(&yaml("FOLDER/absent"));
+    let file = settings.file();
+    let status = || lifeboat().run(["status", "--config", text(&file)]).ok().stdout;
+    let place = r#"cluster="c",repository="disk""#;
+    lifeboat().run(["config", "check", text(&file)]).code_is(2).stderr_has(&["c.drill.etcd: "]);
+
+    let other = Settings::new(&yaml(text(&Etcd::V3_5.server())));
+    let check = lifeboat().run(["config", "check", text(&other.file())]).ok();
+    check.stderr_has(&["clusters.c.drill: ", "needs etcd 3.6"]);
+
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_metric(&format!(
+        r#"lifeboat_drill_failures_total{{{place},reason="etcd_not_found"}} 1"#
+    ));
+    let events = || std::fs::read_to_string(settings.path("events")).unwrap_or_default();
+    until("the hook", || events().contains(r#""reason":"drill""#).then_some(()), || daemon.said());
+    let shown = status();
+    assert!(shown.contains("drill_failed") && shown.contains("etcd not found"), "{shown}");
+
+    daemon.reload(&settings, &yaml(text(&Etcd::V3_6.server())));
+    daemon.wait_for_log("drill passed");
+    daemon.stop();
+    assert!(status().contains("s)  -\n"), "{}", status());
+    assert_eq!(settings.path("spool").read_dir().unwrap().count(), 0);
+
+    let mut daemon = Daemon::start(&settings);
+    for name in ["last_success_timestamp_seconds", "recovery_seconds", "interval_seconds"] {
+        daemon.wait_for_metric(&format!("lifeboat_drill_{name}{{{place}}}"));
+    }
+    daemon.wait_for_metric(&format!("lifeboat_drill_failed{{{place}}} 0"));
+    daemon.stop();
+    assert!(!daemon.said().contains("drill started"), "{}", daemon.said());
+}
+
+#[test]
+fn scheduled_verification_reads_the_latest_or_a_random_backup() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    for at in ["latest", "random"] {
+        let settings = Settings::new(&format!(
+            "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], verify: {{cron: '* * * * *', at: {at}}},
+   schedule: {{cron: '{}', catch-up: false}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+            cluster.client_url(0),
+            minutes_ago(60),
+        ));
+        for value in ["1", "2"] {
+            cluster.put("key", value);
+            lifeboat().run(["backup", "--config", text(&settings.file())]).ok();
+        }
+        let mut daemon = Daemon::start(&settings);
+        daemon.wait_for_log("sound=1");
+        daemon.stop();
+    }
+}
