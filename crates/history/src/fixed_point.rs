@@ -28,6 +28,9 @@ impl HistoryAccess {
     }
 
     pub(crate) async fn hold_replay(&self, base: BackupId, replay: &ReplayPlan) -> Option<PinName> {
+        if !self.repository.takes_holds() {
+            return None;
+        }
         let point = Mark::new(replay.timeline, replay.revision, Timestamp::now());
         self.repository.hold_history(&self.cluster, base, point).await.ok()
     }

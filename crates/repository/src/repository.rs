@@ -37,6 +37,7 @@ pub struct Repository {
     store: Store,
     marker: RepositoryMarker,
     state: MarkerState,
+    takes_holds: bool,
 }
 
 /// What was found when a repository was opened.
@@ -236,7 +237,7 @@ impl Repository {
             Ok(marker) => {
                 // One backup written to an empty mount point would pass for an unmarked repository.
                 store.require_object(Some(MARKER));
-                return Ok(Self { store, marker, state: MarkerState::Stored });
+                return Ok(Self { store, marker, state: MarkerState::Stored, takes_holds: true });
             }
             Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
             Err(error) => return Err(error),
@@ -248,7 +249,7 @@ impl Repository {
         store.require_object(None);
         let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(now));
         let marker = RepositoryMarker { format: FORMAT, id, created: now };
-        Ok(Self { store, marker, state: MarkerState::Missing })
+        Ok(Self { store, marker, state: MarkerState::Missing, takes_holds: true })
     }
 
     /// Opens a repository, and makes one if there is none. Of two who make it at once both open the same.
@@ -295,6 +296,17 @@ impl Repository {
             return stored;
         }
         self.marker.clone()
+    }
+
+    /// For readers that must write nothing: they do not protect a point from a concurrent prune.
+    #[must_use]
+    pub fn without_holds(self) -> Self {
+        Self { takes_holds: false, ..self }
+    }
+
+    /// Returns whether a reader should call [`hold_history`](Self::hold_history).
+    pub fn takes_holds(&self) -> bool {
+        self.takes_holds
     }
 
     /// Returns true if it had backups or history, but no marker, when it was opened.

@@ -72,7 +72,8 @@ impl Scope {
 
     /// Opens the repository, which contacts its store.
     pub(crate) async fn open_repository(&self) -> Result<Repository, Problem> {
-        let opened = self.repository().source.open_repository().await;
+        let opened =
+            self.repository().source.open_repository().await.map(Repository::without_holds);
         opened.map_err(|finding| Problem::new(finding.failure, finding.message, finding.help))
     }
 
