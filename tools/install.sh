@@ -261,6 +261,10 @@ if wanted e2e old; then
   put LIFEBOAT_ETCD_3_6 built etcd-3.6
   put LIFEBOAT_FAKE_GCS below fake-gcs-server built fake-gcs-server
 fi
+if wanted e2e; then
+  put LIFEBOAT_CHROMIUM unpacked chromium-driver chromium chromium-common fonts-dejavu-core
+  put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"
+fi
 if wanted deploy e2e old kube; then
   put LIFEBOAT_HELM wheels helm
   put LIFEBOAT_ETCD_3_7 built etcd-3.7

@@ -1,0 +1,86 @@
+//! What the pages show, and what the console leaves behind.
+
+use std::{fs, path::PathBuf};
+
+use testbed::Run;
+
+use crate::{PROD, Site, assert_has, list_tree};
+
+const SECRET: (&str, &str) = (
+    "/registry/secrets/shop/db",
+    r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"db","namespace":"shop"},"data":{"password":"aHVudGVyMjIy"}}"#,
+);
+
+#[test]
+fn values_need_an_identity_and_secrets_need_a_flag() {
+    let (_cluster, site) = Site::start(&[SECRET]);
+    let object = format!("{PROD}/object?key={}", SECRET.0);
+
+    let masked = site.console("--identity key").page(&object);
+    assert_has(&masked, &["password", "--show-secrets"]);
+    assert!(!masked.contains("aHVudGVyMjIy") && !masked.contains("hunter222"), "{masked}");
+    let shown = site.console("--identity key --show-secrets").page(&object);
+    assert_has(&shown, &["Secrets are shown", "password", "aHVudGVyMjIy"]);
+
+    let locked = site.console("--show-secrets");
+    assert_has(&locked.page(PROD), &["encrypted", "1 backup", "Verified"]);
+    let point = locked.page(&format!("{PROD}/point"));
+    assert_has(&point, &["Keys", ">1<", "cannot be listed", "--identity", &site.recipient]);
+    assert!(!point.contains("shop"), "{point}");
+}
+
+#[test]
+fn drills_are_reported_and_problems_come_first() {
+    let (cluster, site) = Site::start(&[("a", "b")]);
+    for name in ["alpha", "zulu"] {
+        site.run(&format!("backup --cluster {name}")).ok();
+    }
+    let drill = |flags: &str| {
+        let mut command = site.cluster_command(&format!("drill {flags} --etcd"));
+        Run::of(command.arg(cluster.version().server()))
+    };
+    drill("--identity key").ok();
+    assert_ne!(drill("").code, Some(0));
+    let mut files = list_tree(&site.path("repo/zulu")).into_iter();
+    fs::remove_file(files.find(|it| it.extension().is_some_and(|it| it == "age")).unwrap())
+        .unwrap();
+    drop(cluster);
+
+    let console = site.console("");
+    let rows = [">zulu<", "Not protected", ">prod<", "Failed", ">alpha<", "Protected"];
+    assert_has(&console.page("/"), &rows);
+    let summary = ["1 of 2", "Summary", "Failed", "missing identity", "Passed"];
+    let reports = ["Drill of", "--identity", "Drill of", "Recovery time", "Start etcd"];
+    assert_has(&console.page(&format!("{PROD}/drills")), &[summary, reports].concat());
+}
+
+#[test]
+fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
+    let (cluster, site) = Site::start(&[("kept", "value")]);
+    cluster.transact(&Vec::from_iter((0..99).map(|index| format!("put /app/{index} value"))));
+    site.run("backup").ok();
+    site.capture(|| drop(cluster.etcdctl(["del", "--prefix", "/app/"])));
+    drop(cluster);
+    let read_repository = || {
+        let read = |path: PathBuf| {
+            (path.metadata().unwrap().modified().unwrap(), fs::read(&path).ok(), path)
+        };
+        Vec::from_iter(list_tree(&site.path("repo")).into_iter().map(read))
+    };
+    let (before, temporary) = (read_repository(), list_tree(&site.path("tmp")));
+
+    fs::create_dir(site.path("spool")).unwrap();
+    let console = site.console("--identity key --spool-dir spool");
+    assert_has(&console.page(PROD), &["fell by 99%", "From 100 to 1 keys"]);
+    assert_has(&console.page(&format!("{PROD}/objects?state=deleted")), &["99 deleted"]);
+    for page in ["point?against=mark:before", "drills", "object?key=/app/7"] {
+        console.page(&format!("{PROD}/{page}"));
+    }
+    let (files, spool) = (console.process.open_files(), site.path("spool").canonicalize().unwrap());
+    assert!(files.iter().any(|file| file.starts_with(&spool)), "no point is open: {files:?}");
+
+    // This sends SIGKILL.
+    drop(console);
+    assert_eq!((list_tree(&spool), list_tree(&site.path("tmp"))), (vec![], temporary));
+    assert!(read_repository() == before, "the repository has changed");
+}
