@@ -40,7 +40,7 @@ pub(crate) struct Site {
 }
 
 impl ConsoleServer {
-    /// Opens the port and starts to serve. This needs a multi-threaded runtime.
+    /// Opens the port and starts to serve.
     pub async fn start(
         settings: &ConsoleSettings,
         options: ConsoleOptions,
@@ -175,6 +175,7 @@ pub(crate) fn describe_repositories(
     ConsoleOptions {
         repositories: repositories.collect(),
         spool_dir: settings::spool_folder(Some(settings)),
+        shares_spool: true,
         keyring: None,
         etcd_prefix: None,
         show_secrets: console.show_secrets,

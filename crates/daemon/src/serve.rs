@@ -375,7 +375,13 @@ impl Daemon {
     fn reload_console(&mut self, settings: &Settings, site: Option<Site>) {
         let listen = |settings: &Settings| settings.console.as_ref().map(|it| it.listen);
         match self.console.as_ref().zip(site) {
-            Some((console, site)) => console.replace(site),
+            Some((console, site)) => {
+                let url = console.url();
+                console.replace(site);
+                if console.url() != url {
+                    print_url(console);
+                }
+            }
             None => self.console = None,
         }
         if listen(settings).is_some()
@@ -460,18 +466,32 @@ impl HttpTask {
     }
 }
 
-/// Prints the URL on standard output, so that the token is not in a log record.
 async fn start_console(
     settings: &Settings,
     path: &Path,
 ) -> Result<Option<ConsoleServer>, ServeError> {
     let Some(console) = &settings.console else { return Ok(None) };
     let options = describe_repositories(settings, path, console);
-    let server = ConsoleServer::start(console, options).await.map_err(ServeError::Console)?;
+    match ConsoleServer::start(console, options).await {
+        Ok(server) => {
+            print_url(&server);
+            tracing::info!("console started");
+            Ok(Some(server))
+        }
+        // Someone may be running `lifeboat console`, which must not stop the backups.
+        Err(error @ HttpError::Listen { .. }) => {
+            let help = "free the address or change console.listen, then restart";
+            tracing::error!(error = one_line(&error), help, "continuing without the console");
+            Ok(None)
+        }
+        Err(error) => Err(ServeError::Console(error)),
+    }
+}
+
+/// Prints to standard output, so that the token is not in a log record.
+fn print_url(console: &ConsoleServer) {
     // Backups do not depend on a reader of the output.
-    let _ = writeln!(std::io::stdout(), "{}", server.url());
-    tracing::info!("console started");
-    Ok(Some(server))
+    let _ = writeln!(std::io::stdout(), "{}", console.url());
 }
 
 fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError> {

@@ -81,10 +81,7 @@ fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
 
 impl ConsoleArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let served = runtime.block_on(self.serve(context));
-        runtime.shutdown_background();
-        served
+        context.block_on(self.serve(context))
     }
 
     async fn serve(&self, context: &CommandContext) -> Result<(), Failure> {
@@ -102,6 +99,7 @@ impl ConsoleArgs {
         let options = ConsoleOptions {
             repositories: self.select_repositories().await?,
             spool_dir: spool_dir(self.spool_dir.as_ref(), &self.repository)?,
+            shares_spool: false,
             keyring: keyring.map(|(keyring, path)| (keyring, to_absolute(path).into())),
             etcd_prefix: self.etcd_prefix.clone(),
             show_secrets: self.show_secrets,

@@ -93,7 +93,7 @@ async function completePage() {
   await new Promise((resolve) => setTimeout(resolve, 300));
   const response = await fetch(location.href);
   // A moving point, such as `latest`, has been replaced with a pinned one.
-  if (response.redirected) history.replaceState(null, "", response.url);
+  if (response.redirected) return location.replace(response.url);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   const [main, next] = [document, page].map((each) => each.querySelector("main"));
   if (!next) return location.reload();
@@ -109,7 +109,8 @@ async function completePage() {
     document.title = page.title;
     const find = (old) => [...next.querySelectorAll(old.tagName)].find((it) => it.isEqualNode(old));
     for (const field of typed) find(field)?.replaceWith(field);
-    (focused?.isConnected ? focused : focused && find(focused))?.focus({ preventScroll: true });
+    if (focused) (focused.isConnected ? focused : (find(focused) ?? next)).focus({ preventScroll: true });
+    if (response.status !== 202) document.querySelector("#announcer").textContent = "Page loaded";
   }
   if (response.status === 202) await completePage();
 }

@@ -2,11 +2,11 @@
 
 use crate::problem::{PageError, Problem};
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak},
     time::{Duration, Instant},
 };
 use tokio::{
-    runtime::Handle,
+    runtime::{Builder, Runtime},
     sync::{Semaphore, watch},
     time::{sleep, timeout},
 };
@@ -25,6 +25,13 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
 /// A result that nobody has used for this long is dropped, with its temporary files.
 const IDLE_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// Runs all work, apart from the daemon's. It is never shut down, because work that still runs
+/// would panic at its next timer.
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    runtime.expect("a runtime needs only a thread and a file descriptor")
+});
 
 /// What some work is doing. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -148,10 +155,9 @@ impl<K: PartialEq + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         }
         let (sender, outcome) = watch::channel(None);
         let progress = Progress::new(self.activity);
-        let (runtime, permits, reporter) =
-            (Handle::current(), self.permits.clone(), progress.clone());
-        tokio::task::spawn_blocking(move || {
-            runtime.block_on(async {
+        let (permits, reporter) = (self.permits.clone(), progress.clone());
+        RUNTIME.spawn_blocking(move || {
+            RUNTIME.block_on(async {
                 let working = async {
                     let _permit = permits.acquire().await;
                     work(reporter).await.map(Arc::new)

@@ -101,6 +101,7 @@ impl<'a> Frame<'a> {
                     a.skip href="#main" { "Skip to content" }
                     header.top { (self.render_bar()) (self.render_tabs()) }
                     main #main tabindex="-1" data-incomplete[page.is_incomplete] { (page.body) }
+                    div.skip #announcer role="status" {}
                 }
             }
         }

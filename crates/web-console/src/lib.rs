@@ -45,6 +45,8 @@ pub struct ConsoleOptions {
     pub repositories: Vec<ConsoleRepository>,
     /// The directory for the unnamed temporary files of open points.
     pub spool_dir: PathBuf,
+    /// Whether backups use that directory too, so that space for one must stay free.
+    pub shares_spool: bool,
     /// The encryption-at-rest keys and their file. By default, those that a backup includes.
     pub keyring: Option<(Keyring, PathBuf)>,
     /// The API server's etcd prefix. By default it is detected.
@@ -61,7 +63,7 @@ struct Console {
     caches: pages::Caches,
 }
 
-/// Returns the console's routes. Call this inside a multi-threaded runtime.
+/// Returns the console's routes. Call this inside a runtime.
 pub fn build_router(options: ConsoleOptions, guard: Arc<Guard>) -> Router {
     let console = Arc::new(Console { options, caches: pages::Caches::default() });
     pages::overview::start_reading(&console);

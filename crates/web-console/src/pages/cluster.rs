@@ -20,7 +20,7 @@ use repository::{
     Repository,
     drills::DrillId,
     history::{HistoryCatalog, HistoryStatus},
-    listing::{ListedBackup, Listing, UnfitReason},
+    listing::{ListedBackup, Listing, UnfitReason, is_bump},
 };
 use status::{ClusterStatus, PointSource, read_facts};
 use std::{cmp::Reverse, sync::Arc};
@@ -158,13 +158,17 @@ fn render_figures(data: &ClusterData) -> Markup {
 
 fn render_fall(scope: &Scope, before: &Sample, after: &Sample) -> Markup {
     let percent = (before.keys - after.keys) * 100 / before.keys;
-    let deleted = scope.link("objects").with("at", &after.point).with("state", "deleted");
+    let deleted = scope.link("objects").with("at", after.point()).with("state", "deleted");
+    let earlier = scope.link("point").with("at", before.point());
+    let is_restore = after.revision < before.revision || is_bump(before.revision, after.revision);
     let body = html! {
         "From " (ui::count(before.keys)) " to " (ui::count(after.keys)) " keys, between "
         (ui::time(before.time)) " and " (ui::time(after.time)) "."
+        @if is_restore { " The cluster was restored or reinitialised in that time." }
         div.actions {
-            a.button href=(deleted) { "Show deleted objects" }
-            a.button href=(scope.link("point").with("at", &before.point)) { "Open the point before" }
+            @if !is_restore { a.button href=(deleted) { "Show deleted objects" } }
+            a.button href=(earlier) { "Open the point before" }
+            a.button href=(earlier.with("against", after.point())) { "Compare before and after" }
         }
     };
     ui::notice(Tone::Warning, format!("The number of keys fell by {percent}%"), body)
@@ -207,14 +211,18 @@ fn render_backups(scope: &Scope, data: &ClusterData, window: Window) -> Result<M
     Ok(ui::card(ui::plural(backups.len(), "backup"), html! {}, body))
 }
 
-fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
-    let manifest = &backup.manifest;
-    let (tone, state) = match backup.unfit_reason() {
+pub(super) fn judge_backup(backup: &ListedBackup) -> (Tone, &'static str) {
+    match backup.unfit_reason() {
         None => (Tone::Good, "Verified"),
         Some(UnfitReason::Unverified) => (Tone::Warning, "Not verified"),
         Some(UnfitReason::Damaged) => (Tone::Bad, "Damaged"),
         Some(UnfitReason::Incomplete(_)) => (Tone::Bad, "Incomplete"),
-    };
+    }
+}
+
+fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
+    let manifest = &backup.manifest;
+    let (tone, state) = judge_backup(backup);
     let verified = backup.last_check.unwrap_or(manifest.verification.at);
     html! {
         tr {

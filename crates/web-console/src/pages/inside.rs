@@ -26,6 +26,9 @@ const PIN_AGE_MAX: Duration = Duration::from_secs(5);
 /// A backup's state can change, for example when a verification finds damage.
 const FACTS_AGE_MAX: Duration = Duration::from_secs(300);
 
+/// A search skips backups that the store fails to deliver, so its result is not final.
+const SEARCH_AGE_MAX: Duration = Duration::from_secs(600);
+
 /// A pinned point of a cluster.
 type PointKey = (ScopeKey, RestorePoint);
 
@@ -46,8 +49,8 @@ impl Default for Caches {
             facts: Cache::new("Reading the manifest", 16, FACTS_AGE_MAX),
             points: Cache::new("Opening the point", 4, Duration::MAX),
             differences: Cache::new("Comparing the points", 4, Duration::MAX),
-            deletions: Cache::new("Searching for deleted objects", 4, Duration::MAX),
-            versions: Cache::new("Searching for versions", 4, Duration::MAX),
+            deletions: Cache::new("Searching for deleted objects", 4, SEARCH_AGE_MAX),
+            versions: Cache::new("Searching for versions", 4, SEARCH_AGE_MAX),
         }
     }
 }

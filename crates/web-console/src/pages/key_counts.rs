@@ -12,10 +12,11 @@ use crate::{
 use history::{HistoryAccess, KeyCount, RestorePoint};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
-    Manifest,
+    BackupId, Manifest,
     history::{RevisionRange, Stretch},
 };
 use std::sync::Arc;
+use units::Revision;
 
 /// The most stored history that one chart reads. Before that, it shows the backups.
 const HISTORY_BYTES_MAX: u64 = 64 << 20;
@@ -23,6 +24,9 @@ const HISTORY_BYTES_MAX: u64 = 64 << 20;
 /// A fall is reported if it removes this share of the keys, and at least [`FALL_KEYS_MIN`].
 const FALL_PERCENT_MIN: u64 = 20;
 const FALL_KEYS_MIN: u64 = 10;
+
+/// A decline by less than this share ends at any pause.
+const SLIGHT_PERCENT: u64 = 5;
 
 /// A fall has ended after this time without a new low. Pods take a while to terminate.
 const FALL_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(2);
@@ -32,7 +36,14 @@ const FALL_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(2);
 pub(super) struct Sample {
     pub(super) time: Timestamp,
     pub(super) keys: u64,
-    pub(super) point: RestorePoint,
+    pub(super) backup: BackupId,
+    pub(super) revision: Revision,
+}
+
+impl Sample {
+    pub(super) fn point(&self) -> RestorePoint {
+        RestorePoint::Fixed(self.backup, self.revision)
+    }
 }
 
 /// The counts between backups.
@@ -81,9 +92,12 @@ async fn count_in_window(
         let Some((base, revisions)) = counts.select_range(stretch, window) else { continue };
         let (id, timeline) = (base.id, stretch.timeline.start.id);
         let add = move |samples: &mut Vec<Sample>, time, count: KeyCount| {
-            let point = RestorePoint::Fixed(id, count.revision);
             let measure = |it: &Sample| (window.slot(it.time, GRAPH_SLOTS), it.keys);
-            thin(samples, Sample { time, keys: count.keys, point }, measure);
+            thin(
+                samples,
+                Sample { time, keys: count.keys, backup: id, revision: count.revision },
+                measure,
+            );
         };
         let mut samples = access.fold_key_counts(base, timeline, revisions.last, add).await?;
         // The count stays the same while the cluster is idle.
@@ -122,8 +136,8 @@ impl HistoryCounts {
 }
 
 fn sample_of(backup: &Manifest) -> Sample {
-    let point = RestorePoint::Fixed(backup.id, backup.etcd.revision);
-    Sample { time: backup.started, keys: backup.etcd.live_keys, point }
+    let (keys, revision) = (backup.etcd.live_keys, backup.etcd.revision);
+    Sample { time: backup.started, keys, backup: backup.id, revision }
 }
 
 /// The counts of all backups and of the history that was read, in time order.
@@ -140,9 +154,15 @@ pub(super) fn merge(data: &ClusterData, history: Option<&HistoryCounts>) -> Vec<
 pub(super) fn find_falls(samples: &[Sample]) -> Vec<(&Sample, &Sample)> {
     let Some(first) = samples.first() else { return Vec::new() };
     let (mut falls, mut before, mut after) = (Vec::new(), first, first);
-    for sample in samples {
+    for (previous, sample) in samples.iter().zip(&samples[1..]) {
         let has_paused = sample.time.duration_since(after.time) > FALL_PAUSE_MAX;
-        if sample.keys >= before.keys || has_paused && sample.keys >= after.keys {
+        // A slow decline is not the start of a later fall.
+        let is_slight = (before.keys - after.keys) * 100 < before.keys * SLIGHT_PERCENT;
+        if has_paused && (is_slight || sample.keys >= after.keys) {
+            falls.push((before, after));
+            (before, after) = (previous, previous);
+        }
+        if sample.keys >= before.keys {
             falls.push((before, after));
             (before, after) = (sample, sample);
         } else if sample.keys < after.keys {
@@ -161,11 +181,14 @@ pub(super) fn find_falls(samples: &[Sample]) -> Vec<(&Sample, &Sample)> {
 mod tests {
     use super::*;
 
-    /// The counts are 10 s apart.
     fn find(counts: &[u64]) -> Vec<(u64, u64)> {
+        find_with_interval(10, counts)
+    }
+
+    fn find_with_interval(seconds: i64, counts: &[u64]) -> Vec<(u64, u64)> {
         let sample = |(index, &keys): (i64, _)| {
-            let time = Timestamp::from_second(10 * index).unwrap();
-            Sample { time, keys, point: RestorePoint::Latest }
+            let time = Timestamp::from_second(seconds * index).unwrap();
+            Sample { time, keys, backup: BackupId::new(0, time), revision: Revision(index) }
         };
         let samples: Vec<_> = (0..).zip(counts).map(sample).collect();
         find_falls(&samples).iter().map(|(before, after)| (before.keys, after.keys)).collect()
@@ -179,5 +202,13 @@ mod tests {
         assert_eq!(find(&[8, 0]), []);
         assert_eq!(find(&[&[100][..], &[99; 10], &[50]].concat()), [(100, 50)]);
         assert_eq!(find(&[&[100][..], &[99; 20], &[50]].concat()), [(99, 50)]);
+    }
+
+    #[test]
+    fn a_fall_between_backups_starts_at_the_last_one_before_it() {
+        let daily = |counts| find_with_interval(86_400, counts);
+        assert_eq!(daily(&[1000, 998, 995, 400, 401]), [(995, 400)]);
+        assert_eq!(daily(&[1000, 700, 400]), [(1000, 400)]);
+        assert_eq!(daily(&[1000, 960, 920, 890, 860, 830, 800, 770]), []);
     }
 }

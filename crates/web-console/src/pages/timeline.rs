@@ -2,11 +2,14 @@
 
 use super::{
     chart::{Chart, Event},
-    cluster::ClusterData,
+    cluster::{ClusterData, judge_backup},
     key_counts::Sample,
     window::Window,
 };
-use crate::{scope::Scope, ui};
+use crate::{
+    scope::Scope,
+    ui::{self, Tone},
+};
 use maud::{Markup, html};
 use repository::history::TimelineStatus;
 use units::humanize_bytes;
@@ -22,17 +25,24 @@ pub(super) fn render(
     falls: &[(&Sample, &Sample)],
 ) -> Markup {
     let (chart, point) = (Chart { window, page: scope.link("") }, scope.link("point"));
-    let backups = data.listing.backups.iter().map(|backup| Event {
-        time: backup.manifest.started,
-        class: if backup.unfit_reason().is_some() { "bad" } else { "backup" },
-        label: format!("Backup at revision {}", backup.manifest.etcd.revision),
-        link: point.with("at", backup.id()),
+    let backups = data.listing.backups.iter().map(|backup| {
+        let (tone, state) = judge_backup(backup);
+        Event {
+            time: backup.manifest.started,
+            class: if tone == Tone::Good { "backup" } else { tone.class() },
+            label: format!("{state} backup at revision {}", backup.manifest.etcd.revision),
+            link: point.with("at", backup.id()),
+        }
     });
-    let marks = data.history.marks.iter().map(|(name, mark)| Event {
-        time: mark.created,
-        class: if data.history.lost_marks.contains(name) { "bad" } else { "mark" },
-        label: format!("Mark {name} at revision {}", mark.revision),
-        link: point.with("at", format!("mark:{name}")),
+    let marks = data.history.marks.iter().map(|(name, mark)| {
+        let is_lost = data.history.lost_marks.contains(name);
+        let (class, state) = if is_lost { ("bad", ", not restorable") } else { ("mark", "") };
+        Event {
+            time: mark.created,
+            class,
+            label: format!("Mark {name} at revision {}{state}", mark.revision),
+            link: point.with("at", format!("mark:{name}")),
+        }
     });
     let drills = data.drills.iter().map(|drill| Event {
         time: drill.started,
@@ -63,7 +73,7 @@ pub(super) fn render(
             span.key { "Backup" }
             span.key.good { "Restorable history, passed drill" }
             span.key.mark { "Mark" }
-            span.key.warning { "Gap" }
+            span.key.warning { "Gap, not verified" }
             span.key.bad { "Damaged, failed, keys lost" }
             span.hint.wide-only { "Drag to zoom. Click to open a point. Times are UTC." }
         }

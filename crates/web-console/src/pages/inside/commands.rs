@@ -46,6 +46,8 @@ pub(super) struct Undelete<'a> {
     /// A point that has the version.
     pub(super) at: &'a RestorePoint,
     pub(super) state: Option<State>,
+    /// Whether `inspect get` prints the stored bytes, and not a decoded or masked object.
+    pub(super) is_plain: bool,
     /// Whether the version is encrypted at rest with a key that the console does not have.
     pub(super) lacks_key: bool,
 }
@@ -90,10 +92,17 @@ impl Undelete<'_> {
         }
         let separator = if self.key.starts_with(b"-") { "-- " } else { "" };
         let key = format!("{separator}{}", recover::quote_bytes(self.key));
+        let get = self.command(scope, &["inspect", "get", "--at", at]);
         html! {
-            @if exists {
+            @if exists && !self.is_plain {
+                p {
+                    "This key holds a Kubernetes object outside the cluster's etcd prefix. To restore "
+                    "it, start the console with that object's " code { "--etcd-prefix" } "."
+                }
+            } @else if exists {
                 p { "Overwrites the key with this value, without asking. Add your connection flags to " code { "etcdctl" } "." }
-                (ui::command(&format!("{} {key} | etcdctl put {key}", self.command(scope, &["inspect", "get", "--at", at]))))
+                // In a pipe, a failure to read the value would store an empty one.
+                (ui::command(&format!("{get} {key} > value.bin && etcdctl put {key} < value.bin")))
             } @else {
                 p { "Recreates the key directly in etcd, after you confirm the plan. Add " code { "--endpoints" } " and your other connection flags." }
                 (ui::command(&format!("{} {key}", self.command(scope, &["undelete", "--raw", "--at", at]))))

@@ -2,7 +2,7 @@
 
 use super::{
     names::{headers, link_to_object, render_cells},
-    open::{OpenPoint, open, point_key},
+    open::{OpenPoint, inspector, point_key},
     past::Depth,
     pin::render_point,
 };
@@ -52,13 +52,17 @@ pub(super) async fn compare(
     (at, point): (&RestorePoint, &OpenPoint),
     against: &RestorePoint,
 ) -> Compared {
-    let other = open(scope, against).await?;
-    let mut sides = [(against.clone(), other.view.clone()), (at.clone(), point.view.clone())];
-    sides.sort_by_key(|(_, view)| (view.time(), view.revision()));
     let (cache, key) =
         (&scope.console.caches.inside.differences, (point_key(scope, at), against.clone()));
-    let scope = scope.clone();
-    cache.get(key, move |_| async move { list(&scope, &sides) }).await
+    let (scope, own, against) = (scope.clone(), (at.clone(), point.view.clone()), against.clone());
+    // The other point is not cached, so that comparisons cannot evict each other's points.
+    let work = move |progress| async move {
+        let other = inspector(&scope, progress).await?.0.view(&against).await?;
+        let mut sides = [(against, other), own];
+        sides.sort_by_key(|(_, view)| (view.time(), view.revision()));
+        list(&scope, &sides)
+    };
+    cache.get(key, work).await
 }
 
 fn list(
@@ -68,7 +72,9 @@ fn list(
     let span = old.time().zip(new.time()).map(|(old, new)| old.duration_until(new));
     let depth = Depth::covering(span.unwrap_or_default());
     let to_row = |Difference { key, change, named_by, detail }| {
-        let link = link_to_object(scope, to, &key).with("back", depth.name);
+        // A search from the later point may not reach a removed key, as after a rollback.
+        let at = if change == Change::Removed { from } else { to };
+        let link = link_to_object(scope, at, &key).with("back", depth.name);
         let link = match [old, new].map(|view| view.keys().get(&key)) {
             [Some(old), Some(new)] => {
                 link.with("from", old.mod_revision).with("to", new.mod_revision)

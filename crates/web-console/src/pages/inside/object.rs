@@ -18,7 +18,9 @@ use crate::{
     scope::Scope,
     ui::{self, Pager, Tone},
 };
-use inspect::{ChangeKind, KeyChange, KeyHistory, Limit, ObjectError, ObjectName, Timeline, View};
+use inspect::{
+    ChangeKind, KeyChange, KeyHistory, Limit, ObjectError, ObjectName, Shown, Timeline, View,
+};
 use jiff::Timestamp;
 use maud::{Markup, html};
 use units::humanize_bytes;
@@ -113,9 +115,11 @@ fn render(
     let (shown, compared) = (version.or(from).unwrap_or(default), from.zip(to).map(Into::into));
     let versions = Versions { scope, changes: &history.changes, ids, shown, compared };
     let at = history.last_point(shown).map_or(&pin.at, |point| &point.at);
-    let read = history.changes[shown].key_value().map(|kv| view.metadata(&kv));
-    let lacks_key = matches!(read, Some(Err(ObjectError::Decrypt(_))));
-    let undelete = Undelete { view: &view, key, object: object.as_ref(), at, state, lacks_key };
+    let read = history.changes[shown].key_value().map(|kv| view.show(&kv, false));
+    let lacks_key = matches!(read, Some(Shown { error: Some(ObjectError::Decrypt(_)), .. }));
+    let is_plain = matches!(read, Some(Shown { object: None, is_masked: false, error: None }));
+    let undelete =
+        Undelete { view: &view, key, object: object.as_ref(), at, state, is_plain, lacks_key };
     let restore = html! { div.pad { (render_deletion(scope, history)) (undelete.render(scope)) } };
     let body = html! {
         (head)

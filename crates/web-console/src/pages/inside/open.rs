@@ -11,6 +11,8 @@ use backup::{Event, Watcher};
 use history::RestorePoint;
 use inspect::{Filter, Inspector, SizeReport, View};
 use maud::{Markup, html};
+use repository::Repository;
+use restore::Room;
 use source::{Notices, ReadOptions, Source};
 use std::sync::{Arc, Mutex};
 
@@ -21,6 +23,8 @@ pub(super) struct OpenPoint {
     pub(super) view: View,
     pub(super) sizes: SizeReport,
     pub(super) warnings: Vec<String>,
+    /// The keys of the namespaces that are being deleted.
+    pub(super) terminating: Vec<String>,
 }
 
 /// The warnings of one piece of work. Clones share them.
@@ -77,8 +81,12 @@ pub(super) async fn inspector(
             }
         })
     };
+    let repository = scope.open_repository().await?;
+    if scope.console.options.shares_spool {
+        check_spare_space(scope, &repository).await?;
+    }
     let inspector = Inspector {
-        source: Source::Repository(scope.open_repository().await?, scope.cluster.clone()),
+        source: Source::Repository(repository, scope.cluster.clone()),
         options,
         identities: Arc::new(move || identities.clone()),
         watch: Arc::new(watch),
@@ -99,7 +107,31 @@ pub(super) async fn open(scope: &Scope, at: &RestorePoint) -> Result<Arc<OpenPoi
         let (inspector, warnings) = inspector(&scope, progress).await?;
         let view = inspector.view(&at).await?;
         let sizes = view.measure(&Filter::default())?;
-        Ok(OpenPoint { view, sizes, warnings: warnings.take() })
+        Ok(OpenPoint {
+            terminating: list_terminating(&view),
+            view,
+            sizes,
+            warnings: warnings.take(),
+        })
     };
     points.get(key, work).await
+}
+
+fn list_terminating(view: &View) -> Vec<String> {
+    let Ok(catalog) = view.catalog() else { return Vec::new() };
+    let is_terminating = |kv: &_| {
+        let object = view.metadata(kv).ok().flatten();
+        object.is_some_and(|object| object["metadata"]["deletionTimestamp"].is_string())
+    };
+    let prefix = [catalog.prefix(), b"/namespaces/"].concat();
+    let namespaces = view.keys().range(&prefix).filter(is_terminating);
+    namespaces.map(|kv| String::from_utf8_lossy(kv.key).into_owned()).collect()
+}
+
+/// In the daemon, the next backup needs the spool too.
+async fn check_spare_space(scope: &Scope, repository: &Repository) -> Result<(), Problem> {
+    let listing = repository.backups_by_index(&scope.cluster).await?;
+    let latest = listing.backups.first().map_or(0, |backup| backup.manifest.db.bytes);
+    let needed = [(scope.console.options.spool_dir.clone(), latest.saturating_mul(2))];
+    Ok(Room::of(&needed)?.iter().try_for_each(Room::check)?)
 }

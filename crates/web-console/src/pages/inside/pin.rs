@@ -35,10 +35,12 @@ pub(super) async fn pin(scope: &Scope, (name, original): Parameter) -> Result<Pi
         let requested = if pin.warnings.is_empty() { String::new() } else { at.to_string() };
         return Err(PageError::Moved(scope.url.with(name, &pin.at).with(original, requested)));
     }
-    let warnings = match scope.query().get(original) {
-        Some(_) => resolve(scope, original).await?.warnings.clone(),
-        None => Vec::new(),
+    // By now, the request may fail or lead to another point. The pinned one is valid regardless.
+    let requested = match scope.query().get(original) {
+        Some(_) => resolve(scope, original).await.ok().filter(|requested| requested.at == at),
+        None => None,
     };
+    let warnings = requested.map(|requested| requested.warnings.clone()).unwrap_or_default();
     Ok(Pin { at, warnings })
 }
 

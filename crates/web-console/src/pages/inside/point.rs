@@ -64,6 +64,7 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
     let body = html! {
         (ui::heading("Restore point", html! { code { (pin.at) } }, render_chooser(scope, &[])))
         (render_condition(scope, &facts.point))
+        @if let Ok(opened) = &opened { (render_terminating(scope, &opened.terminating)) }
         (render_warnings(warnings))
         (render_stats(&facts.point))
         @match &opened {
@@ -117,6 +118,21 @@ fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
             }))
         }
     }
+}
+
+/// The key count falls only after a namespace is marked, so the point before a fall can have one.
+fn render_terminating(scope: &Scope, keys: &[String]) -> Markup {
+    let body = html! {
+        "After a restore of this point, Kubernetes continues to delete their contents."
+        div.actions { @for key in keys.iter().take(GROUPS_SHOWN) {
+            a.button href=(scope.link("point").with("at", format!("before-delete:{key}"))) {
+                "Open the point before the deletion of "
+                (ui::text(key.rsplit('/').next().unwrap_or_default().as_bytes()))
+            }
+        } }
+    };
+    let title = format!("Namespaces are terminating at this point: {}", keys.len());
+    html! { @if !keys.is_empty() { (ui::notice(Tone::Warning, title, body)) } }
 }
 
 fn render_stats(point: &RepositoryPoint) -> Markup {

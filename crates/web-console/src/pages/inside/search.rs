@@ -3,7 +3,7 @@
 use crate::link::Query;
 use inspect::{Deletion, ObjectName, Occurrence, Timeline, View};
 use kube_objects::{Catalog, ObjectRef};
-use std::collections::HashSet;
+use std::{cmp::Reverse, collections::HashSet};
 
 /// What the user has typed into a field: a substring in any case, or an exact text in quotes.
 enum Pattern {
@@ -132,7 +132,8 @@ impl Deleted {
             Self { key, object, state, when: end.unwrap_or(start) }
         };
         let mut rows: Vec<_> = latest.map(to_row).collect();
-        rows.sort_by_key(|row| row.state == State::Recreated);
+        // A namespace is removed last, so it comes before its contents.
+        rows.sort_by_key(|row| (row.state == State::Recreated, Reverse(row.when.position())));
         rows
     }
 }
