@@ -217,15 +217,6 @@ impl DrillReport {
     }
 }
 
-/// The reports that describe a cluster's current state.
-#[derive(Clone, Debug, Default)]
-pub struct LatestDrills {
-    /// The drill that started last.
-    pub last: Option<DrillReport>,
-    /// The last drill that passed.
-    pub last_passed: Option<DrillReport>,
-}
-
 impl Repository {
     /// Stores a report, and returns its name.
     pub async fn store_drill(&self, report: &DrillReport) -> Result<DrillId, RepositoryError> {
@@ -260,22 +251,6 @@ impl Repository {
         id: DrillId,
     ) -> Result<DrillReport, RepositoryError> {
         read_json(self.store(), &report_path(cluster, id)).await
-    }
-
-    /// Reads the last report, and the last one of a drill that passed.
-    pub async fn read_latest_drills(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<LatestDrills, RepositoryError> {
-        let ids = self.list_drills(cluster).await?;
-        let Some(&last_id) = ids.last() else { return Ok(LatestDrills::default()) };
-        let last = self.read_drill(cluster, last_id).await?;
-        let last_passed = match ids.iter().rfind(|id| id.passed) {
-            Some(&id) if id == last_id => Some(last.clone()),
-            Some(&id) => Some(self.read_drill(cluster, id).await?),
-            None => None,
-        };
-        Ok(LatestDrills { last: Some(last), last_passed })
     }
 }
 
