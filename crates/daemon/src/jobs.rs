@@ -1,10 +1,12 @@
 //! What the daemon has done: behind a trait, so that a simulation can do it instead.
 
+mod choice;
 mod failures;
 mod live;
 mod progress;
 mod watching;
 
+pub use choice::choose_backup;
 pub(crate) use live::is_keyless;
 pub use live::{LiveJobs, apart, on_a_thread};
 pub use progress::{BackupProgress, TargetEnd};
@@ -64,6 +66,17 @@ pub trait DaemonJobs: Send + Sync + 'static {
         _stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'a, Result<DrillReport, Failure>> {
         Box::pin(async { Err(Failure::of_panic()) })
+    }
+
+    /// Whether the repository has the report of a drill that started at or after `since`, passed,
+    /// and tested what the settings ask for.
+    fn has_passed_drill<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _repository: &'a str,
+        _since: Timestamp,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
     }
 
     /// Whether a member of the cluster can be asked for a snapshot. Much cheaper than a backup.

@@ -7,8 +7,8 @@ use daemon::{
     board::StatusBoard,
     hooks::Hooks,
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, DrillResult, Failure, NewestBackup,
-        PruneResult, StoreSurvey, VerificationResult, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, NewestBackup, PruneResult,
+        StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -58,6 +58,8 @@ struct Counting {
     survey: Mutex<StoreSurvey>,
     /// Drills that were started. Each takes a minute, and passes.
     drills: AtomicUsize,
+    /// The repositories in which a drill has passed, and when it started.
+    passed: Mutex<Vec<(String, Timestamp)>>,
 }
 
 impl DaemonJobs for Counting {
@@ -105,7 +107,7 @@ impl DaemonJobs for Counting {
     fn drill<'a>(
         &'a self,
         cluster: &'a ClusterName,
-        _: &'a str,
+        repository: &'a str,
         _: BoxFuture<'static, ()>,
     ) -> BoxFuture<'a, Result<DrillReport, Failure>> {
         async {
@@ -115,9 +117,21 @@ impl DaemonJobs for Counting {
             let mut report =
                 DrillReport::new(cluster.clone(), String::new(), String::new(), started);
             report.passed = true;
+            self.passed.lock().unwrap().push((repository.to_owned(), started));
             Ok(report)
         }
         .boxed()
+    }
+
+    fn has_passed_drill<'a>(
+        &'a self,
+        _: &'a ClusterName,
+        repository: &'a str,
+        since: Timestamp,
+    ) -> BoxFuture<'a, bool> {
+        let passed = self.passed.lock().unwrap();
+        let found = passed.iter().any(|(name, started)| name == repository && *started >= since);
+        std::future::ready(found).boxed()
     }
 
     fn prune<'a>(
@@ -234,8 +248,7 @@ async fn drills_run_one_at_a_time_and_not_again_after_one_has_passed() {
     assert_eq!(drills_within(50, &["a", "b"]).await, 1, "the second waits for the first");
     assert_eq!(drills_within(200, &["a", "b"]).await, 2, "the first was abandoned");
     assert_eq!(drills_within(200, &["a", "b"]).await, 0);
-    let by_another = DrillResult { started: finished, recovery_seconds: None, cause: None };
-    world.jobs.survey.lock().unwrap().drills.push(by_another);
+    world.jobs.passed.lock().unwrap().push(("c".to_owned(), finished));
     assert_eq!(drills_within(200, &["c"]).await, 0);
     assert_eq!(drills_within(24 * 3600, &["c"]).await, 1);
 }

@@ -24,9 +24,15 @@ const ETCD_OVERHEAD_BYTES: u64 = 80 << 20;
 
 pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
-/// Checks for space for the data directory, and for the copy that etcd is compared with.
-pub(crate) fn check_space(point: &RepositoryPoint, scratch: &Path) -> Result<(), RestoreError> {
-    let needed = 2 * point.chosen.estimate_bytes() + ETCD_OVERHEAD_BYTES;
+/// Checks for space for the data directory, for the copy that etcd is compared with, and for a
+/// backup's snapshot if `reserve_backup_space`.
+pub(crate) fn check_space(
+    point: &RepositoryPoint,
+    scratch: &Path,
+    reserve_backup_space: bool,
+) -> Result<(), RestoreError> {
+    let copies = 2 + u64::from(reserve_backup_space);
+    let needed = copies * point.chosen.estimate_bytes() + ETCD_OVERHEAD_BYTES;
     Room::of(&[(scratch.parent().unwrap_or(scratch).to_owned(), needed)])?
         .iter()
         .try_for_each(Room::check)

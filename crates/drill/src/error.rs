@@ -109,12 +109,18 @@ impl DrillError {
     }
 }
 
-/// Recognises ENOSPC and EDQUOT in the words of Rust and Go, and Lifeboat's own space checks.
+/// Recognises ENOSPC and EDQUOT in the words of glibc, musl and Go, and Lifeboat's own space
+/// checks. A storage provider's "quota exceeded" is not about this host's disk.
 pub(crate) fn mentions_full_disk(text: &str) -> bool {
     let text = text.to_lowercase();
-    ["no space left on device", "quota exceeded", "not enough disk space"]
-        .iter()
-        .any(|words| text.contains(words))
+    [
+        "no space left on device",
+        "disk quota exceeded",
+        "quota exceeded (os error",
+        "not enough disk space",
+    ]
+    .iter()
+    .any(|words| text.contains(words))
 }
 
 impl From<HistoryError> for DrillError {

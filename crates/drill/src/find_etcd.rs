@@ -68,7 +68,7 @@ pub(crate) async fn find_etcd(
 }
 
 /// Returns `3.5` for `3.5.16`.
-fn minor(version: &str) -> &str {
+pub(crate) fn minor(version: &str) -> &str {
     version.match_indices('.').nth(1).map_or(version, |(end, _)| &version[..end])
 }
 

@@ -4,6 +4,7 @@
 //! **Invariant:** the scratch servers are private, and nothing of them outlives the drill.
 
 mod api_server;
+mod damage;
 mod data;
 mod error;
 mod etcd;
@@ -60,6 +61,8 @@ pub struct Drill {
     pub identities: Arc<dyn Fn() -> Identities + Send + Sync>,
     /// The directory in which the scratch directory is created.
     pub scratch_parent: PathBuf,
+    /// Whether to leave space there for a backup that starts during the drill.
+    pub reserve_backup_space: bool,
     /// The etcd binary. By default, one of the cluster's version is looked for on this host.
     pub etcd: Option<PathBuf>,
     /// The API server to start, if any.

@@ -1,11 +1,13 @@
 //! Chooses the point of a drill.
 
-use crate::{Drill, DrillError, DrillTarget, recorder::Recorder, scratch::Scratch};
+use crate::{
+    Drill, DrillError, DrillTarget, find_etcd::minor, recorder::Recorder, scratch::Scratch,
+};
 use history::{HistoryError, RestorePoint};
 use repository::{
     drills::{DrillCause, DrillPoint},
     history::HistoryStatus,
-    listing::UnfitReason,
+    listing::{ListedBackup, UnfitReason},
 };
 use source::{Notice, Notices, ReadOptions, RepositoryPoint};
 
@@ -30,7 +32,7 @@ impl Drill {
     ) -> Result<(RepositoryPoint, String), DrillError> {
         let at = match &self.target {
             DrillTarget::Point(point) => point.clone(),
-            DrillTarget::Random => self.pick_random_point(recorder).await?,
+            DrillTarget::Random => self.pick_random_point(scratch, recorder).await?,
         };
         let config = self.api_server.as_ref().and_then(|it| it.encryption_config.as_deref());
         let keyring = config.filter(|_| at.names_key()).map(kube_encryption::Keyring::load);
@@ -74,7 +76,12 @@ impl Drill {
 
     /// Picks a backup, and then a revision of the history between it and the next backup. Choosing
     /// among all revisions instead would favour busy periods, and hardly ever test a plain backup.
-    async fn pick_random_point(&self, recorder: &Recorder) -> Result<RestorePoint, HistoryError> {
+    /// Points of another minor version than the latest point would need another etcd.
+    async fn pick_random_point(
+        &self,
+        scratch: &Scratch,
+        recorder: &Recorder,
+    ) -> Result<RestorePoint, HistoryError> {
         let listing = self.repository.backups(&self.cluster).await?;
         let catalog = self.repository.history(&self.cluster).await?;
         let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
@@ -83,16 +90,32 @@ impl Drill {
         if unusable > 0 {
             recorder.warn(format!("damaged or unverified backups that were left out: {unusable}"));
         }
+        let version = match self.read_latest_version(scratch).await {
+            Some(version) => Some(version),
+            None => choices.iter().find_map(|(backup, _)| backup.manifest.etcd.version.clone()),
+        };
+        let wanted = version.as_deref().map(minor);
+        let fits = |backup: &ListedBackup| {
+            let own = backup.manifest.etcd.version.as_deref().map(minor);
+            own.is_none() || own == wanted
+        };
+        let usable = choices.len();
+        choices.retain(|(backup, _)| fits(backup));
+        if let (skipped @ 1.., Some(wanted)) = (usable - choices.len(), wanted) {
+            recorder
+                .warn(format!("backups skipped because they are not of etcd {wanted}: {skipped}"));
+        }
         for stretch in catalog.stretches(&listing) {
-            let starts = stretch.bases.iter().map(|base| base.manifest.etcd.revision);
-            for (base, end) in
-                stretch.bases.iter().zip(starts.skip(1).chain([stretch.revisions.last]))
-            {
+            for (index, base) in stretch.bases.iter().copied().enumerate() {
+                let next = stretch.bases.get(index + 1).copied();
+                let end = next.map_or(stretch.revisions.last, |next| next.manifest.etcd.revision);
                 let revisions = end.writes_since(base.manifest.etcd.revision);
-                choices.extend((revisions > 0).then_some((*base, revisions)));
+                if revisions > 0 && fits(base) && next.is_none_or(fits) {
+                    choices.push((base, revisions));
+                }
             }
         }
-        // With nothing to choose from, resolving the latest point reports why.
+        // With nothing to choose from, the latest point is drilled, or resolving it reports why not.
         let index = crate::random().checked_rem(choices.len() as u64);
         Ok(match index.and_then(|index| choices.get(usize::try_from(index).ok()?)) {
             None => RestorePoint::Latest,
@@ -102,6 +125,20 @@ impl Drill {
                 RestorePoint::Fixed(base.id(), base.manifest.etcd.revision.saturating_add(offset))
             }
         })
+    }
+
+    /// The etcd version at the latest point. History may show an upgrade since the latest backup.
+    async fn read_latest_version(&self, scratch: &Scratch) -> Option<String> {
+        let options = ReadOptions {
+            spool_dir: scratch.path().to_owned(),
+            notices: Notices::new(|_| {}),
+            keyring: None,
+        };
+        let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
+        let (at, identities) = (RestorePoint::Latest, || (self.identities)());
+        let point = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
+        let point = point.await.ok()?;
+        point.access.read_etcd_version(&point.chosen).await.ok()?
     }
 
     /// Returns the failure of a drill of `latest` if damage makes newer data unrestorable.

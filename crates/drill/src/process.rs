@@ -82,6 +82,8 @@ impl Process {
             }
         })?;
         let child = spawned.recv().map_err(io::Error::other)??;
+        // Out of memory, the kernel should kill this process before the daemon or a real etcd.
+        let _ = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "1000");
         Ok(Self { name, cause, child, status: None, log, reader })
     }
 
@@ -121,7 +123,8 @@ impl Process {
             Some(Err(_)) => format!("did not respond within {} s", limit.as_secs()),
             None => self.describe_exit(),
         };
-        let help = "check this host's memory and disk, and run `lifeboat drill` to see the log";
+        let help = "check this host's memory and disk, and the memory limit of the service or pod; \
+                    run `lifeboat drill` to see the log";
         Err(self.add_log(DrillError::new(self.cause, format!("{} {problem}", self.name), help)))
     }
 
@@ -138,7 +141,7 @@ impl Process {
         }
         let mut lines: Vec<_> = log.iter().filter_map(|line| summarize_error(line)).collect();
         if lines.is_empty() {
-            lines.extend(log.last().cloned());
+            lines.extend(log.last().and_then(|line| summarize_line(line)));
         }
         let last = lines[lines.len().saturating_sub(3)..].iter();
         let last: Vec<_> = last.map(|line| format!("{} log: {line:.300}", self.name)).collect();
@@ -180,6 +183,14 @@ fn summarize_error(line: &str) -> Option<String> {
     };
     let parts: Vec<_> = ["msg", "error"].iter().filter_map(|name| entry[name].as_str()).collect();
     matches!(entry["level"].as_str()?, "error" | "fatal" | "panic").then(|| parts.join(": "))
+}
+
+/// Reduces a JSON log line to its message, and omits the pieces of one that was too long.
+fn summarize_line(line: &str) -> Option<String> {
+    match serde_json::from_str::<serde_json::Value>(line) {
+        Ok(entry) => entry["msg"].as_str().map(str::to_owned),
+        Err(_) => (!line.starts_with('{') && !line.ends_with('}')).then(|| line.to_owned()),
+    }
 }
 
 #[expect(unsafe_code, reason = "only the child can request a signal for its parent's death")]

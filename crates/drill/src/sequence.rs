@@ -1,7 +1,7 @@
 //! The steps of a drill, in order.
 
 use crate::{
-    Drill, DrillError, api_server, data,
+    Drill, DrillError, api_server, damage, data,
     etcd::ScratchEtcd,
     find_etcd::{EtcdBinary, find_etcd},
     recorder::Recorder,
@@ -35,7 +35,7 @@ impl Drill {
         }
 
         let fetching = async {
-            data::check_space(&point, scratch.path())?;
+            data::check_space(&point, scratch.path(), self.reserve_backup_space)?;
             let (snapshot, rule) = point.fetch_database(Watcher::none()).await?;
             let mut detail = format!("{} snapshot", humanize_bytes(snapshot.database_bytes()));
             let base = point.chosen.backup.manifest.etcd.revision;
@@ -44,14 +44,22 @@ impl Drill {
             }
             Ok(((snapshot, rule), detail))
         };
-        let (snapshot, rule) = recorder.step("fetch", fetching).await?;
-
-        let shared = Arc::clone(&point);
-        let verifying = run_blocking(move || {
-            let keys = data::verify_copy(&snapshot, rule, &shared)?;
-            Ok(((snapshot, keys), "all pages and records are intact".to_owned()))
-        });
-        let (snapshot, keys) = recorder.step("verify", verifying).await?;
+        let loading = async {
+            let (snapshot, rule) = recorder.step("fetch", fetching).await?;
+            let shared = Arc::clone(&point);
+            let verifying = run_blocking(move || {
+                let keys = data::verify_copy(&snapshot, rule, &shared)?;
+                Ok(((snapshot, rule, keys), "all pages and records are intact".to_owned()))
+            });
+            recorder.step("verify", verifying).await
+        };
+        let (snapshot, rule, keys) = match loading.await {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                damage::record_damage(&error, &point, recorder).await;
+                return Err(error);
+            }
+        };
         recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(keys.len() as u64)));
         data::record_warnings(&keys, &point, recorder);
 

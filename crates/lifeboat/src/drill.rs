@@ -95,6 +95,7 @@ impl DrillArgs {
                 target: self.at,
                 identities: Arc::new(move || Identities::clone(&identities)),
                 scratch_parent,
+                reserve_backup_space: false,
                 etcd: self.etcd,
                 api_server: (self.kube_apiserver).map(|binary| ApiServerOptions {
                     binary,

@@ -24,6 +24,7 @@ use crate::{
     schedule::{SCHEDULE_LABEL, open_repository, short_name},
 };
 use decide::RunProgress;
+use drill::DrillOutcome;
 pub use in_pod::{install_program, run_in_pod};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
@@ -31,11 +32,14 @@ use kube::{
     Api, Resource, ResourceExt,
     api::{ListParams, PostParams},
 };
-use repository::drills::{DrillCause, DrillFailure, DrillReport};
+use repository::{
+    ClusterName, Repository,
+    drills::{DrillCause, DrillFailure, DrillId, DrillReport},
+};
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
 
-/// How long storing a failed report may delay the schedule's backups.
+/// How long finding or storing a report may delay the schedule's backups.
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A termination message has at most 4096 bytes, and JSON may escape characters.
@@ -114,18 +118,26 @@ pub(crate) fn job_selector() -> String {
 pub(crate) async fn reconcile(
     context: &OperatorContext,
     cached: Arc<EtcdBackupSchedule>,
-) -> Result<(Arc<EtcdBackupSchedule>, Option<Timestamp>), Failure> {
+) -> (Arc<EtcdBackupSchedule>, Option<Timestamp>) {
     let has_status =
         cached.status.as_ref().is_some_and(|s| s.drill.is_some() || s.verify.is_some());
     if cached.spec.drill.is_none() && cached.spec.verify.is_none() && !has_status {
-        return Ok((cached, None));
+        return (cached, None);
     }
     // The cache may be older than the last status. The operator may list schedules, not get them.
     let api: Api<EtcdBackupSchedule> = context.api_beside(&*cached);
     let by_name = ListParams::default().fields(&format!("metadata.name={}", cached.name_any()));
-    let found = api.list(&by_name).await?.items.pop();
+    let found = match api.list(&by_name).await {
+        Ok(mut found) => found.items.pop(),
+        Err(error) => {
+            let (namespace, schedule) = (cached.namespace(), cached.name_any());
+            let error = Failure::from(error).text();
+            tracing::warn!(namespace, schedule, error, "cannot read the status of checks");
+            return (cached, Timestamp::now().checked_add(POLL_INTERVAL).ok());
+        }
+    };
     let Some(mut schedule) = found.filter(|found| found.uid() == cached.uid()) else {
-        return Ok((cached, None));
+        return (cached, None);
     };
     let mut wake = None;
     for kind in [CheckKind::Drill, CheckKind::Verify] {
@@ -152,7 +164,7 @@ pub(crate) async fn reconcile(
     }
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
     context.metrics.show_checks(&ObjectLabels { namespace, name }, schedule.status.as_ref());
-    Ok((Arc::new(schedule), wake))
+    (Arc::new(schedule), wake)
 }
 
 /// One kind of check of one schedule, at one moment.
@@ -215,7 +227,7 @@ impl CheckRunner<'_> {
         let mut progress = match jobs.get_opt(name).await?.filter(|job| self.owns(job)) {
             Some(job) => {
                 let pods = list_pods(context, schedule, name).await?;
-                decide::judge_job(&job, &pods, started, now)
+                decide::judge_job(&job, &pods, now)
             }
             None => {
                 let created = async {
@@ -236,12 +248,12 @@ impl CheckRunner<'_> {
             }
         };
         if let (CheckKind::Drill, RunProgress::Ended(result)) = (kind, &mut progress)
-            && !result.passed
             && result.report.is_none()
         {
-            let stored = self.store_failed_report(spec, result, started);
-            match tokio::time::timeout(STORE_TIMEOUT, stored).await {
-                Ok(Ok(report)) => result.report = Some(report),
+            let completing = self.attach_report(spec, result, started);
+            match tokio::time::timeout(STORE_TIMEOUT, completing).await {
+                Ok(Ok(completed)) => *result = completed,
+                _ if result.passed => {}
                 Ok(Err(failure)) => result.message += &format!("; no report stored: {failure}"),
                 Err(_) => result.message += "; no report stored: the store did not respond",
             }
@@ -249,26 +261,34 @@ impl CheckRunner<'_> {
         Ok(progress)
     }
 
-    /// Stores the report of a drill that stored none itself, and returns its name.
-    async fn store_failed_report(
+    /// Completes the result of a drill that names no report. The pod's own report is preferred.
+    /// Without one, a failure gets a new report.
+    async fn attach_report(
         &self,
         spec: &CheckSpec,
         result: &CheckResult,
         started: Timestamp,
-    ) -> Result<String, Failure> {
+    ) -> Result<CheckResult, Failure> {
         let failed = |error| Failure::caused_by(&error);
         let (repository, cluster) = open_repository(self.context, self.schedule).await?;
+        let mut stored = repository.list_drills(&cluster).await.map_err(failed)?;
+        stored.retain(|id| id.started >= started);
+        let reported = read_pod_result(&repository, &cluster, &stored, &result.job).await;
+        if reported.is_some() || result.passed {
+            return Ok(reported.unwrap_or_else(|| result.clone()));
+        }
+        let with_report =
+            |id: DrillId| CheckResult { report: Some(id.to_string()), ..result.clone() };
         // An earlier operator may have stored it and ended before it wrote the status.
-        let stored = repository.list_drills(&cluster).await.map_err(failed)?;
-        if let Some(id) = stored.iter().find(|id| id.started == started && !id.passed) {
-            return Ok(id.to_string());
+        if let Some(&id) = stored.iter().find(|id| id.started == started && !id.passed) {
+            return Ok(with_report(id));
         }
         let requested = format!("{:?}", spec.at).to_lowercase();
         let mut report = DrillReport::new(cluster, requested, result.job.clone(), started);
         report.finished = self.now;
         let cause = result.cause.unwrap_or(DrillCause::Other);
         report.failure = Some(DrillFailure { cause, message: result.message.clone(), help: None });
-        Ok(repository.store_drill(&report).await.map_err(failed)?.to_string())
+        Ok(with_report(repository.store_drill(&report).await.map_err(failed)?))
     }
 
     async fn delete_old_jobs(&self, status: Option<&CheckStatus>) -> Result<(), Failure> {
@@ -287,6 +307,24 @@ impl CheckRunner<'_> {
         let uid = self.schedule.meta().uid.as_ref();
         job.owner_references().iter().any(|owner| Some(&owner.uid) == uid)
     }
+}
+
+/// The result in the one of these reports that the Job's pod has stored.
+async fn read_pod_result(
+    repository: &Repository,
+    cluster: &ClusterName,
+    ids: &[DrillId],
+    job: &str,
+) -> Option<CheckResult> {
+    for &id in ids {
+        if let Ok(report) = repository.read_drill(cluster, id).await
+            && decide::is_pod_of(job, &report.host)
+        {
+            let outcome = DrillOutcome { report, stored: Some(Ok(id)), error: None };
+            return in_pod::summarize_drill(job, outcome);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -290,7 +290,7 @@ async fn reconcile(
     if schedule.meta().deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
-    let (schedule, next_check) = checks::reconcile(&context, schedule).await?;
+    let (schedule, next_check) = checks::reconcile(&context, schedule).await;
     let api: Api<EtcdBackup> = context.api_beside(&*schedule);
     let children = list_backups(&api, &schedule).await?;
     let now = Timestamp::now();

@@ -40,11 +40,6 @@ impl StatusBoard {
         }
     }
 
-    /// When the last drill that passed started.
-    pub fn last_passed_drill(&self, cluster: &ClusterName, repository: &str) -> Option<Timestamp> {
-        self.places().get(&metric_labels(cluster, repository))?.drilled
-    }
-
     /// Whether the repository is known to have a backup of the cluster.
     pub fn has_backup(&self, cluster: &ClusterName, repository: &str) -> bool {
         let places = self.places();

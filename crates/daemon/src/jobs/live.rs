@@ -7,7 +7,7 @@ mod history;
 use super::{
     BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
     Failure, FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
-    TargetEnd, VerificationResult, VerifyScope,
+    TargetEnd, VerificationResult, VerifyScope, choose_backup,
     watching::{EventRecorder, WatchedFacts},
 };
 use crate::{capture::BASE_PATIENCE, known::KnownRepositories};
@@ -28,14 +28,13 @@ use repository::{
     drills::DrillReport,
     history::SegmentFindings,
     lease::{self, Clock, Holder, LeaseError, Terms},
-    listing::{ListedBackup, Listing, Target},
+    listing::ListedBackup,
     prune::{PruneError, PruneOptions, PrunePlan},
     retention::Policy,
 };
-use settings::{ClusterSettings, PointChoice, RepositoryAccess, RepositorySettings, Settings};
+use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
-    hash::{BuildHasher, RandomState},
     num::NonZeroU32,
     ops::Deref,
     path::PathBuf,
@@ -299,8 +298,13 @@ impl LiveJobs {
                 selection.of(&repository, &listing).await.map_err(failed)?
             }
             VerifyScope::Chosen(choice) => {
-                let backups = Vec::from_iter(choose_backup(&listing, choice, begun));
-                SelectedBackups { share: None, backups }
+                let chosen = choose_backup(&listing, choice, begun).map_err(|error| Failure {
+                    reason: FailureReason::Verification,
+                    error,
+                    advice: advise!("create a new backup, and run `lifeboat verify --all`"),
+                    retryable: false,
+                })?;
+                SelectedBackups { share: None, backups: Vec::from_iter(chosen) }
             }
             VerifyScope::Backup(id) => {
                 SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
@@ -428,6 +432,15 @@ impl DaemonJobs for LiveJobs {
         self.drill(cluster, repository, stop).boxed()
     }
 
+    fn has_passed_drill<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        repository: &'a str,
+        since: Timestamp,
+    ) -> BoxFuture<'a, bool> {
+        self.find_passed_drill(cluster, repository, since).map(|found| found.is_some()).boxed()
+    }
+
     fn is_cluster_up<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
         self.is_cluster_up(cluster).boxed()
     }
@@ -452,18 +465,6 @@ impl DaemonJobs for LiveJobs {
 
     fn interrupt(&self) {
         self.interrupt.send_replace(true);
-    }
-}
-
-/// Chooses among the backups that a restore would use, so known damage is not found again.
-fn choose_backup(listing: &Listing, choice: PointChoice, now: Timestamp) -> Option<&ListedBackup> {
-    match choice {
-        PointChoice::Latest => Some(listing.find(&Target::Newest, now).ok()?.backup),
-        PointChoice::Random => {
-            let random = RandomState::new();
-            let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
-            usable.max_by_key(|backup| random.hash_one(backup.id()))
-        }
     }
 }
 

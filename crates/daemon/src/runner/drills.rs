@@ -1,7 +1,8 @@
 //! Runs restore drills on their schedule, one at a time among all clusters.
 //!
-//! A slot is done once any drill has passed since, whoever ran it. A drill that failed is repeated
-//! at the next slot, or after a reload or restart, which may have corrected its cause.
+//! A slot is done once a drill of the configured point and servers has passed since, whoever ran
+//! it. A drill that failed is repeated at the next slot, or after a reload or restart, which may
+//! have corrected its cause.
 
 use super::{ClusterRunner, RunnerDirective, WAKE, catch_panic, time_until};
 use crate::{hooks::HookMessage, jobs::DrillResult};
@@ -33,9 +34,7 @@ impl ClusterRunner {
             let wait = match schedule.due(&seed, done, now) {
                 // A missed slot waits for a backup, so that a new setup does not start with a failure.
                 Due::Now(slot) if slot >= self.started || board.has_backup(cluster, repository) => {
-                    if self.needs_drill(repository, slot) {
-                        self.drill(repository, slot).await;
-                    }
+                    self.drill(repository, slot).await;
                     done = Some(slot);
                     continue;
                 }
@@ -46,24 +45,19 @@ impl ClusterRunner {
         }
     }
 
-    fn needs_drill(&self, repository: &str, slot: Timestamp) -> bool {
-        let passed = self.shared.board.last_passed_drill(&self.plan.cluster, repository);
-        passed.is_none_or(|started| started < slot)
-    }
-
     async fn drill(&self, repository: &str, slot: Timestamp) {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         let turn = async {
             let permit = self.shared.drills.acquire().await;
             self.survey(repository).await;
-            permit
+            (permit, self.shared.jobs.has_passed_drill(cluster, repository, slot).await)
         };
-        let Some(_permit) = self.unless_stopped(turn).await else { return };
+        let Some((_permit, has_passed)) = self.unless_stopped(turn).await else { return };
         if self.is_stopped() {
             return;
         }
-        if !self.needs_drill(repository, slot) {
-            return tracing::info!(%cluster, repository, "drill skipped: another one has just passed");
+        if has_passed {
+            return tracing::info!(%cluster, repository, "drill skipped: one has passed since it was due");
         }
         tracing::info!(%cluster, repository, %slot, "drill started");
         let (started, mut directive) = (clock.now(), self.directive.clone());

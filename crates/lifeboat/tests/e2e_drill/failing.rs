@@ -26,15 +26,39 @@ fn a_damaged_latest_backup_fails_even_when_an_older_one_is_restored() {
     let mut bytes = fs::read(latest.join("db.zst")).unwrap();
     bytes[100] ^= 1;
     fs::write(latest.join("db.zst"), bytes).unwrap();
-    site.assert_failed(site.drill(""), 3, "damaged_backup");
+    site.assert_failed(site.drill(""), 3, "damaged_backup").stderr_has(&["marked as damaged"]);
 
-    site.run("verify").code_is(3);
+    // The finding outlasts a later drill that passes.
+    site.drill("--at random").ok();
+    let status = site.run("status").code_is(3);
+    assert!(status.stdout.contains("backup_damaged"), "{status}");
     let marked = site.assert_failed(site.drill(""), 3, "damaged_backup").json();
     assert_eq!(marked["point"]["keys"], 3);
     assert!(step_names(&marked).ends_with(&["compare", "check_latest"]));
 
     fs::write(latest.join("manifest.json"), "{").unwrap();
     site.assert_failed(site.drill(""), 3, "damaged_backup").stderr_has(&["the latest backup"]);
+}
+
+#[test]
+fn damaged_history_does_not_mark_its_intact_backup() {
+    let (cluster, site) = Site::start(Etcd::V3_7);
+    let capture = site.capture("");
+    cluster.put("d", "value");
+    site.run("history mark end").ok();
+    drop(capture);
+    let mut paths = site.list("repo/prod/history");
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(site.list(path));
+        } else if path.extension().is_some_and(|it| it != "json") {
+            let length = fs::read(&path).unwrap().len();
+            fs::write(path, vec![1; length]).unwrap();
+        }
+    }
+    site.assert_failed(site.drill(""), 3, "damaged_backup");
+    site.drill("--at mark:start").ok();
+    assert!(!site.run("status").stdout.contains("backup_damaged"));
 }
 
 #[test]
@@ -52,6 +76,10 @@ fn a_wrong_or_faulty_etcd_is_named() {
     let crashed = site.assert_failed(crashed, 1, "etcd_failed");
     assert!(!site.stored_report(&crashed).contains("private-"));
     crashed.stderr_has(&["exit status: 7", "etcd log: panic: private-name"]);
+
+    let line = r#"echo '{"level":"warn","msg":"slow","request":"private-name"}'; exit 7"#;
+    let crashed = site.run(&site.wrap_etcd(line)).stderr_has(&["etcd log: slow"]);
+    assert!(!crashed.stderr.contains("private-"), "{crashed}");
 
     let alter = "LC_ALL=C sed -i s/value/valuf/g data/member/snap/db; exec $ETCD \"$@\"";
     let altered = site.run(&site.wrap_etcd(alter));

@@ -86,12 +86,15 @@ fn a_dropped_drill_cleans_up() {
         target: drill::DrillTarget::Random,
         identities: Arc::new(codec::Identities::none),
         scratch_parent: site.path("spool"),
+        reserve_backup_space: false,
         etcd: Some(site.path("wrapper")),
         api_server: None,
         on_step: Arc::new(|_| {}),
     };
     let task = runtime.spawn(drill.run(std::future::pending()));
     let etcd = wait_for_etcd(&site);
+    let score = || std::fs::read_to_string(etcd.join("oom_score_adj")).unwrap();
+    testbed::until("the OOM score", || (score() == "1000\n").then_some(()), score);
     task.abort();
     assert!(runtime.block_on(task).unwrap_err().is_cancelled());
     assert!(!etcd.exists() && site.list("spool").is_empty());

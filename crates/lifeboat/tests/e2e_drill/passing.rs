@@ -135,7 +135,16 @@ fn a_point_after_an_upgrade_needs_the_new_release() {
     };
     until("a sample of the new version", needs_new_release, String::new);
     site.drill("--at mark:start").ok();
-    Site { etcd: Etcd::V3_7, ..site }.drill("").ok();
+    let site = Site { etcd: Etcd::V3_7, ..site };
+    site.drill("").ok();
+
+    // Until the capture has created a new base, only history has the new release.
+    site.drill("--at random").ok().stderr_has(&["not of etcd 3.7: 1"]);
+    let back_up = || (site.run("backup").code == Some(0)).then_some(());
+    until("a backup next to the capture's", back_up, String::new);
+    for _ in 0..3 {
+        site.drill("--at random").ok().stderr_has(&["not of etcd 3.7: 1"]);
+    }
 }
 
 #[test]

@@ -41,7 +41,10 @@ hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
     let shown = status();
     assert!(shown.contains("drill_failed") && shown.contains("etcd not found"), "{shown}");
 
-    daemon.reload(&settings, &yaml(text(&Etcd::V3_6.server())));
+    // A drill of the latest point does not replace the scheduled one of a random point.
+    let etcd = Etcd::V3_6.server();
+    lifeboat().run(["drill", "--config", text(&file), "--etcd", text(&etcd)]).ok();
+    daemon.reload(&settings, &yaml(text(&etcd)));
     daemon.wait_for_log("drill passed");
     daemon.stop();
     assert!(status().contains("s)  -\n"), "{}", status());
@@ -52,8 +55,14 @@ hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
         daemon.wait_for_metric(&format!("lifeboat_drill_{name}{{{place}}}"));
     }
     daemon.wait_for_metric(&format!("lifeboat_drill_failed{{{place}}} 0"));
-    daemon.stop();
+    daemon.wait_for_log("drill skipped");
     assert!(!daemon.said().contains("drill started"), "{}", daemon.said());
+
+    // Nor does a drill without an API server replace one with it.
+    let with_api_server = "at: random, kube-apiserver: /bin/false";
+    daemon.reload(&settings, &yaml(text(&etcd)).replace("at: random", with_api_server));
+    daemon.wait_for_log("drill failed");
+    daemon.stop();
 }
 
 #[test]
@@ -77,6 +86,14 @@ http: {{listen: '127.0.0.1:0'}}
         }
         let mut daemon = Daemon::start(&settings);
         daemon.wait_for_log("sound=1");
+        daemon.stop();
+
+        let backups = settings.path("disk/c/snapshots").read_dir().unwrap();
+        let latest = backups.map(|entry| entry.unwrap().path()).max().unwrap();
+        std::fs::write(latest.join("manifest.json"), "{").unwrap();
+        std::fs::remove_dir_all(settings.path("disk/c/checks")).unwrap();
+        let mut daemon = Daemon::start(&settings);
+        daemon.wait_for_log("cannot read the manifest of the latest backup");
         daemon.stop();
     }
 }

@@ -128,12 +128,7 @@ fn start_if_due(
 }
 
 /// Judges a run by its Job and the Job's pods.
-pub(super) fn judge_job(
-    job: &Job,
-    pods: &[Pod],
-    started: Timestamp,
-    now: Timestamp,
-) -> RunProgress {
+pub(super) fn judge_job(job: &Job, pods: &[Pod], now: Timestamp) -> RunProgress {
     let name = job.name_any();
     if job_result(job).is_none() && !pods.iter().any(is_held_by_sidecar) {
         let why = match pods.iter().max_by_key(|pod| pod.creation_timestamp()) {
@@ -142,15 +137,28 @@ pub(super) fn judge_job(
             None if failure_reason(job).is_some() => None,
             None => Some(format!("no pod exists; see `kubectl describe job {name}`")),
         };
-        return why.map_or(RunProgress::Running, |why| judge_wait(&name, &why, started, now));
+        // After an outage of the operator, the Job may be much younger than its run.
+        let created = job.creation_timestamp().map_or(now, |time| time.0);
+        return why.map_or(RunProgress::Running, |why| judge_wait(&name, &why, created, now));
     }
     let reported = pods.iter().find_map(|pod| {
         serde_json::from_str::<CheckResult>(own_termination(pod)?.message.as_ref()?).ok()
     });
     RunProgress::Ended(match reported {
         Some(result) => CheckResult { job: name, ..result },
+        // The pod exits with 0 only if its check has passed.
+        None if job_result(job) == Some(true) => {
+            let text = "the Job succeeded; its pod was deleted before the details were read";
+            CheckResult::new(&name, Ok(text.to_owned()), now)
+        }
         None => CheckResult::new(&name, Err(explain_missing_result(job, pods)), now),
     })
+}
+
+/// Whether `host` names a pod of the Job: at most 58 characters of `JOB-`, and five random ones.
+pub(super) fn is_pod_of(job: &str, host: &str) -> bool {
+    let prefix: String = job.chars().chain(['-']).take(58).collect();
+    host.strip_prefix(&prefix).is_some_and(|random| random.len() == 5)
 }
 
 /// Judges a run whose pod has not started.

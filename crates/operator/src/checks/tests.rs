@@ -1,5 +1,5 @@
 use super::{
-    decide::{decide_next, is_kept, judge_job},
+    decide::{decide_next, is_kept, is_pod_of, judge_job},
     job::{CheckJob, etcd_image_of},
     *,
 };
@@ -104,7 +104,8 @@ fn job(condition: Option<(&str, &str)>) -> Job {
     let condition = condition
         .map(|(type_, reason)| json!({ "type": type_, "status": "True", "reason": reason }));
     let status = json!({ "conditions": Vec::from_iter(condition) });
-    from_value(json!({ "metadata": { "name": "j" }, "status": status })).unwrap()
+    let metadata = json!({ "name": "j", "creationTimestamp": at("10:00:00").to_string() });
+    from_value(json!({ "metadata": metadata, "status": status })).unwrap()
 }
 
 #[test]
@@ -118,9 +119,8 @@ fn a_run_that_reports_no_result_has_failed() {
     let no_image = init("Pending", json!({ "waiting": { "reason": "ImagePullBackOff" } }));
     let no_copy = init("Failed", json!({ "terminated": { "exitCode": 1, "message": "no space" } }));
     let evicted = json!({ "reason": "Evicted", "message": "low on resource: ephemeral-storage" });
-    let judge = |job: &Job, pod: Option<&Pod>, now| {
-        judge_job(job, &Vec::from_iter(pod.cloned()), at("10:00:00"), at(now))
-    };
+    let judge =
+        |job: &Job, pod: Option<&Pod>, now| judge_job(job, &Vec::from_iter(pod.cloned()), at(now));
     let (running, failed) = (job(None), job(Some(("Failed", "BackoffLimitExceeded"))));
     let late = job(Some(("Failed", "DeadlineExceeded")));
     assert_eq!(judge(&running, Some(&no_image), "10:00:05"), RunProgress::Running);
@@ -134,7 +134,7 @@ fn a_run_that_reports_no_result_has_failed() {
         (&failed, Some(with_status(evicted)), DrillCause::DiskFull, "Evicted"),
         (&failed, Some(killed), DrillCause::Other, "memory limit in job.resources"),
         (&late, None, DrillCause::Interrupted, "timeoutSeconds"),
-        (&job(Some(("Complete", ""))), None, DrillCause::Interrupted, "deleted"),
+        (&failed, None, DrillCause::Interrupted, "deleted"),
     ] {
         let RunProgress::Ended(result) = judge(job, pod.as_ref(), "10:10:00") else {
             panic!("{text}: has not ended")
@@ -145,11 +145,43 @@ fn a_run_that_reports_no_result_has_failed() {
 }
 
 #[test]
+fn the_start_limit_counts_from_the_creation_of_the_job() {
+    let mut job = job(None);
+    job.metadata.creation_timestamp = Some(whole_seconds(at("12:00:00")));
+    assert_eq!(judge_job(&job, &[], at("12:00:05")), RunProgress::Running);
+    assert!(matches!(judge_job(&job, &[], at("12:09:59")), RunProgress::Waiting(_)));
+    assert!(matches!(judge_job(&job, &[], at("12:10:00")), RunProgress::Ended(_)));
+}
+
+#[tokio::test]
+async fn a_complete_job_without_its_pod_has_passed_and_its_report_is_found() {
+    let progress = judge_job(&job(Some(("Complete", ""))), &[], at("10:10:00"));
+    assert!(matches!(progress, RunProgress::Ended(result) if result.passed));
+
+    let (directory, cluster) =
+        (tempfile::tempdir().unwrap(), "prod".parse::<ClusterName>().unwrap());
+    let store = stores::Store::local(directory.path());
+    let repository = Repository::open_or_create(store, at("09:00:00")).await.unwrap();
+    let mut ids = Vec::new();
+    for host in ["laptop", "j-2-x7k2p", "j-x7k2p"] {
+        assert_eq!(read_pod_result(&repository, &cluster, &ids, "j").await, None);
+        let mut report =
+            DrillReport::new(cluster.clone(), "latest".into(), host.into(), at("10:01:00"));
+        (report.passed, report.recovery_seconds) = (true, Some(2.5));
+        ids.push(repository.store_drill(&report).await.unwrap());
+    }
+    let result = read_pod_result(&repository, &cluster, &ids, "j").await.unwrap();
+    assert_eq!((result.passed, result.recovery_seconds), (true, Some(2.5)));
+    assert_eq!(result.report, Some(ids[2].to_string()));
+    assert!(is_pod_of(&"j".repeat(63), &("j".repeat(58) + "x7k2p")));
+}
+
+#[test]
 fn a_sidecar_does_not_hold_up_a_result_and_its_job_is_deleted() {
     let result = CheckResult::new("j", Ok("fine".to_owned()), at("10:01:00"));
     let ours = json!({ "terminated": { "exitCode": 0, "message": json!(result).to_string() } });
     let pods = [pod("Running", &[("proxy", json!({ "running": {} })), ("lifeboat", ours)])];
-    let progress = judge_job(&job(None), &pods, at("10:00:00"), at("10:02:00"));
+    let progress = judge_job(&job(None), &pods, at("10:02:00"));
     assert_eq!(progress, RunProgress::Ended(result.clone()));
     let status = CheckStatus { last: Some(result), ..CheckStatus::default() };
     let complete = job(Some(("Complete", "")));

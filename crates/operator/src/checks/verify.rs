@@ -12,10 +12,11 @@ use backup::{
     verify::ObjectScope,
 };
 use codec::Identities;
+use daemon::jobs::choose_backup;
 use history::{HistoryAccess, ProofOptions, ProofOutcome};
 use jiff::Timestamp;
 use repository::{Repository, drills::DrillCause, history::SegmentFindings, listing::ListedBackup};
-use std::hash::{BuildHasher, RandomState};
+use settings::PointChoice;
 
 pub(super) async fn verify_backup(
     request: &CheckRequest,
@@ -26,12 +27,12 @@ pub(super) async fn verify_backup(
     let outcome = async {
         let cluster = &request.cluster;
         let listing = repository.backups(cluster).await.map_err(repository_error)?;
-        let backups = listing.backups.iter();
-        let random = RandomState::new();
-        let backup = match request.at {
-            CheckPoint::Latest => listing.backups.first(),
-            CheckPoint::Random => backups.min_by_key(|backup| random.hash_one(backup.id())),
+        let choice = match request.at {
+            CheckPoint::Latest => PointChoice::Latest,
+            CheckPoint::Random => PointChoice::Random,
         };
+        let backup = choose_backup(&listing, choice, begun)
+            .map_err(|text| RunFailure(DrillCause::DamagedBackup, text))?;
         let backup = backup.ok_or_else(|| {
             RunFailure(DrillCause::NoPoint, format!("the store has no backup of {cluster}"))
         })?;

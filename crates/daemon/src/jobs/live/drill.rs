@@ -6,16 +6,46 @@ use drill::{ApiServerOptions, Drill, DrillTarget};
 use etcd_live::one_line;
 use futures::future::BoxFuture;
 use history::RestorePoint;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use repository::{
     ClusterName, Repository,
-    drills::{DrillCause, DrillReport},
+    drills::{DrillCause, DrillId, DrillReport},
 };
 use settings::PointChoice;
 use status::DrillFacts;
 use std::sync::Arc;
 
+/// A report that is dated further ahead is ignored, because it would cancel all drills until then.
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
+
 impl LiveJobs {
+    /// Finds a passed drill that makes the one that was due at `since` unnecessary.
+    pub(super) async fn find_passed_drill(
+        &self,
+        cluster: &ClusterName,
+        name: &str,
+        since: Timestamp,
+    ) -> Option<DrillId> {
+        let settings = self.cluster(cluster).ok()?.drill.as_ref()?;
+        let requested = match settings.at {
+            PointChoice::Latest => "latest",
+            PointChoice::Random => "random",
+        };
+        let repository = self.open(name).await.ok()??;
+        let period = since..=self.clock.now().checked_add(CLOCK_SKEW_MAX).ok()?;
+        for id in repository.list_drills(cluster).await.ok()?.into_iter().rev() {
+            if id.passed
+                && period.contains(&id.started)
+                && let Ok(report) = repository.read_drill(cluster, id).await
+                && report.requested == requested
+                && (settings.kube_apiserver.is_none() || report.kube_apiserver_version.is_some())
+            {
+                return Some(id);
+            }
+        }
+        None
+    }
+
     pub(super) async fn drill(
         &self,
         cluster: &ClusterName,
@@ -41,6 +71,7 @@ impl LiveJobs {
                 },
                 identities: Arc::new(move || identities.clone()),
                 scratch_parent,
+                reserve_backup_space: true,
                 etcd: settings.etcd,
                 api_server: settings.kube_apiserver.map(|binary| ApiServerOptions {
                     binary,
