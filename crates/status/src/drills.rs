@@ -119,7 +119,11 @@ impl DrillFacts {
                 None => "drills are scheduled, but none has passed".to_owned(),
             };
             let help = advise!("run `lifeboat drill`, and check the log of `lifeboat serve`");
-            Finding::problem(FindingKind::DrillOverdue, message, help)
+            // Without any report, drills may have been configured only just now.
+            match self.last {
+                Some(_) => Finding::problem(FindingKind::DrillOverdue, message, help),
+                None => Finding::warning(FindingKind::DrillOverdue, message, help),
+            }
         })
     }
 }

@@ -266,7 +266,7 @@ async fn drills_are_overdue_after_two_runs_that_did_not_pass() {
     let id = stored.backup(30, 1);
     assert_eq!(stored.findings(drill).await, OK);
     stored.backup(10, 3 * DAY);
-    assert_eq!(stored.findings(drill).await, ["drill_overdue"]);
+    assert_eq!(stored.findings(drill).await, ["(drill_overdue)"], "there is no report yet");
     assert_eq!(stored.findings(PLAIN).await, OK);
     stored.drilled(id, 2 * DAY, None).await;
     stored.drilled(id, HOUR, Some(DrillCause::MissingIdentity)).await;
