@@ -115,7 +115,7 @@ impl Drill {
                 }
             }
         }
-        // With nothing to choose from, the latest point is drilled, or resolving it reports why not.
+        // With nothing to choose from, the latest point is drilled if there is one.
         let index = crate::random().checked_rem(choices.len() as u64);
         Ok(match index.and_then(|index| choices.get(usize::try_from(index).ok()?)) {
             None => RestorePoint::Latest,
