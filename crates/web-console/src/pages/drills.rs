@@ -193,7 +193,7 @@ fn render_facts(id: DrillId, report: &DrillReport) -> Markup {
             }
             dt { "Requested point" } dd { (report.requested) }
             @if let Some(point) = &report.point {
-                dt { "Restored point" }
+                dt { "Point" }
                 dd {
                     "Revision " (point.revision.0) " of " (ui::time(point.time))
                     @if let Some(keys) = point.keys { ", " (ui::count(keys)) " keys" }
