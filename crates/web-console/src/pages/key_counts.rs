@@ -101,10 +101,10 @@ async fn count_in_window(
         };
         let mut samples = access.fold_key_counts(base, timeline, revisions.last, add).await?;
         // The count stays the same while the cluster is idle.
-        if revisions.last == stretch.revisions.last {
-            let last = samples.last().cloned().unwrap_or_else(|| sample_of(base));
-            samples.push(Sample { time: stretch.until(), ..last });
-        }
+        let last = samples.last().cloned().unwrap_or_else(|| sample_of(base));
+        let end =
+            if revisions.last == stretch.revisions.last { stretch.until() } else { window.to };
+        samples.push(Sample { time: end.max(last.time), ..last });
         counts.samples.append(&mut samples);
     }
     Ok(counts)
