@@ -110,8 +110,8 @@ pub struct ChosenBackup {
     /// The number of keys as text, with the last good point if most keys were lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<String>,
-    /// What the recovery undoes, and the last drill, as labelled lines. They are not stored, because
-    /// they go stale.
+    /// What the recovery undoes, and the last drill, as labelled lines. They are not stored,
+    /// because they go stale.
     #[serde(skip)]
     pub undone: Vec<(String, String)>,
 }

@@ -111,7 +111,10 @@ impl<'a> Frame<'a> {
         html! {
             div.bar {
                 nav.crumbs aria-label="Breadcrumb" {
-                    a.brand href="/" { img src="/assets/icon.svg" alt="" width="24" height="24"; "Lifeboat" }
+                    a.brand href="/" {
+                        img src="/assets/icon.svg" alt="" width="24" height="24";
+                        "Lifeboat"
+                    }
                     @if let Some((scope, _)) = self.place {
                         a.wide-only href="/" { "Clusters" }
                         a.current href=(scope.link("")) { (scope.cluster.as_str()) }
@@ -124,7 +127,8 @@ impl<'a> Frame<'a> {
                 button.button.icon type="button" data-theme-toggle title="Switch theme"
                     aria-label="Switch between the light and the dark theme" {
                     svg width="16" height="16" viewBox="0 0 16 16" aria-hidden="true" {
-                        circle cx="8" cy="8" r="6.5" fill="none" stroke="currentColor" stroke-width="1.5" {}
+                        circle cx="8" cy="8" r="6.5"
+                            fill="none" stroke="currentColor" stroke-width="1.5" {}
                         path d="M8 1.5a6.5 6.5 0 0 1 0 13z" fill="currentColor" {}
                     }
                 }

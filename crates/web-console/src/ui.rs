@@ -128,7 +128,8 @@ pub(crate) fn time(time: Timestamp) -> Markup {
 
 /// `12m ago`, with the time as a tooltip.
 pub(crate) fn ago(time: Timestamp) -> Markup {
-    html! { time datetime=(time.to_string()) title=(utc(time)) { (units::ago(time, Timestamp::now())) } }
+    let elapsed = units::ago(time, Timestamp::now());
+    html! { time datetime=(time.to_string()) title=(utc(time)) { (elapsed) } }
 }
 
 /// `12,345`.
@@ -171,7 +172,9 @@ impl Pager {
         html! {
             @if total > self.size {
                 nav.pager aria-label="Pages" {
-                    span.muted { (count(range.start + 1)) "–" (count(range.end)) " of " (count(total)) }
+                    span.muted {
+                        (count(range.start + 1)) "–" (count(range.end)) " of " (count(total))
+                    }
                     @if number > 1 {
                         a.button rel="prev" href=(self.url.with("page", number - 1)) { "Previous" }
                     }

@@ -227,11 +227,15 @@ fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
     html! {
         tr {
             th scope="row" {
-                a href=(scope.link("point").with("at", backup.id())) { (ui::time(manifest.started)) }
+                a href=(scope.link("point").with("at", backup.id())) {
+                    (ui::time(manifest.started))
+                }
             }
             td {
                 (ui::badge(tone, state))
-                @for pin in &backup.pins { " " (ui::badge(Tone::Neutral, format!("Pinned: {pin}"))) }
+                @for pin in &backup.pins {
+                    " " (ui::badge(Tone::Neutral, format!("Pinned: {pin}")))
+                }
             }
             td.number { (manifest.etcd.revision.0) }
             td.number { (ui::count(manifest.etcd.live_keys)) }
@@ -249,7 +253,9 @@ fn render_marks(scope: &Scope, history: &HistoryStatus) -> Markup {
         @for (name, mark) in &marks { tr {
             th scope="row" {
                 a href=(scope.link("point").with("at", format!("mark:{name}"))) { (name) }
-                @if history.lost_marks.contains(name) { " " (ui::badge(Tone::Bad, "Not restorable")) }
+                @if history.lost_marks.contains(name) {
+                    " " (ui::badge(Tone::Bad, "Not restorable"))
+                }
             }
             td { (ui::time(mark.created)) }
             td.number { (mark.revision.0) }

@@ -82,7 +82,8 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
             section.card { (render_empty(scope, is_filtered)) }
         } @else if only.is_none() {
             (render_figures(&selected))
-            (ui::card("Summary", period, html! { (render_summary(&selected)) (pager.render(ids.len())) }))
+            @let summary = html! { (render_summary(&selected)) (pager.render(ids.len())) };
+            (ui::card("Summary", period, summary))
         }
         @for (id, report) in reports {
             div.report id=(id.to_string()) {
@@ -144,7 +145,9 @@ fn render_summary(selected: &Selected) -> Markup {
                     }
                 }
                 td { (report.requested) }
-                td.number { (report.point.as_ref().map_or("–".to_owned(), |it| it.revision.to_string())) }
+                td.number {
+                    (report.point.as_ref().map_or("–".to_owned(), |it| it.revision.to_string()))
+                }
                 td.number { (report.recovery_seconds.map_or("–".to_owned(), format_seconds)) }
                 td { (report.host) }
             } @else {

@@ -69,6 +69,12 @@ pub(super) fn render(
     };
     html! {
         (chart.render(rows))
+        (render_legend())
+    }
+}
+
+fn render_legend() -> Markup {
+    html! {
         div.legend {
             span.key { "Backup" }
             span.key.good { "Restorable history, passed drill" }
@@ -118,7 +124,8 @@ fn render_spans(
         }
         @for hole in &timeline.holes {
             @let end = hole.before.map(|it| it.time).or(recorded.map(|it| it.until));
-            @let (class, noun) = if hole.is_damage { ("bad", "Damage") } else { ("warning", "Gap") };
+            @let (class, noun) =
+                if hole.is_damage { ("bad", "Damage") } else { ("warning", "Gap") };
             (chart.span(hole.after.time, end.unwrap_or(hole.after.time), class,
                 format!("{noun} after revision {}", hole.after.revision)))
         }

@@ -22,17 +22,28 @@ pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &Repositor
     let target = if has_members { "--all-members" } else { "--data-dir" };
     let restore = ["restore", target, "restored", "--at", &at].map(str::as_bytes);
     let recover = ["recover", "run", "CLUSTER.yaml", "--at", &at].map(str::as_bytes);
+    let restore = scope.command(with_keyring(scope, &restore)) + identity;
+    let recover = scope.command_with("--backup-cluster", with_keyring(scope, &recover)) + identity;
     html! {
         div.pad {
-            p { strong { "To a directory. " } "Writes new etcd data to " code { "./restored" } ". The running cluster is not changed." }
-            (ui::command(&(scope.command(with_keyring(scope, &restore)) + identity)))
             p {
-                strong { "To the cluster's hosts. " } "Rolls the whole cluster back over SSH, after you confirm the plan. Replace "
-                code { "CLUSTER.yaml" } " with your cluster file; " code { "lifeboat recover plan --discover" } " generates one."
+                strong { "To a directory. " }
+                "Writes new etcd data to " code { "./restored" }
+                ". The running cluster is not changed."
             }
-            (ui::command(&(scope.command_with("--backup-cluster", with_keyring(scope, &recover)) + identity)))
+            (ui::command(&restore))
+            p {
+                strong { "To the cluster's hosts. " }
+                "Rolls the whole cluster back over SSH, after you confirm the plan. Replace "
+                code { "CLUSTER.yaml" } " with your cluster file; "
+                code { "lifeboat recover plan --discover" } " generates one."
+            }
+            (ui::command(&recover))
             @if needs_identity {
-                p.muted { "Replace " code { "IDENTITY_FILE" } " with the private key file that decrypts this backup." }
+                p.muted {
+                    "Replace " code { "IDENTITY_FILE" }
+                    " with the private key file that decrypts this backup."
+                }
             }
         }
     }
@@ -67,18 +78,31 @@ impl Undelete<'_> {
         let command = |flags: &[&str]| ui::command(&self.command(scope, &[&words, flags].concat()));
         html! {
             @if self.state == Some(State::Terminating) {
-                p { "If the object is still terminating, first cancel its deletion. This writes directly to etcd, so add your connection flags." }
+                p {
+                    "If the object is still terminating, first cancel its deletion. "
+                    "This writes directly to etcd, so add your connection flags."
+                }
                 (command(&["--stuck"]))
             }
             p {
-                @if exists { "Overwrites the object with this version" } @else { "Recreates the object" }
+                @if exists {
+                    "Overwrites the object with this version"
+                } @else {
+                    "Recreates the object"
+                }
                 @if object.is_container() { ", together with its contents," }
-                " in the cluster of your current kubeconfig context. It prints a plan and asks first."
-                @if exists { " Existing claims, volumes, CRDs, Jobs and Pods are never overwritten." }
+                " in the cluster of your current kubeconfig context. "
+                "It prints a plan and asks first."
+                @if exists {
+                    " Existing claims, volumes, CRDs, Jobs and Pods are never overwritten."
+                }
             }
             (command(&flags))
             @if self.lacks_key {
-                p.muted { "The value of " code { "--encryption-config" } " must be a file that has this version's encryption key." }
+                p.muted {
+                    "The value of " code { "--encryption-config" }
+                    " must be a file that has this version's encryption key."
+                }
             }
         }
     }
@@ -96,16 +120,24 @@ impl Undelete<'_> {
         html! {
             @if exists && !self.is_plain {
                 p {
-                    "This key holds a Kubernetes object outside the cluster's etcd prefix. To restore "
-                    "it, start the console with that object's " code { "--etcd-prefix" } "."
+                    "This key holds a Kubernetes object outside the cluster's etcd prefix. "
+                    "To restore it, start the console with that object's "
+                    code { "--etcd-prefix" } "."
                 }
             } @else if exists {
-                p { "Overwrites the key with this value, without asking. Add your connection flags to " code { "etcdctl" } "." }
+                p {
+                    "Overwrites the key with this value, without asking. "
+                    "Add your connection flags to " code { "etcdctl" } "."
+                }
                 // In a pipe, a failure to read the value would store an empty one.
                 (ui::command(&format!("{get} {key} > value.bin && etcdctl put {key} < value.bin")))
             } @else {
-                p { "Recreates the key directly in etcd, after you confirm the plan. Add " code { "--endpoints" } " and your other connection flags." }
-                (ui::command(&format!("{} {key}", self.command(scope, &["undelete", "--raw", "--at", at]))))
+                @let undelete = self.command(scope, &["undelete", "--raw", "--at", at]);
+                p {
+                    "Recreates the key directly in etcd, after you confirm the plan. "
+                    "Add " code { "--endpoints" } " and your other connection flags."
+                }
+                (ui::command(&format!("{undelete} {key}")))
             }
         }
     }

@@ -103,7 +103,9 @@ fn list(
     }
     let rows: Vec<_> = lists.into_iter().flatten().collect();
     Ok(Differences {
-        caption: html! { "From " (render_point(scope, from, old)) " to " (render_point(scope, to, new)) },
+        caption: html! {
+            "From " (render_point(scope, from, old)) " to " (render_point(scope, to, new))
+        },
         has_objects: rows.iter().any(|row| row.object.is_some()),
         rows,
         summary: differences.summary().unwrap_or_default(),
@@ -144,8 +146,8 @@ pub(super) fn render(
     let form = html! {
         form.actions.chooser {
             input type="hidden" name="at" value=(at);
-            input name="against" required aria-label="Point to compare with" spellcheck="false" autocomplete="off"
-                placeholder="time:1h, mark:NAME, revision:N, backup";
+            input name="against" required aria-label="Point to compare with" spellcheck="false"
+                autocomplete="off" placeholder="time:1h, mark:NAME, revision:N, backup";
             button.button { "Compare" }
         }
     };
@@ -158,7 +160,8 @@ pub(super) fn render(
         _ => html! { div.coverage {
             p { "Compare with another point to see what was deleted, changed or added." }
             @if let Some(previous) = previous {
-                a.button href=(scope.link("point").with("at", at).with("against", previous)) { "Compare with the previous backup" }
+                @let link = scope.link("point").with("at", at).with("against", previous);
+                a.button href=(link) { "Compare with the previous backup" }
             }
         } },
     };
@@ -185,24 +188,35 @@ impl Differences {
             div.coverage {
                 p {
                     (self.caption) ". "
-                    @if hidden > 0 { "Routine changes, such as Leases and Events, are hidden: " (ui::count(hidden)) ". " }
-                    @if rewritten > 0 { "Only re-encrypted or re-encoded: " (ui::count(rewritten)) ". " }
+                    @if hidden > 0 {
+                        "Routine changes, such as Leases and Events, are hidden: "
+                        (ui::count(hidden)) ". "
+                    }
+                    @if rewritten > 0 {
+                        "Only re-encrypted or re-encoded: " (ui::count(rewritten)) ". "
+                    }
                     @if not_compared > 0 {
-                        "Encrypted values that may be unchanged: " (ui::count(not_compared)) "; start the console with " code { "--encryption-config FILE" } ". "
+                        "Encrypted values that may be unchanged: " (ui::count(not_compared))
+                        "; start the console with " code { "--encryption-config FILE" } ". "
                     }
                     @if counts.iter().any(|(_, count)| *count > ROWS_MAX as u64) {
-                        "The first " (ui::count(ROWS_MAX)) " of each change are listed; " code { "lifeboat diff" } " lists all."
+                        "The first " (ui::count(ROWS_MAX)) " of each change are listed; "
+                        code { "lifeboat diff" } " lists all."
                     }
                 }
                 div.actions { @for (change, count) in counts {
                     @let (_, tone, label) = style(change);
-                    (ui::badge(if count > 0 { tone } else { Tone::Neutral }, format!("{} {}", ui::count(count), label.to_lowercase())))
+                    @let text = format!("{} {}", ui::count(count), label.to_lowercase());
+                    (ui::badge(if count > 0 { tone } else { Tone::Neutral }, text))
                 } }
             }
             @if self.rows.is_empty() {
-                (ui::empty("No differences", html! { p { "Compare with an earlier point to see more." } }))
+                (ui::empty("No differences", html! {
+                    p { "Compare with an earlier point to see more." }
+                }))
             } @else {
-                div.keys { (ui::table(&headers(self.has_objects, &["Change", "Changed fields"]), rows)) }
+                @let columns = headers(self.has_objects, &["Change", "Changed fields"]);
+                div.keys { (ui::table(&columns, rows)) }
                 (pager.render(self.rows.len()))
             }
         })

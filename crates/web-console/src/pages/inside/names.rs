@@ -62,8 +62,12 @@ pub(super) fn render_cells(
     html! {
         th.name scope="row" { a.mono[object.is_none()] href=(link) { (display_name(key, object)) } }
         @if has_objects {
-            td.muted[object.is_none()] { (ui::text(object.map_or("etcd key", |it| &it.resource).as_bytes())) }
-            td.muted[namespace.is_none()].wide-only[namespace.is_none()] { (ui::text(namespace.unwrap_or("–").as_bytes())) }
+            td.muted[object.is_none()] {
+                (ui::text(object.map_or("etcd key", |it| &it.resource).as_bytes()))
+            }
+            td.muted[namespace.is_none()].wide-only[namespace.is_none()] {
+                (ui::text(namespace.unwrap_or("–").as_bytes()))
+            }
         }
     }
 }

@@ -82,27 +82,16 @@ fn render(
     let object = view.locate(key).map(ObjectName::from).or(object);
     let (name, state) =
         (display_name(key, object.as_ref()), history.current_deletion().map(State::of));
-    let subtitle = html! {
-        (ui::text(object.as_ref().map_or("etcd key", |it| &it.resource).as_bytes()))
-        @if let Some(namespace) = object.as_ref().and_then(|it| it.namespace.as_ref()) {
-            " in " a href=(scope.link("objects").with("at", &pin.at).with("namespace", exactly(namespace))) { (ui::text(namespace.as_bytes())) }
-        }
-        ", up to " (render_point(scope, &pin.at, &view))
-    };
+    let subtitle = render_subtitle(scope, pin, &view, object.as_ref());
+    let title = html! { (name) " " @if let Some(state) = state { (render_state(state)) } };
     let head = html! {
-        (ui::heading(html! { (name) " " @if let Some(state) = state { (render_state(state)) } }, subtitle, render_chooser(scope, &["key", "back"])))
+        (ui::heading(title, subtitle, render_chooser(scope, &["key", "back"])))
         (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(&past.warnings)))
     };
     let coverage = past.render_coverage(scope, depth, "Versions", html! {});
     let Some(default) = history.last_intact() else {
-        let advice = html! {
-            p { "Check the name, search further back, or open a later point." }
-            a.button href=(scope.link("objects")) { "Search objects" }
-        };
-        return Ok(Page::new(
-            name,
-            html! { (head) section.card { (coverage) (ui::empty("No version was found", advice)) } },
-        ));
+        let body = html! { (head) section.card { (coverage) (render_no_version(scope)) } };
+        return Ok(Page::new(name, body));
     };
 
     let revisions: Vec<_> =
@@ -123,19 +112,45 @@ fn render(
     let restore = html! { div.pad { (render_deletion(scope, history)) (undelete.render(scope)) } };
     let body = html! {
         (head)
-        @if let Some(id) = missing {
-            (ui::notice(Tone::Warning, html! { "Version " (ui::text(id.as_bytes())) " was not found" }, "Search further back, or choose one from the list."))
-        }
+        @if let Some(id) = missing { (render_missing_version(id)) }
         section.card { (coverage) (versions.render_chart(view.time())) }
         div.split {
             (ui::card("Versions", html! {}, versions.render_list()?))
             div.stack {
-                (ui::card(html! { "Restore revision " (versions.ids[shown]) }, html! {}, restore))
+                @let title = html! { "Restore revision " (versions.ids[shown]) };
+                (ui::card(title, html! {}, restore))
                 (versions.render_content(&view))
             }
         }
     };
     Ok(Page::new(name, body))
+}
+
+fn render_subtitle(scope: &Scope, pin: &Pin, view: &View, object: Option<&ObjectName>) -> Markup {
+    html! {
+        (ui::text(object.map_or("etcd key", |it| &it.resource).as_bytes()))
+        @if let Some(namespace) = object.and_then(|it| it.namespace.as_ref()) {
+            @let search = scope.link("objects").with("at", &pin.at);
+            " in "
+            a href=(search.with("namespace", exactly(namespace))) {
+                (ui::text(namespace.as_bytes()))
+            }
+        }
+        ", up to " (render_point(scope, &pin.at, view))
+    }
+}
+
+fn render_no_version(scope: &Scope) -> Markup {
+    let advice = html! {
+        p { "Check the name, search further back, or open a later point." }
+        a.button href=(scope.link("objects")) { "Search objects" }
+    };
+    ui::empty("No version was found", advice)
+}
+
+fn render_missing_version(id: &str) -> Markup {
+    let title = html! { "Version " (ui::text(id.as_bytes())) " was not found" };
+    ui::notice(Tone::Warning, title, "Search further back, or choose one from the list.")
 }
 
 fn render_deletion(scope: &Scope, history: &KeyHistory) -> Markup {
@@ -152,7 +167,8 @@ fn render_deletion(scope: &Scope, history: &KeyHistory) -> Markup {
             }
         }
         @if !deletion.is_start_known {
-            (ui::notice(Tone::Warning, "The deletion started before the searched range", "Search further back to find a complete state."))
+            @let title = "The deletion started before the searched range";
+            (ui::notice(Tone::Warning, title, "Search further back to find a complete state."))
         }
     }
 }
@@ -196,21 +212,25 @@ impl Versions<'_> {
             from.duration_until(time(it).unwrap_or(from)).as_secs_f64() / span * 100.0
         };
         let percent = |share: f64| format!("{:.2}%", share.max(0.0));
+        let description = "The versions over time, as in the list below";
+        let versions = self.changes.iter().enumerate().filter(|(_, it)| it.new.is_some());
         html! {
-            div.lifetime { svg.plot height="56" role="img" aria-label="The versions over time, as in the list below" {
+            div.lifetime { svg.plot height="56" role="img" aria-label=(description) {
                 line.grid x2="100%" y1="20" y2="20" {}
-                @for (index, change) in self.changes.iter().enumerate().filter(|(_, it)| it.new.is_some()) {
+                @for (index, change) in versions {
                     @let until = self.changes.get(index + 1).map_or(100.0, x);
                     a href=(self.link(index)) tabindex="-1" {
                         title { "Revision " (self.ids[index]) }
-                        rect.span.selected[self.is_selected(index)] x=(percent(x(change))) y="16" width=(percent(until - x(change))) height="8" {}
+                        rect.span.selected[self.is_selected(index)] x=(percent(x(change))) y="16"
+                            width=(percent(until - x(change))) height="8" {}
                     }
                 }
                 @for (index, change) in self.changes.iter().enumerate() {
                     @let (tone, label) = style(change);
                     a href=(self.link(index)) tabindex="-1" {
                         title { (label) " " (change.when.describe_time()) }
-                        circle.event.(tone.class()) cx=(percent(x(change))) cy="20" r=(if self.is_selected(index) { 8 } else { 6 }) {}
+                        circle.event.(tone.class()) cx=(percent(x(change))) cy="20"
+                            r=(if self.is_selected(index) { 8 } else { 6 }) {}
                     }
                 }
                 text y="50" { (ui::utc(from)) }
@@ -234,14 +254,17 @@ impl Versions<'_> {
                         }
                         (ui::badge(tone, label)) (render_inferred(&change.when))
                         @if let Some(previous) = change.new.and(self.previous(index)) {
-                            a.small.end href=(self.base_url().with("from", &self.ids[previous]).with("to", id))
-                                aria-label={ "Diff of revision " (id) " and the previous one" } { "Diff" }
+                            @let diff = self.base_url().with("from", &self.ids[previous]);
+                            @let purpose = format!("Diff of revision {id} and the previous one");
+                            a.small.end href=(diff.with("to", id)) aria-label=(purpose) { "Diff" }
                         }
                     }
                     div.muted.small {
                         (render_time(&change.when))
                         @if let Some(new) = change.new { " · " (humanize_bytes(new.bytes as u64)) }
-                        @if change.missing_versions() > 0 { " · earlier versions not found: " (ui::count(change.missing_versions())) }
+                        @if change.missing_versions() > 0 {
+                            " · earlier versions not found: " (ui::count(change.missing_versions()))
+                        }
                     }
                 }
             } }
@@ -255,14 +278,19 @@ impl Versions<'_> {
             Some(previous) => Some([previous, self.shown]),
             None => Some([self.shown, self.ids.iter().rposition(|id| !id.is_empty())?]),
         });
-        let form = html! { @if let Some(pair) = pair.filter(|[from, to]| from != to || self.compared.is_some()) {
+        let pair = pair.filter(|[from, to]| from != to || self.compared.is_some());
+        let form = html! { @if let Some(pair) = pair {
             form.actions {
                 @for name in ["at", "key", "back", "page"] {
-                    @if let Some(value) = self.scope.query().get(name) { input type="hidden" name=(name) value=(value); }
+                    @if let Some(value) = self.scope.query().get(name) {
+                        input type="hidden" name=(name) value=(value);
+                    }
                 }
-                @for ((name, label), chosen) in [("from", "From"), ("to", "to")].into_iter().zip(pair) {
+                @let fields = [("from", "From"), ("to", "to")];
+                @for ((name, label), chosen) in fields.into_iter().zip(pair) {
+                    @let ids = self.ids.iter().enumerate().rev();
                     label.actions.muted.small { (label) select name=(name) {
-                        @for (index, id) in self.ids.iter().enumerate().rev().filter(|(_, id)| !id.is_empty()) {
+                        @for (index, id) in ids.filter(|(_, id)| !id.is_empty()) {
                             option selected[index == chosen] { (id) }
                         }
                     } }

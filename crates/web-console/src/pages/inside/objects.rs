@@ -80,24 +80,18 @@ fn render(
         all_deleted.iter().filter(|it| search.matches(&it.key, it.object.as_ref())).collect();
     let listed: HashSet<_> =
         deleted.iter().filter(|it| it.state != State::Deleted).map(|it| &it.key[..]).collect();
-    let (everything, mut existing) = (Filter::default(), Vec::new());
-    if scope.query().get("state") != Some("deleted") {
-        let keys = view.select(&everything).flatten().map(|kv| kv.key);
-        existing.extend(keys.filter(|key| {
-            search.matches_existing(key, |key| view.locate(key)) && !listed.contains(key)
-        }));
-    }
+    let everything = Filter::default();
+    let existing = match scope.query().get("state") {
+        Some("deleted") => Vec::new(),
+        _ => find_existing(view, &everything, &search, &listed),
+    };
 
     let has_objects =
         !point.sizes.kinds.is_empty() || all_deleted.iter().any(|it| it.object.is_some());
     let (pager, total) = (Pager::new(&scope.url, PAGE_SIZE)?, deleted.len() + existing.len());
     let cells = |key, object: Option<&ObjectName>| {
-        render_cells(
-            &link_to_object(scope, &pin.at, key).with("back", depth.name),
-            key,
-            object,
-            has_objects,
-        )
+        let link = link_to_object(scope, &pin.at, key).with("back", depth.name);
+        render_cells(&link, key, object, has_objects)
     };
     let rows = html! { @for index in pager.range(total) { tr {
         @if let Some(row) = deleted.get(index) {
@@ -107,7 +101,9 @@ fn render(
         } @else if let Some(kv) = view.keys().get(existing[index - deleted.len()]) {
             (cells(kv.key, view.locate(kv.key).map(ObjectName::from).as_ref()))
             td.muted.wide-only { "Exists" }
-            td.muted.wide-only { "revision " (kv.mod_revision) " · " (humanize_bytes(kv.value.len() as u64)) }
+            td.muted.wide-only {
+                "revision " (kv.mod_revision) " · " (humanize_bytes(kv.value.len() as u64))
+            }
         }
     } } };
     let gone = deleted.len() - listed.len();
@@ -115,29 +111,64 @@ fn render(
         html! { @if gone > 0 { (ui::badge(Tone::Bad, format!("{} deleted", ui::count(gone)))) } };
     let is_loading = matches!(deletions, Some(Err(PageError::Loading(_))));
     let results = html! {
-        @match deletions {
-            Some(Ok(past)) => (past.render_coverage(scope, depth, "Deletions", render_routine(scope, past.coverage.routine))),
-            Some(Err(PageError::Loading(progress))) => div.coverage { (render_progress(&progress.get())) },
-            Some(Err(PageError::Failed(problem))) => div.pad { p { "Deleted objects cannot be listed." } (ui::problem(&scope.console, problem)) },
-            _ => {}
-        }
+        @if let Some(deletions) = deletions { (render_deletions_status(scope, depth, deletions)) }
         @if total > 0 {
             div.keys { (ui::table(&headers(has_objects, &["State", "Last change"]), rows)) }
             (pager.render(total))
         } @else if !is_loading {
-            (ui::empty("Nothing matches", html! {
-                p { "Shorten the search, or search further back. Changes after this point are not listed." }
-                a.button href=(scope.link("objects")) { "Show everything at the latest point" }
-            }))
+            (render_no_match(scope))
         }
     };
     let older_warnings = past.into_iter().flat_map(|past| &past.warnings);
+    let subtitle = html! { "At " (render_point(scope, &pin.at, view)) };
     Ok(html! {
-        (ui::heading("Objects", html! { "At " (render_point(scope, &pin.at, view)) }, render_chooser(scope, &PARAMETERS)))
+        (ui::heading("Objects", subtitle, render_chooser(scope, &PARAMETERS)))
         (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(older_warnings)))
         (render_form(scope, point, has_objects))
         (ui::card(ui::plural(total, if has_objects { "result" } else { "key" }), counts, results))
     })
+}
+
+/// The existing keys that match the search, except those that are listed as deletions.
+fn find_existing<'a>(
+    view: &'a View,
+    filter: &'a Filter,
+    search: &Search,
+    listed: &HashSet<&[u8]>,
+) -> Vec<&'a [u8]> {
+    let keys = view.select(filter).flatten().map(|kv| kv.key);
+    keys.filter(|key| {
+        search.matches_existing(key, |key| view.locate(key)) && !listed.contains(*key)
+    })
+    .collect()
+}
+
+/// Shows the range, the progress or the failure of the search for deletions.
+fn render_deletions_status(scope: &Scope, depth: Depth, deletions: &Deletions) -> Markup {
+    match deletions {
+        Ok(past) => {
+            let routine = render_routine(scope, past.coverage.routine);
+            past.render_coverage(scope, depth, "Deletions", routine)
+        }
+        Err(PageError::Loading(progress)) => html! {
+            div.coverage { (render_progress(&progress.get())) }
+        },
+        Err(PageError::Failed(problem)) => html! {
+            div.pad {
+                p { "Deleted objects cannot be listed." }
+                (ui::problem(&scope.console, problem))
+            }
+        },
+        Err(PageError::Moved(_)) => html! {},
+    }
+}
+
+fn render_no_match(scope: &Scope) -> Markup {
+    let advice = html! {
+        p { "Shorten the search, or search further back. Changes after this point are not listed." }
+        a.button href=(scope.link("objects")) { "Show everything at the latest point" }
+    };
+    ui::empty("Nothing matches", advice)
 }
 
 pub(super) fn render_state(state: State) -> Markup {
@@ -154,7 +185,9 @@ fn render_routine(scope: &Scope, hidden: usize) -> Markup {
         @if scope.query().get("routine").is_some() {
             a href=(url.without("routine")) { "Hide routine deletions" } "."
         } @else if hidden > 0 {
-            a href=(url.with("routine", "show")) { "Show " (ui::plural(hidden, "routine deletion")) }
+            a href=(url.with("routine", "show")) {
+                "Show " (ui::plural(hidden, "routine deletion"))
+            }
             ", such as Events, leased keys and objects that a controller owns."
         }
     }
@@ -166,7 +199,8 @@ fn render_form(scope: &Scope, point: &OpenPoint, has_objects: bool) -> Markup {
         html! {
             label {
                 (label)
-                input type="search" name=(name) value=(value(name)) placeholder=(hint) list={ (name) "-list" }
+                input type="search" name=(name) value=(value(name)) placeholder=(hint)
+                    list={ (name) "-list" }
                     autocomplete="off" autocapitalize="none" spellcheck="false";
             }
             datalist id={ (name) "-list" } {
@@ -179,13 +213,16 @@ fn render_form(scope: &Scope, point: &OpenPoint, has_objects: bool) -> Markup {
             @for name in ["at", "back", "routine"] {
                 @if !value(name).is_empty() { input type="hidden" name=(name) value=(value(name)); }
             }
-            (field(if has_objects { "Name" } else { "Key" }, "name", "part, or \"exact\"", &point.sizes.prefixes))
+            @let name_label = if has_objects { "Name" } else { "Key" };
+            (field(name_label, "name", "part, or \"exact\"", &point.sizes.prefixes))
             @if has_objects {
                 (field("Kind", "kind", "secret, deploy, cm…", &point.sizes.kinds))
                 (field("Namespace", "namespace", "All namespaces", &point.sizes.namespaces))
             }
             label { "State" select name="state" {
-                @for (state, label) in STATES { option value=(state) selected[state == value("state")] { (label) } }
+                @for (state, label) in STATES {
+                    option value=(state) selected[state == value("state")] { (label) }
+                }
             } }
             button.button.primary { "Search" }
         } } }

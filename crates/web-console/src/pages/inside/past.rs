@@ -93,16 +93,23 @@ impl<T> Past<T> {
                     (subject) " were searched back to revision " (oldest)
                     @if let Some(time) = written.latest { " (" (ui::time(time)) ")" }
                     @match stop {
-                        _ if *is_truncated => ". There are too many to list older ones; open an earlier point to see those. ",
-                        Some(Stop::MaxBackups(count)) => { ", the limit of " (count) " backups for this range. " }
+                        _ if *is_truncated => {
+                            ". There are too many to list older ones; "
+                            "open an earlier point to see those. "
+                        }
+                        Some(Stop::MaxBackups(count)) => {
+                            ", the limit of " (count) " backups for this range. "
+                        }
                         Some(Stop::Since(_)) => ". ",
                         None => ", the oldest that is stored. ",
                     }
                     @if *gaps > 0 {
-                        "Across " (ui::plural(*gaps, "gap")) " without history, changes are inferred by comparing backups, and may be incomplete. "
+                        "Across " (ui::plural(*gaps, "gap")) " without history, "
+                        "changes are inferred by comparing backups, and may be incomplete. "
                     }
                     @if *unreadable > 0 {
-                        "The deletion mark of " (ui::plural(*unreadable, "version")) " cannot be read; if the data is encrypted at rest, start the console with "
+                        "The deletion mark of " (ui::plural(*unreadable, "version"))
+                        " cannot be read; if the data is encrypted at rest, start the console with "
                         code { "--encryption-config FILE" } ". "
                     }
                     (more)
@@ -138,7 +145,10 @@ pub(super) fn render_time(when: &Occurrence) -> Markup {
 pub(super) fn render_inferred(when: &Occurrence) -> Markup {
     html! {
         @if when.is_in_gap && when.before != when.after {
-            " " span title="Found by comparing the stored states before and after a gap" { (ui::badge(Tone::Neutral, "Inferred")) }
+            " "
+            span title="Found by comparing the stored states before and after a gap" {
+                (ui::badge(Tone::Neutral, "Inferred"))
+            }
         }
     }
 }

@@ -81,9 +81,12 @@ pub(super) fn render_chooser(scope: &Scope, kept: &[&str]) -> Markup {
     html! {
         form.actions.chooser {
             label.muted.small.wide-only for="at" { "Go to point" }
-            input #at name="at" required aria-label="Go to point" spellcheck="false" autocomplete="off"
-                placeholder="time:90m, mark:NAME, revision:N, backup"
-                title="A time (time:90m, time:2026-11-22T16:00:00Z), mark:NAME, revision:N or a backup name";
+            input #at name="at" required aria-label="Go to point" spellcheck="false"
+                autocomplete="off" placeholder="time:90m, mark:NAME, revision:N, backup"
+                title={
+                    "A time (time:90m, time:2026-11-22T16:00:00Z), "
+                    "mark:NAME, revision:N or a backup name"
+                };
             @for (name, value) in &kept { input type="hidden" name=(name) value=(value); }
             button.button { "Open" }
             a.button href=(latest.with("at", "latest")) { "Latest" }

@@ -69,9 +69,14 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
         (render_stats(&facts.point))
         @match &opened {
             Ok(_) => (differences::render(scope, facts.previous, compared.as_ref())?),
-            Err(PageError::Loading(progress)) => (ui::card("Contents", html! {}, render_progress(&progress.get()))),
+            Err(PageError::Loading(progress)) => {
+                (ui::card("Contents", html! {}, render_progress(&progress.get())))
+            }
             Err(PageError::Failed(problem)) => (ui::card("Contents", html! {}, html! { div.pad {
-                p { "The contents cannot be listed. The other details on this page are from the backup's manifest." }
+                p {
+                    "The contents cannot be listed. "
+                    "The other details on this page are from the backup's manifest."
+                }
                 (ui::problem(&scope.console, problem))
             } })),
             Err(PageError::Moved(_)) => {}
@@ -108,13 +113,17 @@ fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
     html! {
         @if let Some(reason) = point.chosen.backup.unfit_reason() {
             (ui::notice(Tone::Bad, "This backup cannot be relied on", html! {
-                (ui::sentence(&reason.to_string())) ". Choose another point on the " a href=(scope.link("")) { "timeline" } "."
+                (ui::sentence(&reason.to_string()))
+                ". Choose another point on the " a href=(scope.link("")) { "timeline" } "."
             }))
         }
         @if let Some(loss) = &point.key_loss {
             (ui::notice(Tone::Bad, "Most keys were deleted before this point", html! {
                 (ui::count(loss.keys)) " are left, down from " (ui::count(loss.last_good_keys)) ". "
-                a href=(scope.link("point").with("at", &loss.last_good_point)) { "Open the last point before the loss" } "."
+                a href=(scope.link("point").with("at", &loss.last_good_point)) {
+                    "Open the last point before the loss"
+                }
+                "."
             }))
         }
     }
@@ -142,13 +151,15 @@ fn render_stats(point: &RepositoryPoint) -> Markup {
         if chosen.replays_changes() { "From a backup and history" } else { "From a backup" };
     let keys = point.keys.unwrap_or(manifest.etcd.live_keys);
     let stored = format!("{} stored", humanize_bytes(chosen.backup.stored_bytes()));
+    let keys_note = if point.keys.is_some() { "At this point" } else { "In the backup" };
+    let version = manifest.etcd.version.as_deref().unwrap_or("Unknown");
     html! {
         dl.stats {
             (ui::stat("Time", ui::ago(time), ui::time(time)))
             (ui::stat("Revision", chosen.revision().0, origin))
-            (ui::stat("Keys", ui::count(keys), if point.keys.is_some() { "At this point" } else { "In the backup" }))
+            (ui::stat("Keys", ui::count(keys), keys_note))
             (ui::stat("Backup size", humanize_bytes(manifest.db.bytes), stored))
-            (ui::stat("etcd version", manifest.etcd.version.as_deref().unwrap_or("Unknown"), ui::plural(manifest.etcd.members.len(), "member")))
+            (ui::stat("etcd version", version, ui::plural(manifest.etcd.members.len(), "member")))
         }
     }
 }
@@ -183,7 +194,8 @@ fn render_details(scope: &Scope, point: &RepositoryPoint) -> Markup {
                 None => span.muted { "Not encrypted" },
             } }
             @if !needed.is_empty() { dt { "Kubernetes keys" } dd { (lines(&needed)) } }
-            dt { "Included files" } dd { (lines(manifest.include.as_ref().map_or(&[], |it| &it.paths))) }
+            dt { "Included files" }
+            dd { (lines(manifest.include.as_ref().map_or(&[], |it| &it.paths))) }
         } }
     }
 }
@@ -192,14 +204,17 @@ fn render_contents(scope: &Scope, at: &RestorePoint, opened: &OpenPoint) -> Mark
     let (sizes, search) =
         (&opened.sizes, scope.link("objects").with("at", at).with("state", "existing"));
     let by_prefix = |name: &str| search.with("name", if name.ends_with('/') { name } else { "" });
+    let by_namespace = |name: &str| search.with("namespace", exactly(name));
+    let by_kind = |name: &str| search.with("kind", name);
+    let namespace_labels = ["Namespaces", "Namespace", "#Objects"];
     let prefixes = if sizes.kinds.is_empty() { "Key prefixes" } else { "Other keys" };
     html! {
         div.columns {
             div.stack {
-                (render_groups(scope, ["Namespaces", "Namespace", "#Objects"], &sizes.namespaces, |name| search.with("namespace", exactly(name))))
+                (render_groups(scope, namespace_labels, &sizes.namespaces, by_namespace))
                 (render_groups(scope, [prefixes, "Prefix", "#Keys"], &sizes.prefixes, by_prefix))
             }
-            (render_groups(scope, ["Kinds", "Kind", "#Objects"], &sizes.kinds, |name| search.with("kind", name)))
+            (render_groups(scope, ["Kinds", "Kind", "#Objects"], &sizes.kinds, by_kind))
         }
         @if sizes.keys == 0 {
             section.card { (ui::empty("This point has no keys", html! {
@@ -223,7 +238,10 @@ fn render_groups(
         td.number { (ui::count(group.keys)) }
         td.number {
             (humanize_bytes(group.bytes))
-            svg.share.wide-only aria-hidden="true" { rect width={ ((group.bytes * 100 / largest.bytes.max(1)).max(2)) "%" } height="100%" rx="2" {} }
+            @let percent = (group.bytes * 100 / largest.bytes.max(1)).max(2);
+            svg.share.wide-only aria-hidden="true" {
+                rect width={ (percent) "%" } height="100%" rx="2" {}
+            }
         }
     } } };
     let body = html! {
@@ -231,7 +249,9 @@ fn render_groups(
         @if shown < groups.len() {
             div.pager {
                 span.muted { "The largest " (ui::count(shown)) " of " (ui::count(groups.len())) }
-                @if shown < GROUPS_MAX { a.button href={ (scope.url.with("list", &id)) "#" (id) } { "Show more" } }
+                @if shown < GROUPS_MAX {
+                    a.button href={ (scope.url.with("list", &id)) "#" (id) } { "Show more" }
+                }
             }
         }
     };

@@ -54,12 +54,15 @@ impl Value {
     pub(super) fn render(&self, scope: &Scope) -> Markup {
         let (lines, is_cut) = truncate(self.lines.iter().map(|line| ((), &**line)));
         html! {
-            @if let Some(problem) = &self.problem { div.pad { (ui::problem(&scope.console, problem)) } }
+            @if let Some(problem) = &self.problem {
+                div.pad { (ui::problem(&scope.console, problem)) }
+            }
             @if self.lines == [""] {
                 p.pad.muted { "The value is empty." }
             } @else if !lines.is_empty() {
                 pre.source { @for ((), line) in &lines {
-                    @let (field, rest) = line.split_at(if self.format == "YAML" { field_end(line) } else { 0 });
+                    @let end = if self.format == "YAML" { field_end(line) } else { 0 };
+                    @let (field, rest) = line.split_at(end);
                     span.line { @if !field.is_empty() { span.field { (field) } } (rest) "\n" }
                 } }
             }
@@ -101,8 +104,13 @@ fn truncate<'a, T>(lines: impl Iterator<Item = (T, &'a str)>) -> (Vec<(T, String
 fn render_notes(is_masked: bool, is_cut: bool) -> Markup {
     html! {
         @if is_masked || is_cut { p.footnote {
-            @if is_masked { "Secret values are masked. To see them, start the console with " code { "--show-secrets" } ". " }
-            @if is_cut { "Truncated: " code { "lifeboat inspect get" } " prints the complete value." }
+            @if is_masked {
+                "Secret values are masked. To see them, start the console with "
+                code { "--show-secrets" } ". "
+            }
+            @if is_cut {
+                "Truncated: " code { "lifeboat inspect get" } " prints the complete value."
+            }
         } }
     }
 }
@@ -141,9 +149,13 @@ pub(super) fn render_diff(scope: &Scope, view: &View, versions: [KeyValue<'_>; 2
                 ChangeTag::Insert => (Some("good"), "+"),
                 ChangeTag::Equal => (None, ""),
             };
-            @if *starts_hunk && !numbers.contains(&Some(0)) { tr.skipped { td colspan="4" { "⋯" } } }
+            @if *starts_hunk && !numbers.contains(&Some(0)) {
+                tr.skipped { td colspan="4" { "⋯" } }
+            }
             tr class=[tone] {
-                @for number in numbers { td.line-number { @if let Some(number) = number { (number + 1) } } }
+                @for number in numbers {
+                    td.line-number { @if let Some(number) = number { (number + 1) } }
+                }
                 td.sign { (sign) }
                 td { (line) }
             }
