@@ -11,7 +11,7 @@ use clap::{
 
 /// The commands that the overview describes, by task. All others are listed by name.
 const TASKS: [(&str, &[&str]); 4] = [
-    ("Set up and monitor", &["init", "status", "console", "serve"]),
+    ("Set up and monitor", &["init", "status", "console", "serve", "operator"]),
     ("Back up", &["backup", "history", "list", "verify", "drill", "prune"]),
     ("Look inside", &["inspect", "kubectl", "diff", "log"]),
     ("Restore", &["doctor", "undelete", "restore", "recover", "repair", "export"]),
@@ -46,7 +46,7 @@ pub(crate) fn lay_out(root: Command) -> Command {
 fn render_overview(root: &Command) -> String {
     let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let about = |command: &Command| command.get_about().cloned().unwrap_or_default();
-    let mut text = format!("{}\n\n{{usage-heading}} {{usage}}\n", about(root));
+    let mut text = format!("{}\n{{usage-heading}} {{usage}}\n", about(root));
     for (task, names) in TASKS {
         text += &format!("\n{header}{task}:{header:#}\n");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
@@ -60,7 +60,7 @@ fn render_overview(root: &Command) -> String {
     let others: Vec<_> = visible.map(Command::get_name).filter(|name| !is_listed(name)).collect();
     text + "\n"
         + &render_names(header, "As in etcdctl and etcdutl", &ETCD_COMMANDS)
-        + &render_names(header, "Other commands", &others)
+        + &render_names(header, "Others", &others)
         + &render_names(header, "Global flags", &["--json", "-w FORMAT", "--quiet", "--version"])
         + "Run `lifeboat COMMAND --help` for a command's flags and an example."
 }
