@@ -1,4 +1,4 @@
-//! Records damage that a drill has found, so that restores avoid the backup.
+//! Records damage that a drill has found, so that restores avoid it and `status` keeps reporting it.
 
 use crate::{DrillError, recorder::Recorder};
 use backup::{
@@ -6,12 +6,13 @@ use backup::{
     check::{CheckRun, HistoryCheck},
     verify::ObjectScope,
 };
+use history::{ProofOptions, ProofReport};
 use jiff::Timestamp;
 use repository::drills::DrillCause;
 use source::RepositoryPoint;
 
-/// Verifies the point's backup if `error` reports damage. The history may be at fault instead, so
-/// only that verification marks the backup.
+/// If `error` reports damage, verifies the point's backup and then the history. Either may be at
+/// fault, so only a verification marks them.
 pub(crate) async fn record_damage(
     error: &DrillError,
     point: &RepositoryPoint,
@@ -37,7 +38,14 @@ pub(crate) async fn record_damage(
         check.run(&[backup], None, Timestamp::now(), |_| Watcher::none(), |_, _| {}).await;
     let id = backup.id();
     if !checked.sound.is_empty() {
-        recorder.warn(format!("backup {id} is intact; run `lifeboat verify` to check the history"));
+        // The damaged part may have passed an earlier verification.
+        let verified = access.verify(ProofOptions { again: true, record: true }).await;
+        recorder.warn(match verified.as_ref().ok().and_then(ProofReport::find_damage) {
+            Some((revisions, _)) => {
+                format!("backup {id} is intact; history is damaged in {revisions}")
+            }
+            None => format!("backup {id} is intact; run `lifeboat verify` to check the history"),
+        });
     } else if checked.damaged.is_empty() || !checked.unrecorded.is_empty() {
         recorder.warn(format!("the damage was not recorded; run `lifeboat verify {id}`"));
     } else {

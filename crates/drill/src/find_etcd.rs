@@ -85,6 +85,10 @@ fn search_path() -> Vec<PathBuf> {
 
 async fn identify(path: PathBuf, scratch: &Scratch) -> Result<EtcdBinary, DrillError> {
     let cause = DrillCause::EtcdNotFound;
+    if path.is_dir() {
+        let message = format!("{} is a directory", path.display());
+        return Err(DrillError::new(cause, message, "pass the etcd server binary to --etcd"));
+    }
     let output = Process::query_version("etcd", cause, &path, scratch).await?;
     let Some(version) = output.lines().find_map(|line| line.strip_prefix("etcd Version: ")) else {
         let message = format!("{} does not report an etcd version", path.display());

@@ -141,7 +141,7 @@ impl Drill {
         point.access.read_etcd_version(&point.chosen).await.ok()?
     }
 
-    /// Returns the failure of a drill of `latest` if damage makes newer data unrestorable.
+    /// Returns the failure of a drill of `latest` if damage or a gap makes newer data unrestorable.
     pub(crate) async fn find_newer_damage(
         &self,
         point: &RepositoryPoint,
@@ -164,16 +164,18 @@ impl Drill {
         let unreadable = listing.unreadable.iter().map(|backup| backup.id);
         let backup = unfit.map(|backup| backup.id()).chain(unreadable).filter(is_lost).max();
         let mut holes = status.timelines.last().into_iter().flat_map(|timeline| &timeline.holes);
-        let damaged = match backup {
-            Some(id) => format!("the latest backup, {id},"),
-            None if holes.any(|hole| hole.is_damage && hole.after.revision >= revision) => {
-                "the latest history".to_owned()
-            }
-            None => return Ok(None),
+        // A timeline from before a reinitialisation has higher revisions, but earlier times.
+        let started = chosen.backup.manifest.started;
+        let hole = holes.find(|it| it.after.revision >= revision && it.after.time >= started);
+        let problem = match (backup, hole) {
+            (Some(id), _) => format!("the latest backup, {id}, is damaged"),
+            (None, Some(hole)) if hole.is_damage => "the latest history is damaged".to_owned(),
+            (None, Some(_)) => "the latest history follows a gap".to_owned(),
+            (None, None) => return Ok(None),
         };
         Ok(Some(DrillError::new(
             DrillCause::DamagedBackup,
-            format!("{damaged} is damaged; only the earlier revision {revision} was restored"),
+            format!("{problem}; only the earlier revision {revision} was restored"),
             "create a new backup, and run `lifeboat verify` to check the others",
         )))
     }

@@ -27,7 +27,10 @@ impl Drill {
         };
         let (version, newer_damage) = match reading.await {
             Ok(read) => read,
-            Err(error) => return recorder.fail("fetch", error).await,
+            Err(error) => {
+                damage::record_damage(&error, &point, recorder).await;
+                return recorder.fail("fetch", error).await;
+            }
         };
         let mut binary = None;
         if version.is_some() {

@@ -10,7 +10,7 @@ use futures::{FutureExt, future::join_all};
 use jiff::Timestamp;
 use repository::drills::{DrillCause, DrillFailure};
 use settings::{HookEvent, Schedule, in_settings, schedule::Due};
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 /// The longest random delay of a start. Daemons that share a repository start at different times,
 /// so the later ones usually find the first one's report.
@@ -62,9 +62,13 @@ impl ClusterRunner {
         tracing::info!(%cluster, repository, %slot, "drill started");
         let (started, mut directive) = (clock.now(), self.directive.clone());
         let stop = async move { _ = directive.wait_for(|it| *it != RunnerDirective::Run).await };
-        // After a reload, the next runner's backups must not wait for the cleanup.
-        let work = catch_panic(self.shared.jobs.drill(cluster, repository, stop.boxed()));
-        let (started, recovery_seconds, failure) = match self.unless_giving_way(work).await {
+        let mut work = pin!(catch_panic(self.shared.jobs.drill(cluster, repository, stop.boxed())));
+        // The process must not exit before the cleanup, but a reload need not wait for it.
+        let mut ended = self.unless_stopped(work.as_mut()).await;
+        if ended.is_none() && *self.directive.borrow() == RunnerDirective::Stop {
+            ended = Some(work.await);
+        }
+        let (started, recovery_seconds, failure) = match ended {
             Some(Ok(report)) if report.passed => {
                 report
                     .warnings

@@ -41,7 +41,7 @@ fn a_damaged_latest_backup_fails_even_when_an_older_one_is_restored() {
 }
 
 #[test]
-fn damaged_history_does_not_mark_its_intact_backup() {
+fn damaged_history_is_recorded_and_does_not_mark_its_intact_backup() {
     let (cluster, site) = Site::start(Etcd::V3_7);
     let capture = site.capture("");
     cluster.put("d", "value");
@@ -57,8 +57,10 @@ fn damaged_history_does_not_mark_its_intact_backup() {
         }
     }
     site.assert_failed(site.drill(""), 3, "damaged_backup");
-    site.drill("--at mark:start").ok();
-    assert!(!site.run("status").stdout.contains("backup_damaged"));
+    let backup = site.list("repo/prod/snapshots").pop().unwrap();
+    site.drill(&format!("--at {}", backup.file_name().unwrap().display())).ok();
+    let status = site.run("status").stdout;
+    assert!(status.contains("history_damaged") && !status.contains("backup_damaged"), "{status}");
 }
 
 #[test]

@@ -111,9 +111,9 @@ fn discovery_does_not_see_the_scratch_etcd() {
          sh \"$1\" | grep -c '^@process'; cat /proc/[0-9]*/comm | grep etcd",
         site.wrap_etcd(HANG)
     );
-    let gather = concat!(env!("CARGO_MANIFEST_DIR"), "/../recover/src/discover/gather.sh");
+    let gather = std::fs::canonicalize("../recover/src/discover/gather.sh").unwrap();
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--pid", "--net", "--fork", "--mount-proc", "bash", "-c"]);
-    command.args([&script, env!("CARGO_BIN_EXE_lifeboat"), gather]).env("LIFEBOAT_CONFIG", "");
+    command.args([&script, env!("CARGO_BIN_EXE_lifeboat")]).arg(gather).env("LIFEBOAT_CONFIG", "");
     assert_eq!(Run::of(command.current_dir(&site.directory)).ok().stdout, "0\ndrill-etcd\n");
 }

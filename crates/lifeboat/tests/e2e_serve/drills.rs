@@ -66,6 +66,37 @@ hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
 }
 
 #[test]
+fn stopping_the_daemon_during_a_drill_removes_the_restored_data() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    let slot = minutes_ago(60);
+    let settings = Settings::new(&format!(
+        "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], schedule: '{slot}',
+   drill: {{schedule: '{slot}', etcd: FOLDER/etcd}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+        cluster.client_url(0),
+    ));
+    // This etcd reports its version, but never serves.
+    let (etcd, started) = (settings.path("etcd"), settings.path("started"));
+    let script = format!(
+        "#!/bin/sh\n[ $1 != --version ] || exec {} $1\n: >{}\nexec /bin/sleep 600\n",
+        text(&Etcd::V3_6.server()),
+        text(&started),
+    );
+    std::fs::write(&etcd, script).unwrap();
+    std::fs::set_permissions(&etcd, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+
+    let mut daemon = Daemon::start(&settings);
+    until("the drill's etcd", || started.exists().then_some(()), || daemon.said());
+    daemon.stop();
+    assert_eq!(settings.path("spool").read_dir().unwrap().count(), 0);
+    assert!(!settings.path("disk/c/drills").exists());
+}
+
+#[test]
 fn scheduled_verification_reads_the_latest_or_a_random_backup() {
     let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
     for at in ["latest", "random"] {
