@@ -74,6 +74,11 @@ impl StatusSource {
         &self.name
     }
 
+    /// Returns true if the configuration has the cluster back up to it.
+    pub fn expects(&self, cluster: &ClusterName) -> bool {
+        self.configured.iter().any(|configured| configured.name == *cluster)
+    }
+
     /// Opens the repository.
     pub async fn open_repository(&self) -> Result<Repository, Finding> {
         Repository::open(self.store.clone()?).await.map_err(report_error)

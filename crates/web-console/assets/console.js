@@ -98,10 +98,11 @@ async function completePage() {
   const [main, next] = [document, page].map((each) => each.querySelector("main"));
   if (!next) return location.reload();
   const [shown, progress] = [main, next].map((each) => each.querySelector("#progress"));
+  const isStalled = (content) => content.querySelector("#stalled") !== null;
   const isEdited = (field) => field.value !== (field.defaultValue ?? field.value);
   if (response.status === 202 && shown && progress && page.title === document.title) {
     if (!shown.isEqualNode(progress)) shown.replaceChildren(...progress.childNodes);
-  } else if (response.status !== 202 || shown) {
+  } else if (response.status !== 202 || shown || isStalled(next) !== isStalled(main)) {
     // Keep what the user has typed or focused.
     const typed = [...main.querySelectorAll("input[name]")].filter(isEdited);
     const focused = main.contains(document.activeElement) ? document.activeElement : null;

@@ -23,6 +23,8 @@ const FAILURE_KEPT: Duration = Duration::from_secs(5);
 /// Work that nobody has asked for in this time may be cancelled to make room.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+
 /// A result that nobody has used for this long is dropped, with its temporary files.
 const IDLE_MAX: Duration = Duration::from_secs(15 * 60);
 
@@ -34,25 +36,35 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 });
 
 /// What some work is doing. Clones share it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Progress(Arc<Mutex<Stage>>);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Stage {
     pub(crate) text: String,
     /// The bytes that are done and their total, if known.
     pub(crate) bytes: Option<(u64, u64)>,
+    reported: Instant,
+}
+
+impl Stage {
+    fn new(text: &str, bytes: Option<(u64, u64)>) -> Self {
+        Self { text: text.to_owned(), bytes, reported: Instant::now() }
+    }
+
+    /// Whether there has been no progress for a while, as when a store does not respond.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.reported.elapsed() > STALLED_AFTER
+    }
 }
 
 impl Progress {
     fn new(text: &str) -> Self {
-        let progress = Self::default();
-        progress.set(text, None);
-        progress
+        Self(Arc::new(Mutex::new(Stage::new(text, None))))
     }
 
     pub(crate) fn set(&self, text: &str, bytes: Option<(u64, u64)>) {
-        *lock(&self.0) = Stage { text: text.to_owned(), bytes };
+        *lock(&self.0) = Stage::new(text, bytes);
     }
 
     pub(crate) fn get(&self) -> Stage {
@@ -75,8 +87,8 @@ pub(crate) struct Cache<K, V> {
 /// A result that may be out of date.
 pub(crate) struct Cached<V> {
     pub(crate) value: Arc<V>,
-    /// Whether a newer one is being computed.
-    pub(crate) is_refreshing: bool,
+    /// The progress of a newer one, if that is being computed.
+    pub(crate) refresh: Option<Progress>,
 }
 
 type Outcome<V> = Option<(Instant, Result<Arc<V>, Problem>)>;
@@ -126,8 +138,8 @@ impl<K: PartialEq + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         let mut job = self.find_or_start(key, true, work)?;
         let previous = job.previous.take();
         match (job.wait(if previous.is_some() { SHORT_WAIT } else { WAIT }).await, previous) {
-            (Err(PageError::Loading(_)), Some(value)) => Ok(Cached { value, is_refreshing: true }),
-            (result, _) => result.map(|value| Cached { value, is_refreshing: false }),
+            (Err(PageError::Loading(it)), Some(value)) => Ok(Cached { value, refresh: Some(it) }),
+            (result, _) => result.map(|value| Cached { value, refresh: None }),
         }
     }
 
@@ -270,6 +282,6 @@ mod tests {
         let cache = Cache::new("", 1, Duration::ZERO);
         finish(&cache, 1, 10).await;
         let cached = cache.get_or_previous(1, |_| pending()).await.unwrap();
-        assert_eq!((*cached.value, cached.is_refreshing), (10, true));
+        assert_eq!((*cached.value, cached.refresh.is_some()), (10, true));
     }
 }

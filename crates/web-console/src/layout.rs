@@ -2,7 +2,7 @@
 
 use crate::{
     Console,
-    cache::Stage,
+    cache::{Progress, Stage},
     problem::PageError,
     scope::Scope,
     ui::{self, Tone},
@@ -13,6 +13,9 @@ use axum::{
 };
 use maud::{DOCTYPE, Markup, html};
 use units::humanize_bytes;
+
+const STALLED_HELP: &str = "This is taking long. If a store does not respond, Lifeboat retries \
+    before it shows the error; its terminal or log names the store.";
 
 /// The content of a page.
 pub(crate) struct Page {
@@ -163,6 +166,16 @@ pub(crate) fn render_progress(stage: &Stage) -> Markup {
                 progress aria-label="Progress" {}
                 p { "This page updates by itself." }
             }
+            @if stage.is_stalled() { p { (STALLED_HELP) } }
+        }
+    }
+}
+
+/// Warns that a page shows an earlier result, if its refresh has stalled.
+pub(crate) fn render_stalled(refresh: Option<&Progress>) -> Markup {
+    html! {
+        @if refresh.is_some_and(|progress| progress.get().is_stalled()) {
+            div #stalled { (ui::notice(Tone::Warning, "This page is out of date", STALLED_HELP)) }
         }
     }
 }

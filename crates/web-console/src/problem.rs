@@ -34,9 +34,7 @@ impl Problem {
 
     pub(crate) fn new(kind: FailureKind, message: String, help: Advice) -> Self {
         let status = match kind {
-            FailureKind::StoreUnreachable | FailureKind::StoreDenied | FailureKind::Store => {
-                StatusCode::BAD_GATEWAY
-            }
+            FailureKind::StoreUnreachable | FailureKind::StoreDenied => StatusCode::BAD_GATEWAY,
             _ => StatusCode::UNPROCESSABLE_ENTITY,
         };
         Self { status, message, help }

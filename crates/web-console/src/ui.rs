@@ -88,8 +88,9 @@ pub(crate) fn command(text: &str) -> Markup {
 pub(crate) fn sentence(message: &str) -> Markup {
     let mut message = text(message.as_bytes());
     // The first word may be a name, a path or a URL, whose case matters.
-    let first = message.split(' ').next().unwrap_or_default();
-    if !first.is_empty() && first != "etcd" && first.bytes().all(|byte| byte.is_ascii_lowercase()) {
+    let (first, rest) = message.split_once(' ').unwrap_or((&message, ""));
+    let is_name = first == "etcd" || rest.starts_with("has no ");
+    if !first.is_empty() && !is_name && first.bytes().all(|byte| byte.is_ascii_lowercase()) {
         message[..1].make_ascii_uppercase();
     }
     html! {

@@ -73,6 +73,10 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
     let console = site.console("--identity key --spool-dir spool");
     assert_has(&console.page(PROD), &["fell by 99%", "From 100 to 1 keys"]);
     assert_has(&console.page(&format!("{PROD}/objects?state=deleted")), &["99 deleted"]);
+    let object = console.page(&format!("{PROD}/object?key=/app/7"));
+    assert!(object.contains("lifeboat undelete") && !object.contains("--at revision:"), "{object}");
+    let mistyped = || Some(console.get("/clusters/repo/prdo", &[]).status).filter(|it| *it != 202);
+    assert_eq!(testbed::until("the page", mistyped, String::new), 404);
     for page in ["point?against=mark:before", "drills", "object?key=/app/7"] {
         console.page(&format!("{PROD}/{page}"));
     }

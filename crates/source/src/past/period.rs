@@ -16,6 +16,8 @@ pub struct PastPoint {
     pub revision: Revision,
     /// The point that opens it.
     pub at: RestorePoint,
+    /// The same point, in a form that keeps its meaning if the cluster is restored later.
+    pub pinned: RestorePoint,
     /// False if the cluster was restored, rolled back or reinitialised after it.
     pub is_current_timeline: bool,
 }
@@ -120,6 +122,10 @@ impl Period {
             (_, Some(backup)) if !self.has_one_lineage => RestorePoint::Fixed(backup, revision),
             _ => RestorePoint::Past(HistoryPoint::Revision(revision)),
         };
-        PastPoint { revision, at, is_current_timeline: self.is_current }
+        let pinned = match (&at, backup) {
+            (RestorePoint::Past(_), Some(backup)) => RestorePoint::Fixed(backup, revision),
+            _ => at.clone(),
+        };
+        PastPoint { revision, at, pinned, is_current_timeline: self.is_current }
     }
 }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cache::Cached,
-    layout::Page,
+    layout::{Page, render_stalled},
     problem::{PageError, Problem},
     scope::Scope,
     ui::{self, Pager, Tone},
@@ -49,7 +49,14 @@ pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, P
         let (facts, drills) =
             futures::join!(read_facts(&repository, cluster), repository.list_drills(cluster));
         let facts = facts?;
-        let status = owned.repository().source.judge(&facts, None);
+        let source = &owned.repository().source;
+        if facts.listing.backups.is_empty()
+            && !source.expects(cluster)
+            && !repository.clusters().await?.contains(cluster)
+        {
+            return Err(Problem::not_found(format!("This repository has no cluster {cluster}")));
+        }
+        let status = source.judge(&facts, None);
         let (listing, catalog) = (facts.listing, facts.catalog);
         let history = HistoryStatus::new(&catalog, &listing);
         // The status has a finding if drills cannot be listed.
@@ -60,9 +67,11 @@ pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, P
 }
 
 pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
-    let Cached { value: data, is_refreshing } = read_cluster(scope).await?;
+    let Cached { value: data, refresh } = read_cluster(scope).await?;
+    let is_refreshing = refresh.is_some();
     let head = html! {
         (render_heading(scope, &data))
+        (render_stalled(refresh.as_ref()))
         @for finding in &data.status.attention { (render_finding(&scope.console, finding)) }
     };
     let Some(all) = find_period(&data) else {
@@ -129,7 +138,7 @@ fn render_figures(data: &ClusterData) -> Markup {
     });
     let verified = match status.last_verification {
         Some(time) => html! { "last verification " (ui::ago(time)) },
-        None => html! { "no verification since" },
+        None => html! { "verified when it was taken" },
     };
     let (recovery, drilled) = match status.drill {
         Some(drill) => match drill.recovery_seconds.filter(|_| drill.passed) {

@@ -104,6 +104,9 @@ fn render_empty(scope: &Scope, is_filtered: bool) -> Markup {
             "It does not touch the cluster."
         }
         (ui::command(&scope.command(["drill"])))
+        @if scope.repository().identities.is_empty() {
+            p { "If the backups are encrypted, add " code { "--identity FILE" } "." }
+        }
     };
     ui::empty(if is_filtered { "No drill matches" } else { "No drill has run yet" }, body)
 }
@@ -199,7 +202,7 @@ fn render_facts(id: DrillId, report: &DrillReport) -> Markup {
                 dt { "Point" }
                 dd {
                     "Revision " (point.revision.0) " of " (ui::time(point.time))
-                    @if let Some(keys) = point.keys { ", " (ui::count(keys)) " keys" }
+                    @if let Some(keys) = point.keys { ", keys: " (ui::count(keys)) }
                 }
                 dt { "Backup" }
                 dd {

@@ -23,8 +23,8 @@ use std::time::Duration;
 /// For this long, a moving point such as `latest` resolves to the same pinned one.
 const PIN_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// A backup's state can change, for example when a verification finds damage.
-const FACTS_AGE_MAX: Duration = Duration::from_secs(300);
+/// A backup can be pruned, rekeyed or found damaged.
+const FACTS_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A search skips backups that the store fails to deliver, so its result is not final.
 const SEARCH_AGE_MAX: Duration = Duration::from_secs(600);

@@ -4,7 +4,7 @@ use super::drills::format_seconds;
 use crate::{
     Console,
     cache::Cached,
-    layout::{Frame, Page},
+    layout::{Frame, Page, render_stalled},
     link::Link,
     problem::PageError,
     scope::link_to,
@@ -34,7 +34,7 @@ async fn read_report(console: &Console) -> Result<Cached<StatusReport>, PageErro
 
 pub(super) async fn respond(State(console): State<Arc<Console>>, uri: Uri) -> Response {
     let page = read_report(&console).await.map(|report| Page {
-        is_incomplete: report.is_refreshing,
+        is_incomplete: report.refresh.is_some(),
         ..Page::new("Clusters", render(&console, &report, &Link::of_request(&uri)))
     });
     Frame::outside_cluster(&console).respond(page)
@@ -52,7 +52,7 @@ fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Marku
             all => { (all.len()) " repositories" }
         }
         " · checked " (ui::ago(report.checked_at))
-        @if cached.is_refreshing { " · refreshing…" }
+        @if cached.refresh.is_some() { " · refreshing…" }
     };
     let filter = html! {
         form.actions role="search" {
@@ -73,8 +73,9 @@ fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Marku
     };
     html! {
         (ui::heading("Clusters", subtitle, html! {}))
+        (render_stalled(cached.refresh.as_ref()))
         (render_totals(report))
-        (ui::card(ui::plural(shown.len(), "cluster"), filter, list))
+        (ui::card("Status", filter, list))
         @if !report.unconfigured.is_empty() { (render_unconfigured(console, report)) }
     }
 }

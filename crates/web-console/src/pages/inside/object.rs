@@ -103,7 +103,7 @@ fn render(
     let [version, from, to] = found;
     let (shown, compared) = (version.or(from).unwrap_or(default), from.zip(to).map(Into::into));
     let versions = Versions { scope, changes: &history.changes, ids, shown, compared };
-    let at = history.last_point(shown).map_or(&pin.at, |point| &point.at);
+    let at = history.last_point(shown).map_or(&pin.at, |point| &point.pinned);
     let read = history.changes[shown].key_value().map(|kv| view.show(&kv, false));
     let lacks_key = matches!(read, Some(Shown { error: Some(ObjectError::Decrypt(_)), .. }));
     let is_plain = matches!(read, Some(Shown { object: None, is_masked: false, error: None }));

@@ -8,6 +8,7 @@ use super::{
     search::exactly,
 };
 use crate::{
+    cache::Cached,
     layout::{Page, render_progress},
     link::Link,
     problem::{PageError, Problem},
@@ -17,7 +18,7 @@ use crate::{
 use history::RestorePoint;
 use inspect::SizeGroup;
 use maud::{Markup, html};
-use repository::BackupId;
+use repository::{BackupId, retention::Soundness};
 use source::RepositoryPoint;
 use units::humanize_bytes;
 
@@ -40,13 +41,9 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
     };
     let pin = pin(scope, AT).await?;
     let (owner, at) = (scope.clone(), pin.at.clone());
-    let facts = scope
-        .console
-        .caches
-        .inside
-        .facts
-        .get(point_key(scope, &at), |_| read_facts(owner, at))
-        .await?;
+    let (cache, key) = (&scope.console.caches.inside.facts, point_key(scope, &at));
+    let Cached { value: facts, refresh } =
+        cache.get_or_previous(key, |_| read_facts(owner, at)).await?;
     let opened = open(scope, &pin.at).await;
     let compared = match (&opened, &against) {
         (Ok(opened), Some(against)) => {
@@ -54,7 +51,8 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
         }
         _ => None,
     };
-    let is_incomplete = matches!(opened, Err(PageError::Loading(_)))
+    let is_incomplete = refresh.is_some()
+        || matches!(opened, Err(PageError::Loading(_)))
         || matches!(compared, Some(Err(PageError::Loading(_))));
 
     let warnings = pin.warnings.iter().chain(&facts.warnings);
@@ -82,7 +80,10 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
             Err(PageError::Moved(_)) => {}
         }
         div.columns {
-            (ui::card("Restore this point", html! {}, render_restore(scope, &pin.at, &facts.point)))
+            @if facts.point.chosen.backup.soundness() != Soundness::Damaged {
+                @let commands = render_restore(scope, &pin.at, &facts.point);
+                (ui::card("Restore this point", html! {}, commands))
+            }
             (ui::card("Details", html! {}, render_details(scope, &facts.point)))
         }
         @if let Ok(opened) = &opened { (render_contents(scope, &pin.at, opened)) }
@@ -119,7 +120,7 @@ fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
         }
         @if let Some(loss) = &point.key_loss {
             (ui::notice(Tone::Bad, "Most keys were deleted before this point", html! {
-                (ui::count(loss.keys)) " are left, down from " (ui::count(loss.last_good_keys)) ". "
+                "Keys left: " (ui::count(loss.keys)) " of " (ui::count(loss.last_good_keys)) ". "
                 a href=(scope.link("point").with("at", &loss.last_good_point)) {
                     "Open the last point before the loss"
                 }
@@ -176,7 +177,7 @@ fn render_details(scope: &Scope, point: &RepositoryPoint) -> Markup {
         manifest.etcd.members.iter().map(|it| format!("{} {}", it.name, it.peer_urls.join(",")));
     let needed = manifest.etcd.encryption_keys.iter().flatten();
     let needed: Vec<_> = needed
-        .map(|key| format!("{} {} ({} values)", key.provider, key.name, key.values))
+        .map(|key| format!("{} {} (values: {})", key.provider, key.name, key.values))
         .collect();
     html! {
         div.pad { dl.facts {
@@ -188,7 +189,7 @@ fn render_details(scope: &Scope, point: &RepositoryPoint) -> Markup {
                 dt { "History" } dd { (ui::sentence(&replay.describe_way(manifest))) }
             }
             dt { "Members" } dd { (lines(&members.collect::<Vec<_>>())) }
-            dt { "Encrypted to" }
+            dt { "Encryption" }
             dd { @match &manifest.encryption {
                 Some(encryption) => (lines(&encryption.recipients)),
                 None => span.muted { "Not encrypted" },
