@@ -7,7 +7,7 @@
 //!
 //! **Invariant:** nothing is served without the token, and nothing is written to a repository.
 //! **Invariant:** all markup comes from `maud`, which escapes. No text is inserted unescaped.
-//! **Invariant:** slow work runs in a [`cache::Cache`], which bounds it and reports its progress.
+//! **Invariant:** slow work runs in a `Cache`, which bounds it and reports its progress.
 
 mod cache;
 mod guard;
