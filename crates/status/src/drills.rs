@@ -15,6 +15,8 @@ use units::ago;
 /// What a repository has of a cluster's drills.
 #[derive(Debug, Default)]
 pub struct DrillFacts {
+    /// All reports, oldest first, including those that are dated in the future.
+    pub all: Vec<DrillId>,
     /// The drill that started last.
     pub last: Option<DrillId>,
     /// The last drill that passed.
@@ -29,17 +31,19 @@ impl DrillFacts {
     /// Makes one listing and at most one read. Reports that are dated in the future are ignored,
     /// because they would hide all later drills.
     pub async fn read(repository: &Repository, cluster: &ClusterName, now: Timestamp) -> Self {
-        let mut ids = match repository.list_drills(cluster).await {
-            Ok(ids) => ids,
+        let all = match repository.list_drills(cluster).await {
+            Ok(all) => all,
             Err(error) => return Self { error: Some(error), ..Self::default() },
         };
-        ids.retain(|id| id.started.duration_since(now) <= CLOCK_SKEW_MAX);
-        let Some(&last) = ids.last() else { return Self::default() };
+        let past =
+            &all[..all.partition_point(|id| id.started.duration_since(now) <= CLOCK_SKEW_MAX)];
+        let Some(&last) = past.last() else { return Self { all, ..Self::default() } };
+        let last_passed = past.iter().copied().rfind(|id| id.passed);
         let (report, error) = match repository.read_drill(cluster, last).await {
             Ok(report) => (Some(report), None),
             Err(error) => (None, Some(error)),
         };
-        Self { last: Some(last), last_passed: ids.into_iter().rfind(|id| id.passed), report, error }
+        Self { all, last: Some(last), last_passed, report, error }
     }
 
     /// The recovery time of the last drill that passed, which may need one more read.

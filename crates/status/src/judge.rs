@@ -24,7 +24,8 @@ pub struct ClusterFacts {
     pub listing: Listing,
     /// Its history.
     pub catalog: HistoryCatalog,
-    pub(crate) drills: DrillFacts,
+    /// Its drills.
+    pub drills: DrillFacts,
 }
 
 pub(crate) fn judge(

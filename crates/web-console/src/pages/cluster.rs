@@ -46,9 +46,7 @@ pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, P
     let owned = scope.clone();
     let read = move |_| async move {
         let (repository, cluster) = (owned.open_repository().await?, &owned.cluster);
-        let (facts, drills) =
-            futures::join!(read_facts(&repository, cluster), repository.list_drills(cluster));
-        let facts = facts?;
+        let facts = read_facts(&repository, cluster).await?;
         let source = &owned.repository().source;
         if facts.listing.backups.is_empty()
             && !source.expects(cluster)
@@ -57,10 +55,8 @@ pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, P
             return Err(Problem::not_found(format!("This repository has no cluster {cluster}")));
         }
         let status = source.judge(&facts, None);
-        let (listing, catalog) = (facts.listing, facts.catalog);
+        let (listing, catalog, drills) = (facts.listing, facts.catalog, facts.drills.all);
         let history = HistoryStatus::new(&catalog, &listing);
-        // The status has a finding if drills cannot be listed.
-        let drills = drills.unwrap_or_default();
         Ok(ClusterData { repository, listing, catalog, history, drills, status })
     };
     scope.console.caches.clusters.get_or_previous(scope.key(), read).await
