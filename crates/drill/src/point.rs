@@ -13,7 +13,7 @@ use source::{Notice, Notices, ReadOptions, RepositoryPoint};
 
 impl DrillTarget {
     /// The target as the report records it, without the key that a point may name.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Random => "random".to_owned(),
             Self::Point(point) if point.names_key() => {

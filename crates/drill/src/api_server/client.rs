@@ -110,7 +110,7 @@ impl Client {
             ("resourceVersion", revision.0.to_string()),
             ("resourceVersionMatch", "Exact".to_owned()),
         ];
-        // Every page but the last has an object, so a list that goes on longer is too long anyway.
+        // Every page but the last has an object, so a list with more pages is too long anyway.
         for _ in 0..=stored.objects {
             let mut url = collection.clone();
             position.push(("limit", PAGE_OBJECTS.to_string()));

@@ -23,7 +23,7 @@ pub(super) async fn verify_backup(
     repository: &Repository,
     identities: &Identities,
 ) -> CheckResult {
-    let (mut point, begun) = (None, Timestamp::now());
+    let (mut point, started) = (None, Timestamp::now());
     let outcome = async {
         let cluster = &request.cluster;
         let listing = repository.backups(cluster).await.map_err(repository_error)?;
@@ -31,7 +31,7 @@ pub(super) async fn verify_backup(
             CheckPoint::Latest => PointChoice::Latest,
             CheckPoint::Random => PointChoice::Random,
         };
-        let backup = choose_backup(&listing, choice, begun)
+        let backup = choose_backup(&listing, choice, started)
             .map_err(|text| RunFailure(DrillCause::DamagedBackup, text))?;
         let backup = backup.ok_or_else(|| {
             RunFailure(DrillCause::NoPoint, format!("the store has no backup of {cluster}"))
@@ -62,7 +62,7 @@ pub(super) async fn verify_backup(
         };
         let mut verdict = CheckVerdict::Gone;
         let keep = |_: &ListedBackup, found| verdict = found;
-        let checked = run.run(&[backup], None, begun, |_| Watcher::none(), keep).await;
+        let checked = run.run(&[backup], None, started, |_| Watcher::none(), keep).await;
         let damaged = |text| Err(RunFailure(DrillCause::DamagedBackup, text));
         match (verdict, history) {
             (CheckVerdict::Damaged(findings), _) => {

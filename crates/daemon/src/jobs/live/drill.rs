@@ -27,10 +27,7 @@ impl LiveJobs {
         since: Timestamp,
     ) -> Option<DrillId> {
         let settings = self.cluster(cluster).ok()?.drill.as_ref()?;
-        let requested = match settings.at {
-            PointChoice::Latest => "latest",
-            PointChoice::Random => "random",
-        };
+        let requested = to_target(settings.at).describe();
         let repository = self.open(name).await.ok()??;
         let period = since..=self.clock.now().checked_add(CLOCK_SKEW_MAX).ok()?;
         for id in repository.list_drills(cluster).await.ok()?.into_iter().rev() {
@@ -65,10 +62,7 @@ impl LiveJobs {
             let drill = Drill {
                 repository,
                 cluster: cluster.clone(),
-                target: match settings.at {
-                    PointChoice::Latest => DrillTarget::Point(RestorePoint::Latest),
-                    PointChoice::Random => DrillTarget::Random,
-                },
+                target: to_target(settings.at),
                 identities: Arc::new(move || identities.clone()),
                 scratch_parent,
                 reserve_backup_space: true,
@@ -89,6 +83,13 @@ impl LiveJobs {
             Ok(outcome.report)
         };
         apart(stop, work).await.unwrap_or(Err(Failure::from(&backup::BackupError::Interrupted)))
+    }
+}
+
+fn to_target(choice: PointChoice) -> DrillTarget {
+    match choice {
+        PointChoice::Latest => DrillTarget::Point(RestorePoint::Latest),
+        PointChoice::Random => DrillTarget::Random,
     }
 }
 
