@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
+use tokio::sync::Semaphore;
 
 /// What is captured, and where it goes.
 #[derive(Clone)]
@@ -28,6 +29,9 @@ pub struct CaptureJob {
     /// While this is set, the caller is taking a backup that can serve as a base, so the capture
     /// takes none.
     pub is_backup_pending: Arc<AtomicBool>,
+    /// Limits concurrent backups across captures. A capture holds one permit while it creates a
+    /// base or fills a gap.
+    pub backup_slots: Option<Arc<Semaphore>>,
 }
 
 /// What a user can choose of a capture.

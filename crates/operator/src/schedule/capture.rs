@@ -168,6 +168,7 @@ impl ScheduleCapture {
             connector: reached.connector,
             endpoints: reached.endpoints,
             is_backup_pending: Default::default(),
+            backup_slots: None,
             target: backup::Target {
                 name: spec.store_name.clone(),
                 store: place.store,

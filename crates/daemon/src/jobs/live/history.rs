@@ -138,6 +138,7 @@ impl ConfiguredCapture {
             },
             options: self.options.clone(),
             is_backup_pending: self.is_backup_pending.clone(),
+            backup_slots: None,
         })
     }
 }

@@ -127,6 +127,7 @@ impl CaptureArgs {
             backup_options,
             options,
             is_backup_pending: Default::default(),
+            backup_slots: None,
         })
     }
 
