@@ -5,7 +5,7 @@ use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, MapAccess, SeqAccess, Visitor},
 };
-use serde_saphyr::{Error, Spanned};
+use serde_saphyr::{Error, Options, Spanned};
 use std::fmt;
 
 /// Why settings cannot be read.
@@ -29,7 +29,25 @@ fn place(line: u64, character: u64) -> String {
 
 /// Reads settings. Keys that the type does not know are its own matter.
 pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
-    serde_saphyr::from_str(text).map_err(|error| YamlError::new(&error, text))
+    serde_saphyr::from_str_with_options(text, options())
+        .map_err(|error| YamlError::new(&error, text))
+}
+
+/// The limit on keys, values and sections after aliases are expanded: 200 for each of 10,000 clusters.
+const NODES_MAX: usize = 2_000_000;
+
+/// The library's limits refuse a fleet whose clusters share an anchor.
+fn options() -> Options {
+    serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            enforce_alias_anchor_ratio: false,
+            max_nodes: NODES_MAX,
+            max_aliases: NODES_MAX,
+            max_merge_keys: NODES_MAX,
+            max_events: 2 * NODES_MAX,
+        },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: 2 * NODES_MAX },
+    }
 }
 
 impl YamlError {
@@ -81,6 +99,9 @@ fn what_is_wrong(error: &Error) -> String {
         Error::NullIntoString { .. } => "expected a string, found no value".to_owned(),
         Error::Eof { .. } => "unexpected end of file; expected a setting".to_owned(),
         Error::MultipleDocuments { .. } => "a second YAML document starts here (---)".to_owned(),
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
+            "the file is too large or too deeply nested, with its aliases expanded".to_owned()
+        }
         _ => "invalid setting".to_owned(),
     }
 }
@@ -159,7 +180,7 @@ enum Node {
 impl Lines {
     /// Those of a text; none if it cannot be read.
     pub fn of(text: &str) -> Self {
-        Self(serde_saphyr::from_str(text).unwrap_or_default())
+        Self(parse_yaml(text).unwrap_or_default())
     }
 
     /// The line of a setting, from 1, as `repositories.disk.recipients[0]`: items are named by their `name`, or
