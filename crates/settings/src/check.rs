@@ -76,7 +76,7 @@ impl Settings {
         if required == RequiredFiles::All {
             problems.check_other_files(self);
         }
-        problems.0
+        self.inheritance.attribute(problems.0)
     }
 }
 

@@ -54,6 +54,12 @@ clusters:
     # retention:                   # overrides the repositories' retention
     #   keep-last: 10
 
+# Settings for every cluster that does not have its own:
+# defaults:
+#   repositories: [bucket]
+#   schedule: {cron: "0 */2 * * *", jitter: 1h}
+#   history: true
+
 repositories:
   - name: disk
     url: /var/lib/lifeboat/backups # elsewhere, the service needs ReadWritePaths=

@@ -17,6 +17,7 @@
 mod access;
 mod capture;
 mod check;
+mod defaults;
 mod emptied;
 mod help;
 mod log_filter;
@@ -40,6 +41,7 @@ pub use schedule::{Schedule, ScheduleError};
 pub use summary::{ClusterSummary, KeptBackups, RepositorySummary, SettingsSummary};
 
 use advice::{Advice, Explain, FailureKind, advise};
+use defaults::{Inheritance, WrittenKeys};
 use repository::{
     ClusterName,
     retention::{Policy, Size},
@@ -66,6 +68,10 @@ pub struct Settings {
     /// Clusters to back up. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub clusters: Vec<ClusterSettings>,
+    /// Settings for every cluster that does not have its own: any except `name` and `endpoints`. A
+    /// cluster's own setting replaces the default as a whole; sections are not merged.
+    #[serde(default, deserialize_with = "defaults::deserialize")]
+    pub defaults: Option<ClusterSettings>,
     /// Storage locations. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub repositories: Vec<RepositorySettings>,
@@ -100,6 +106,8 @@ pub struct Settings {
     /// Unusable files that [`Settings::load_for_daemon`] accepted.
     #[serde(skip)]
     tolerated: Vec<Problem>,
+    #[serde(skip)]
+    inheritance: Inheritance,
 }
 
 /// A cluster to back up.
@@ -122,10 +130,12 @@ pub struct ClusterSettings {
     #[serde(default)]
     pub password_file: Option<PathBuf>,
     /// Repositories that receive every backup. A failure in one does not affect the others.
-    #[serde(deserialize_with = "emptied::or_default")]
+    /// Default: required, here or in `defaults`.
+    #[serde(default, deserialize_with = "emptied::or_default")]
     pub repositories: Vec<String>,
     /// Backup schedule. `schedule: '0 2 * * *'` is short for a section with only `cron`.
-    #[serde(deserialize_with = "short_form::schedule")]
+    /// Default: required, here or in `defaults`.
+    #[serde(default, deserialize_with = "short_form::schedule")]
     pub schedule: Timetable,
     /// Read backups from [volume snapshots](../backup/volume-snapshots.md) of the member on this
     /// host. Default: etcd streams a snapshot.
@@ -189,7 +199,7 @@ pub struct ClientTls {
 }
 
 /// Backup schedule.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Timetable {
     /// Cron expression (minute, hour, day, month, weekday) as in a CronJob, `@hourly`, `@daily`,
@@ -503,10 +513,16 @@ pub enum LogFormat {
 impl Settings {
     /// Reads the text of a file, but none of the files that it names.
     pub fn parse(yaml: &str) -> Result<Self, SettingsError> {
-        parse_yaml(yaml).map_err(|source| match has_unquoted_schedule(yaml, source.line) {
+        let syntax = |source: YamlError| match has_unquoted_schedule(yaml, source.line) {
             true => SettingsError::UnquotedSchedule { line: source.line },
             false => SettingsError::Syntax { source },
-        })
+        };
+        let written = parse_yaml::<WrittenKeys>(yaml);
+        refuse_problems(yaml, written.iter().flat_map(WrittenKeys::find_misplaced).collect())?;
+        // Its errors come first, because they are more specific.
+        let mut settings = parse_yaml(yaml).map_err(syntax)?;
+        refuse_problems(yaml, written.map_err(syntax)?.apply_defaults(&mut settings))?;
+        Ok(settings)
     }
 
     /// Reads and validates a config file. The files that it names are read later, by the code that
@@ -552,13 +568,8 @@ impl Settings {
         let yaml = read_text(path)
             .map_err(|source| SettingsError::Read { path: path.to_owned(), source })?;
         let settings = Self::parse(&yaml)?;
-        let mut problems = settings.find_problems(required);
-        if problems.is_empty() {
-            return Ok(settings);
-        }
-        let lines = Lines::of(&yaml);
-        problems.iter_mut().for_each(|problem| problem.line = lines.line_of(&problem.at));
-        Err(SettingsError::Problems(problems))
+        refuse_problems(&yaml, settings.find_problems(required))?;
+        Ok(settings)
     }
 
     /// A file to begin with, in which every setting is explained.
@@ -707,6 +718,16 @@ impl Explain for SettingsError {
             }
         }
     }
+}
+
+/// Fails if there are problems, and adds their lines.
+fn refuse_problems(yaml: &str, mut problems: Vec<Problem>) -> Result<(), SettingsError> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let lines = Lines::of(yaml);
+    problems.iter_mut().for_each(|problem| problem.line = lines.line_of(&problem.at));
+    Err(SettingsError::Problems(problems))
 }
 
 /// Whether that line has a schedule that starts with `*` or `@` and has no quotes.

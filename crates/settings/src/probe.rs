@@ -9,7 +9,11 @@ use crate::{
 use advice::Explain;
 use backup::{Target, include::pack_files, refuse_to_expose};
 use etcd_live::{Connector, Endpoint, choose, one_line};
-use futures::future::{join, join_all};
+use futures::{
+    StreamExt,
+    future::{join, join_all},
+    stream,
+};
 use repository::{Repository, RepositoryError};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -26,6 +30,9 @@ use userfile::name_of;
 
 /// How long a member or a store may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Keeps the connections to a large fleet within the usual limit of 1,024 open files.
+const CLUSTERS_PARALLEL: usize = 128;
 
 /// Something that the daemon would be unable to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +70,8 @@ impl Settings {
                 ..Obstacle::new(format_args!("repositories.{}", repository.name), what)
             })
         });
-        let (clusters, repositories) = join(join_all(clusters), join_all(repositories)).await;
+        let clusters = stream::iter(clusters).buffered(CLUSTERS_PARALLEL).collect::<Vec<_>>();
+        let (clusters, repositories) = join(clusters, join_all(repositories)).await;
         found.extend(clusters.into_iter().flatten().chain(repositories.into_iter().flatten()));
         found
     }
