@@ -235,12 +235,13 @@ pub async fn copy(
         report.outcomes.push((id, outcome));
         if cut {
             report.untried = ids.into_iter().skip(done + 1).collect();
-            break;
+            return Ok(report);
         }
         if is_there && options.pins {
             copier.copy_pins(id, &mut report).await;
         }
     }
+    to.refresh_index(cluster, options.clock.now()).await;
     Ok(report)
 }
 

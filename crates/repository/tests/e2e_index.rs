@@ -76,8 +76,13 @@ async fn only_manifests_that_the_index_lacks_are_read() {
     let store = Store::open(&server.url("etcd"), &options).unwrap();
     let repository = Repository::open_or_create(store.clone(), now()).await.unwrap();
     stream::iter(0..BACKUPS).for_each_concurrent(8, |number| add_backup(&store, number)).await;
-    let first = prune(&repository, 1000, 0).await;
+    repository.refresh_index(&cluster(), days_ago(1)).await;
     assert_eq!(count_manifests_read(&repository).await, 0);
+    let (watched, requests) = faulty(store.clone());
+    Repository::open(watched).await.unwrap().refresh_index(&cluster(), now()).await;
+    assert!(requests.log().iter().all(|line| !line.contains("manifest.json")));
+    let first = prune(&repository, 1000, 0).await;
+    assert!(first.contains(&days_ago(1).as_millisecond().to_string()), "the index was current");
 
     // The first page ended with backup 490.
     for path in [path_of(490, "manifest.json"), path_of(490, "db.zst"), path_of(3, "db.zst")] {

@@ -135,6 +135,9 @@ impl<'j> TargetRun<'_, 'j> {
         let given_up = scheduled_for.filter(|_| delivered.is_err() && last_try);
         // What cannot be given back now ends by itself.
         let _ = writer.lease.release(given_up).await;
+        if delivered.is_ok() {
+            writer.repository.refresh_index(&self.job.cluster, self.job.options.clock.now()).await;
+        }
         delivered
     }
 

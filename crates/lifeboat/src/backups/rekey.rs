@@ -158,6 +158,7 @@ async fn rekey_backups(
             );
         }
     }
+    repository.refresh_index(cluster, Timestamp::now()).await;
     if !rows.is_empty() {
         output::print_result(&output::render_rows(context.format, &HEADERS, &rows))?;
     }

@@ -9,8 +9,13 @@
 //! * An index that is missing, damaged or cannot be written costs time and nothing else, so no error leaves this module.
 //! * Whatever restores, verifies, copies or deletes backups reads their own manifests.
 
-use super::{KnownManifest, ListedBackup};
-use crate::{ClusterName, layout::object_path, manifest::manifest_name, repository::Repository};
+use super::{KnownManifest, ListedBackup, object_name_of};
+use crate::{
+    ClusterName,
+    layout::{backups_folder, object_path},
+    manifest::{manifest_generation, manifest_name},
+    repository::Repository,
+};
 use codec::{DecodeOptions, Encoding};
 use jiff::Timestamp;
 use std::{collections::HashSet, io::Cursor};
@@ -29,7 +34,28 @@ impl Repository {
         self.read_last_index(&self.list_indexes(cluster).await).await.unwrap_or_default()
     }
 
-    /// Replaces the index of a cluster if it lags far behind `backups`, whose own manifests must have been read.
+    /// Replaces the index of a cluster if it lacks many backups. Every writer calls this after it
+    /// has added some. While the index is current, no manifest is read.
+    pub async fn refresh_index(&self, cluster: &ClusterName, now: Timestamp) {
+        if self.store().url().starts_with("file:") {
+            return;
+        }
+        let indexed = self.read_index(cluster).await;
+        let (folder, page_ends) = (backups_folder(cluster), guess_page_ends(cluster, &indexed));
+        let Ok(objects) = self.store().list_by_pages(&folder, &page_ends).await else { return };
+        let etags: HashSet<_> = indexed.iter().filter_map(|known| known.etag.as_ref()).collect();
+        let unindexed = objects
+            .iter()
+            .filter(|object| manifest_generation(object_name_of(&object.path)).is_some())
+            .filter(|object| object.etag.as_ref().is_some_and(|etag| !etags.contains(etag)));
+        if unindexed.count() >= CHANGES_MIN
+            && let Ok(listing) = self.list_backups(cluster, indexed, &page_ends, None).await
+        {
+            self.update_index(cluster, &listing.backups, now).await;
+        }
+    }
+
+    /// Replaces the index of a cluster if it lags far behind `backups`.
     pub(crate) async fn update_index(
         &self,
         cluster: &ClusterName,
