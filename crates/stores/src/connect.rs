@@ -49,7 +49,9 @@ pub(super) struct StoreConnection {
     pub(super) operator: Operator,
     /// The same, which sends a CRC32C with each object and part: for a store that takes nothing without.
     pub(super) with_checksums: Option<Operator>,
-    /// Whether parts of large objects need that one in any case.
+    /// Replace those two for backup data, if `storage-class` is set.
+    pub(super) with_class: Option<ClassOperators>,
+    /// Whether parts of large objects need checksums in any case.
     pub(super) parts_with_checksums: bool,
     /// Reads the index tags of an object in place of its content; only Azure has them.
     pub(super) tag_reader: Option<Operator>,
@@ -67,6 +69,15 @@ pub(super) struct StoreConnection {
     pub(super) retries: u32,
     /// How long a call without a stream of bytes may take with all its retries.
     pub(super) bound: Duration,
+}
+
+/// Operators that write objects in the configured storage class.
+///
+/// Cold classes bill a minimum size and storage time, and more for each request. So only backup
+/// data, which is written with [`writer`](crate::StoreBackend::writer), gets the class.
+pub(super) struct ClassOperators {
+    pub(super) operator: Operator,
+    pub(super) with_checksums: Option<Operator>,
 }
 
 /// Makes the operator; sends nothing.
@@ -97,10 +108,11 @@ pub(super) fn connect_to_bucket(
         retries,
     };
     let (is_s3, is_azure) = (location.kind == BucketKind::S3, location.kind == BucketKind::Azblob);
-    let Operators { operator, with_checksums, tag_reader } = build_operators(&parts)?;
+    let Operators { operator, with_checksums, with_class, tag_reader } = build_operators(&parts)?;
     Ok(StoreConnection {
         operator,
         with_checksums,
+        with_class,
         // An upload in parts cannot be begun with MD5. Amazon is not probed, so a large object can be the first that a
         // locking bucket gets, and it takes checksums in any bucket.
         parts_with_checksums: is_s3
@@ -175,14 +187,16 @@ impl OperatorParts<'_> {
 struct Operators {
     operator: Operator,
     with_checksums: Option<Operator>,
+    with_class: Option<ClassOperators>,
     tag_reader: Option<Operator>,
 }
 
 fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
-    let only = |operator| Operators { operator, with_checksums: None, tag_reader: None };
+    let only =
+        |operator| Operators { operator, with_checksums: None, with_class: None, tag_reader: None };
     match parts.location.kind {
         BucketKind::S3 => s3::build_operators(parts),
-        BucketKind::Gcs => gcs::build_operator(parts).map(only),
+        BucketKind::Gcs => gcs::build_operators(parts),
         BucketKind::Azblob => azblob::build_operators(parts),
         BucketKind::Oss => oss::build_operator(parts).map(only),
     }

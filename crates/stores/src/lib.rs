@@ -78,6 +78,7 @@ pub trait StoreBackend: Send + Sync + 'static {
     /// Creates a small object from all its bytes; [`StoreError::Exists`] if it is there.
     fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;
     /// Begins an object of unknown size. It is there when [`ObjectWriter::finish`] has returned, not before.
+    /// Use it for backup data only: unlike [`create`](Self::create), it applies `storage-class`.
     fn writer<'a>(
         &'a self,
         path: &'a str,

@@ -20,7 +20,7 @@
 //! | `sse-kms-key` | s3, oss | which key, with `sse=kms` |
 //! | `sse-key-file` | s3 | file of the key (32 bytes or their base64), with `sse=customer` |
 //! | `sse-key-env` | s3 | variable that holds the key's base64, with `sse=customer` |
-//! | `storage-class` | s3, gcs | of new objects |
+//! | `storage-class` | s3, gcs | of backup data |
 //! | `checksum` | s3 | `crc32c` or `md5`: send it with each object. Default: only where the store asks for one |
 //! | `profile`, `role-arn`, `external-id` | s3 (`role-arn` also oss) | whose credentials are used |
 //! | `credential-file` | gcs | a service account's JSON |

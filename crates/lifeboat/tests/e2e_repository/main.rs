@@ -23,6 +23,7 @@ mod recorded;
 mod round_trip;
 mod secrets;
 mod stock_tools;
+mod storage_class;
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

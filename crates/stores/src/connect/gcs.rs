@@ -1,12 +1,12 @@
 //! Google Cloud Storage.
 
 use super::{
-    OperatorParts,
+    ClassOperators, OperatorParts, Operators,
     cache::CredentialCache,
     signing::{SigningTransport, StoreCredential, StoreSigner, with_variable},
 };
 use crate::StoreError;
-use opendal::{HttpTransporter, Operator, services::Gcs};
+use opendal::{HttpTransporter, services::Gcs};
 use reqsign_core::ProvideCredentialChain;
 use reqsign_google::{
     Credential, DefaultCredentialProvider, FileCredentialProvider, RequestSigner,
@@ -16,18 +16,29 @@ use std::sync::Arc;
 /// The OAuth scope of access tokens.
 const SCOPE: &str = "https://www.googleapis.com/auth/devstorage.read_write";
 
-pub(super) fn build_operator(parts: &OperatorParts<'_>) -> Result<Operator, StoreError> {
+pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
     let OperatorParts { location, endpoint, .. } = *parts;
-    let mut gcs = Gcs::default().bucket(&location.bucket).root(&parts.root());
-    if let Some(endpoint) = endpoint {
-        gcs = gcs.endpoint(endpoint);
-    }
-    if let Some(class) = location.setting("storage-class") {
-        gcs = gcs.default_storage_class(class);
-    }
     let signer = (!parts.is_anonymous).then(|| build_signer(parts));
-    let signing = SigningTransport { amend: |_| {}, signer, inner: parts.transport.clone() };
-    parts.assemble(gcs.skip_signature(), HttpTransporter::new(signing))
+    let build = |class: Option<&str>| {
+        let mut gcs = Gcs::default().bucket(&location.bucket).root(&parts.root());
+        if let Some(endpoint) = endpoint {
+            gcs = gcs.endpoint(endpoint);
+        }
+        if let Some(class) = class {
+            gcs = gcs.default_storage_class(class);
+        }
+        let (signer, inner) = (signer.clone(), parts.transport.clone());
+        let signing = SigningTransport { amend: |_| {}, signer, inner };
+        parts.assemble(gcs.skip_signature(), HttpTransporter::new(signing))
+    };
+    let with_class =
+        location.setting("storage-class").map(|class| build(Some(class))).transpose()?;
+    Ok(Operators {
+        operator: build(None)?,
+        with_checksums: None,
+        with_class: with_class.map(|operator| ClassOperators { operator, with_checksums: None }),
+        tag_reader: None,
+    })
 }
 
 fn build_signer(parts: &OperatorParts<'_>) -> Arc<StoreSigner<Credential>> {

@@ -1,14 +1,14 @@
 //! Amazon S3, and the stores that speak its protocol.
 
 use super::{
-    OperatorParts, Operators,
+    ClassOperators, OperatorParts, Operators,
     aws_credentials::build_cache,
     read_variable,
     signing::{SigningTransport, StoreSigner},
 };
 use crate::{StoreError, options::BucketLocation};
 use http::{HeaderValue, request::Parts};
-use opendal::{HttpTransporter, services::S3};
+use opendal::{HttpTransporter, Operator, services::S3};
 use reqsign_aws_v4::RequestSigner;
 use reqsign_core::{ProvideCredentialChain, hash::base64_decode};
 use std::{path::Path, sync::Arc};
@@ -20,35 +20,53 @@ pub(super) const DIRECTORY_BUCKET: &str = "--x-s3";
 pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
     let location = parts.location;
     let region = choose_region(location, parts.endpoint)?;
-    let plain = configure_bucket(parts, &region, location.setting("checksum"))?;
-    let services = [plain, configure_bucket(parts, &region, Some("crc32c"))?];
-    let cache = (!parts.is_anonymous).then(|| build_cache(parts, &region));
-    let [operator, with_checksums] = match cache {
+    let assemble = prepare_signing(parts, &region);
+    let build = |class, checksum| assemble(configure_bucket(parts, &region, class, checksum)?);
+    let build_pair = |class| -> Result<_, StoreError> {
+        let operator = build(class, location.setting("checksum"))?;
+        Ok(ClassOperators { operator, with_checksums: Some(build(class, Some("crc32c"))?) })
+    };
+    let ClassOperators { operator, with_checksums } = build_pair(None)?;
+    let with_class = location.setting("storage-class").map(|class| build_pair(Some(class)));
+    Ok(Operators {
+        operator,
+        with_checksums,
+        with_class: with_class.transpose()?,
+        tag_reader: None,
+    })
+}
+
+/// Returns a function that builds operators, all of which share their credentials.
+fn prepare_signing<'a>(
+    parts: &'a OperatorParts<'_>,
+    region: &str,
+) -> Box<dyn Fn(S3) -> Result<Operator, StoreError> + 'a> {
+    match (!parts.is_anonymous).then(|| build_cache(parts, region)) {
         // These are signed with sessions, which OpenDAL keeps.
-        Some(cache) if location.bucket.ends_with(DIRECTORY_BUCKET) => {
+        Some(cache) if parts.location.bucket.ends_with(DIRECTORY_BUCKET) => {
             let cache = Arc::new(cache);
-            services.map(|s3| {
+            Box::new(move |s3| {
                 let chain = ProvideCredentialChain::new().push(Arc::clone(&cache));
                 parts.assemble(s3.credential_provider_chain(chain), parts.transport.clone())
             })
         }
         cache => {
             let signer =
-                cache.map(|cache| StoreSigner::new(cache, RequestSigner::new("s3", &region)));
-            services.map(|s3| {
+                cache.map(|cache| StoreSigner::new(cache, RequestSigner::new("s3", region)));
+            Box::new(move |s3| {
                 let (signer, inner) = (signer.clone(), parts.transport.clone());
                 let signing = SigningTransport { amend: amend_request, signer, inner };
                 parts.assemble(s3.skip_signature(), HttpTransporter::new(signing))
             })
         }
-    };
-    Ok(Operators { operator: operator?, with_checksums: Some(with_checksums?), tag_reader: None })
+    }
 }
 
-/// Configures the service, which sends that kind of checksum with objects and parts.
+/// Configures the service, which sends that storage class and kind of checksum with objects and parts.
 fn configure_bucket(
     parts: &OperatorParts<'_>,
     region: &str,
+    class: Option<&str>,
     checksum: Option<&str>,
 ) -> Result<S3, StoreError> {
     let OperatorParts { location, endpoint, .. } = *parts;
@@ -64,7 +82,7 @@ fn configure_bucket(
         }
         s3 = s3.enable_virtual_host_style();
     }
-    if let Some(class) = location.setting("storage-class") {
+    if let Some(class) = class {
         if ["GLACIER", "DEEP_ARCHIVE"].iter().any(|cold| class.eq_ignore_ascii_case(cold)) {
             let reason =
                 "archived objects take hours to restore before they can be read: use GLACIER_IR";

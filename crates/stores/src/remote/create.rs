@@ -90,12 +90,16 @@ impl BucketState {
             .unwrap_or(&self.connection.operator)
     }
 
-    /// What sends large objects in parts.
+    /// The operator that sends backup data, in parts and in the configured storage class.
     pub(super) fn operator_for_parts(&self) -> &Operator {
-        let with_checksums = self.connection.with_checksums.as_ref();
-        with_checksums
-            .filter(|_| self.connection.parts_with_checksums)
-            .unwrap_or_else(|| self.operator_for_objects())
+        let connection = &self.connection;
+        let (plain, with_checksums) = match &connection.with_class {
+            Some(class) => (&class.operator, &class.with_checksums),
+            None => (&connection.operator, &connection.with_checksums),
+        };
+        let needs_checksums =
+            connection.parts_with_checksums || self.sends_checksums.load(Ordering::Relaxed);
+        with_checksums.as_ref().filter(|_| needs_checksums).unwrap_or(plain)
     }
 
     /// Refuses what is there, where the store would not.

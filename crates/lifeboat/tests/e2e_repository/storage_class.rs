@@ -1,0 +1,32 @@
+//! Only backup data gets the configured storage class.
+
+use std::process::Command;
+
+use testbed::{Emulator, Identity, Run, S3};
+
+use crate::{Repo, snapshot};
+
+#[test]
+fn s3_keeps_small_objects_in_the_default_class() {
+    let s3 = S3::start();
+    Repo::s3(s3.url("") + "&storage-class=GLACIER_IR").backup(&snapshot()).ok();
+    let listing = s3.request(Identity::Admin, "GET", "backups?list-type=2", &[], None).ok();
+    let listing = String::from_utf8(listing.body).unwrap();
+    for object in listing.split("<Key>").skip(1) {
+        assert_eq!(object.contains("GLACIER_IR"), object.contains("/db.zst<"), "{object}");
+    }
+    assert!(listing.contains("GLACIER_IR"), "{listing}");
+}
+
+#[test]
+fn gcs_keeps_small_objects_in_the_default_class() {
+    let gcs = Emulator::start_fake_gcs();
+    let url = gcs.url("backups");
+    Repo::s3(format!("{url}&storage-class=COLDLINE")).backup(&snapshot()).ok();
+    let objects = format!("{}/storage/v1/b/backups/o", url.split_once("endpoint=").unwrap().1);
+    let listing = Run::of(Command::new("curl").args(["-sS", "--noproxy", "*", &objects])).ok();
+    for object in listing.json()["items"].as_array().unwrap() {
+        let is_data = object["name"].as_str().unwrap().ends_with("/db.zst");
+        assert_eq!(object["storageClass"] == "COLDLINE", is_data, "{object}");
+    }
+}
