@@ -109,6 +109,17 @@ pub trait StoreBackend: Send + Sync + 'static {
             Ok(entries)
         })
     }
+    /// The first `count` objects of [`list_after`](Self::list_after), in one request for up to
+    /// 1,000. `None` if the store cannot list a range: a directory, Azure, an S3 directory bucket,
+    /// or a server that ignores the start or does not sort.
+    fn list_page<'a>(
+        &'a self,
+        _prefix: &'a str,
+        _after: &'a str,
+        _count: usize,
+    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
+        Box::pin(async { Ok(None) })
+    }
     /// As [`list`](Self::list), for a caller that knows where the pages of a long list will end: `page_ends` are sorted paths,
     /// which need not exist. Most buckets are asked for several pages at once then.
     fn list_by_pages<'a>(

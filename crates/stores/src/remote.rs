@@ -183,6 +183,16 @@ impl StoreBackend for BucketStore {
         self.unless_silent(at, self.shared.list_after(prefix, after))
     }
 
+    fn list_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        count: usize,
+    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
+        let at = self.shared.at(StoreOperation::List, prefix);
+        self.unless_silent(at, self.shared.list_page(prefix, after, count))
+    }
+
     fn list_by_pages<'a>(
         &'a self,
         prefix: &'a str,

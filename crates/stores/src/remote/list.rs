@@ -6,8 +6,11 @@ use crate::{
     path::{PROBE, check_prefix},
     refusal::classify_error,
 };
-use futures::stream::{self, StreamExt, TryStreamExt};
-use opendal::{EntryMode, options::ListOptions};
+use futures::{
+    future::ready,
+    stream::{self, Stream, StreamExt, TryStreamExt},
+};
+use opendal::{Entry, EntryMode, options::ListOptions};
 
 const PAGES_AT_ONCE: usize = 16;
 
@@ -28,6 +31,24 @@ impl BucketState {
         let mut objects = self.list_range(prefix, after, None).await?.objects;
         objects.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(objects)
+    }
+
+    pub(super) async fn list_page(
+        &self,
+        prefix: &str,
+        after: &str,
+        count: usize,
+    ) -> Result<Option<Vec<StoredObject>>, StoreError> {
+        if !self.connection.lists_from_key {
+            return Ok(None);
+        }
+        let objects = self.stream_objects(prefix, after, Some(count)).await?;
+        let mut page: Vec<_> = objects.take(count).try_collect().await?;
+        if page.len() < count {
+            page.sort_by(|a, b| a.path.cmp(&b.path));
+        }
+        let paths = [after].into_iter().chain(page.iter().map(|object| object.path.as_str()));
+        Ok(paths.is_sorted_by(|a, b| a < b).then_some(page))
     }
 
     pub(super) async fn list_by_pages(
@@ -54,27 +75,43 @@ impl BucketState {
         after: &str,
         last: Option<&str>,
     ) -> Result<ListedRange, StoreError> {
-        check_prefix(prefix)?;
-        let failed = |e| classify_error(self.at(StoreOperation::List, prefix), &e);
-        let can_skip = self.connection.lists_from_key && !after.is_empty();
-        let start_after = can_skip.then(|| after.to_owned());
-        let options = ListOptions { recursive: true, start_after, ..ListOptions::default() };
-        let mut entries = self.operator().lister_options(prefix, options).await.map_err(failed)?;
+        let mut objects = self.stream_objects(prefix, after, None).await?;
         let mut range = ListedRange::default();
-        while let Some(entry) = entries.try_next().await.map_err(failed)? {
-            let (path, metadata) = entry.into_parts();
-            if metadata.mode() != EntryMode::FILE || path == PROBE || path.as_str() <= after {
-                continue;
-            }
-            if last.is_some_and(|last| path.as_str() > last) {
-                range.next = Some(path);
+        while let Some(object) = objects.try_next().await? {
+            if last.is_some_and(|last| object.path.as_str() > last) {
+                range.next = Some(object.path);
                 break;
             }
-            let etag = metadata.etag().filter(|etag| !etag.is_empty()).map(str::to_owned);
-            range.objects.push(StoredObject { path, bytes: metadata.content_length(), etag });
+            if object.path.as_str() > after {
+                range.objects.push(object);
+            }
         }
         Ok(range)
     }
+
+    /// Requests pages as they are consumed. Some stores also send the objects up to `after`.
+    async fn stream_objects<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &str,
+        limit: Option<usize>,
+    ) -> Result<impl Stream<Item = Result<StoredObject, StoreError>> + Unpin + use<'a>, StoreError>
+    {
+        check_prefix(prefix)?;
+        let failed = move |e| classify_error(self.at(StoreOperation::List, prefix), &e);
+        let can_skip = self.connection.lists_from_key && !after.is_empty();
+        let start_after = can_skip.then(|| after.to_owned());
+        let options = ListOptions { recursive: true, start_after, limit, ..ListOptions::default() };
+        let entries = self.operator().lister_options(prefix, options).await.map_err(failed)?;
+        Ok(entries.map_err(failed).try_filter_map(|entry| ready(Ok(to_object(entry)))))
+    }
+}
+
+fn to_object(entry: Entry) -> Option<StoredObject> {
+    let (path, metadata) = entry.into_parts();
+    let etag = metadata.etag().filter(|etag| !etag.is_empty()).map(str::to_owned);
+    let is_object = metadata.mode() == EntryMode::FILE && path != PROBE;
+    is_object.then(|| StoredObject { path, bytes: metadata.content_length(), etag })
 }
 
 /// Joins ranges if each begins where the one before has ended. Otherwise the store does not list in order, or cannot begin in the

@@ -129,6 +129,9 @@ async fn listings_are_sorted_and_know_folders(store: &Store) {
     assert_eq!(paths(store, "list/a/").await, ["list/a/1", "list/a/x/y"]);
     assert_eq!(store.list_after("list/", "list/a/x/y").await.unwrap(), listed[3..]);
     assert_eq!(store.list_after("list/", "list/bb").await.unwrap(), listed[4..]);
+    if let Some(page) = store.list_page("list/", "list/a/1", 2).await.unwrap() {
+        assert_eq!(page, listed[2..4]);
+    }
     assert_eq!(store.folders("list/").await.unwrap(), ["a", "a-b", "b"]);
     assert_eq!(store.folders("").await.unwrap(), ["large", "list", "list2", "small"]);
     assert!(matches!(store.list("list").await, Err(StoreError::BadPath { .. })));
