@@ -44,4 +44,4 @@ mod unmarked;
 pub use manifest::Manifest;
 pub use name::{BackupId, ClusterName, NameError};
 pub use newness::Newness;
-pub use repository::{Repository, RepositoryError};
+pub use repository::{Repository, RepositoryError, advise_view};

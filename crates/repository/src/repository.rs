@@ -83,12 +83,15 @@ pub enum ClusterRegistration {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum RepositoryError {
-    /// The store is no repository.
-    #[error("{url} is not a repository: {MARKER} not found")]
-    NotARepository { url: String },
+    /// The store is no repository. `view` is the URL that shows one that was deleted.
+    #[error("{url} is not a repository: {MARKER} not found{}", describe_hidden(view.as_ref()))]
+    NotARepository { url: String, view: Option<String> },
+    /// The marker is invalid, and the URL `view` shows an earlier version.
+    #[error("{MARKER} in {url} was overwritten, but the bucket still has earlier versions")]
+    Overwritten { url: String, view: String },
     /// There was a repository before.
-    #[error("the repository at {url} no longer exists (its ID was {id})")]
-    Gone { url: String, id: String },
+    #[error("the repository at {url} no longer exists (its ID was {id}){}", describe_hidden(view.as_ref()))]
+    Gone { url: String, id: String, view: Option<String> },
     /// Something of ours that cannot be understood.
     #[error("cannot parse {path} in {url}")]
     Malformed { url: String, path: String, source: serde_json::Error },
@@ -137,6 +140,19 @@ pub enum RepositoryError {
     Store(#[from] StoreError),
 }
 
+fn describe_hidden(view: Option<&String>) -> &'static str {
+    view.map_or("", |_| "; it was deleted, but the bucket still has earlier versions")
+}
+
+/// Advises how to read deleted or overwritten backups through the URL `view`.
+pub fn advise_view(view: &str) -> Advice {
+    advise!(
+        "run `lifeboat list --repo '{}'`, then use that URL to restore or copy the backups \
+         (docs/restore/deleted-repository.md)"
+    )
+    .about(view)
+}
+
 impl RepositoryError {
     /// Whether what is stored is wrong, rather than out of reach, denied or too new for this version.
     pub fn is_damage(&self) -> bool {
@@ -173,6 +189,9 @@ impl Explain for RepositoryError {
 
     fn advice(&self) -> Advice {
         match self {
+            Self::NotARepository { view: Some(view), .. }
+            | Self::Gone { view: Some(view), .. }
+            | Self::Overwritten { view, .. } => advise_view(view),
             Self::NotARepository { .. } => {
                 advise!(
                     "check the URL",
@@ -224,7 +243,20 @@ impl Explain for RepositoryError {
 impl Repository {
     /// Opens an existing repository, with or without its marker. Writes nothing.
     pub async fn open(store: Store) -> Result<Self, RepositoryError> {
-        Self::find(store, Timestamp::now(), None).await
+        let url = store.url().to_owned();
+        match Self::find(store.clone(), Timestamp::now(), None).await {
+            Err(RepositoryError::NotARepository { .. }) => {
+                Err(RepositoryError::NotARepository { url, view: store.find_hidden(MARKER).await })
+            }
+            Err(
+                error @ (RepositoryError::Malformed { .. }
+                | RepositoryError::Store(StoreError::TooLarge { .. })),
+            ) => {
+                let view = store.find_hidden(MARKER).await;
+                Err(view.map_or(error, |view| RepositoryError::Overwritten { url, view }))
+            }
+            found => found,
+        }
     }
 
     /// Without a marker, the ID is the one in the writer claims, or else `known`, or else new.
@@ -244,7 +276,10 @@ impl Repository {
         }
         store.check_place().await?;
         let Some(unmarked) = find_unmarked(&store).await? else {
-            return Err(RepositoryError::NotARepository { url: store.url().to_owned() });
+            return Err(RepositoryError::NotARepository {
+                url: store.url().to_owned(),
+                view: None,
+            });
         };
         store.require_object(None);
         let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(now));
@@ -271,8 +306,9 @@ impl Repository {
                 found.marker = found.recreate_marker().await;
                 return Ok(found);
             }
-            (Err(RepositoryError::NotARepository { url }), Some(id)) => {
-                return Err(RepositoryError::Gone { url, id: id.to_owned() });
+            (Err(RepositoryError::NotARepository { url, .. }), Some(id)) => {
+                let view = store.find_hidden(MARKER).await;
+                return Err(RepositoryError::Gone { url, id: id.to_owned(), view });
             }
             (Err(RepositoryError::NotARepository { .. }), None) => {}
             (Err(error), _) => return Err(error),
@@ -332,6 +368,12 @@ impl Repository {
     /// When its marker was created.
     pub fn created(&self) -> Timestamp {
         self.marker.created
+    }
+
+    /// Returns the URL that shows deleted or overwritten backups of a cluster, or without one any
+    /// such objects, if the bucket has some. Costs a request.
+    pub async fn find_hidden(&self, cluster: Option<&ClusterName>) -> Option<String> {
+        self.store.find_hidden(&cluster.map(backups_folder).unwrap_or_default()).await
     }
 
     /// The clusters in it, sorted: every folder that could be one. Folders with other names are not ours.

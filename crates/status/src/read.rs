@@ -228,7 +228,10 @@ pub async fn read_facts(
 
 fn report_error(error: RepositoryError) -> Finding {
     match error {
-        RepositoryError::NotARepository { url } => {
+        RepositoryError::NotARepository { view: Some(_), .. } => {
+            Finding::problem(FindingKind::NoBackup, one_line(&error), error.advice())
+        }
+        RepositoryError::NotARepository { url, .. } => {
             // Suggesting a backup would create a repository in an empty mount point.
             let help = advice::advise!(
                 "check the location, and that its disk is mounted; on a new host, run `lifeboat init`"

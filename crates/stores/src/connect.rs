@@ -24,6 +24,7 @@ use super::{
     client::build_transport,
     contact::{FIRST_CONTACT, StoreContact},
     options::{BucketKind, BucketLocation, StoreOptions},
+    remote::VersionView,
 };
 use opendal::{
     Builder, HttpTransporter, OperationContext, Operator,
@@ -61,8 +62,12 @@ pub(super) struct StoreConnection {
     pub(super) has_plain_completion: bool,
     /// The store may lock objects, and tells so in the headers of S3.
     pub(super) has_object_lock: bool,
-    /// A listing can begin behind a given key.
+    /// A listing of current objects can begin behind a given key. False in a view.
     pub(super) lists_from_key: bool,
+    /// The read-only view that replaces the bucket's current objects.
+    pub(super) view: Option<VersionView>,
+    /// The URL of the view with deleted objects, unless there is none or this is it.
+    pub(super) view_url: Option<String>,
     /// Whether it has ever answered.
     pub(super) contact: Arc<StoreContact>,
     /// How often a request is tried again.
@@ -109,6 +114,7 @@ pub(super) fn connect_to_bucket(
     };
     let (is_s3, is_azure) = (location.kind == BucketKind::S3, location.kind == BucketKind::Azblob);
     let Operators { operator, with_checksums, with_class, tag_reader } = build_operators(&parts)?;
+    let view = if is_s3 { VersionView::from_location(location)? } else { None };
     Ok(StoreConnection {
         operator,
         with_checksums,
@@ -127,7 +133,12 @@ pub(super) fn connect_to_bucket(
         },
         has_plain_completion: location.kind == BucketKind::Gcs,
         has_object_lock: is_s3,
-        lists_from_key: !is_azure && !location.bucket.ends_with(s3::DIRECTORY_BUCKET),
+        lists_from_key: view.is_none()
+            && !is_azure
+            && !location.bucket.ends_with(s3::DIRECTORY_BUCKET),
+        view,
+        view_url: (is_s3 && location.setting("show-deleted") != Some("true"))
+            .then(|| location.url_showing_deleted()),
         contact,
         retries,
         bound: patience * 2 + RETRY_DELAY_MAX * 2,
@@ -267,6 +278,8 @@ mod tests {
         assert_eq!(refused(&format!("{s3}&path-style=maybe")), "path-style");
         assert_eq!(refused(&format!("{s3}&checksum=sha512")), "s3");
         assert_eq!(refused(&format!("{s3}&storage-class=deep_archive")), "storage-class");
+        assert_eq!(refused(&format!("{s3}&as-of=2027-01-31T14:00:00")), "as-of");
+        assert_eq!(refused("gcs://b?show-deleted=true"), "show-deleted");
         assert_eq!(refused("oss://b"), "endpoint");
     }
 
@@ -275,6 +288,7 @@ mod tests {
         for url in [
             "s3://b/p?region=eu-central-1&sse=kms&sse-kms-key=arn:aws:kms:x&storage-class=STANDARD_IA",
             "s3://b?endpoint=http://127.0.0.1:1&sse=aes256&checksum=crc32c&retries=0&anonymous=true",
+            "s3://b?region=eu-central-1&as-of=2027-01-31T14:00:00+01:00&show-deleted=true",
             "gcs://b/p?storage-class=NEARLINE",
             "azblob://c/p?account=a",
             "oss://b/p?endpoint=https://oss-cn-hangzhou.aliyuncs.com&sse=kms&sse-kms-key=k",

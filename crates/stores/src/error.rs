@@ -62,6 +62,9 @@ pub enum StoreError {
     /// The store keeps it for now: object lock, a legal hold, an immutability policy.
     #[error("{at}: locked{}", until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default())]
     Locked { at: StoreRequest, until: Option<String> },
+    /// The store is a view of object versions.
+    #[error("{at}: the options show-deleted and as-of make the repository read-only")]
+    ReadOnly { at: StoreRequest },
     /// The credentials are wrong, or do not allow it.
     #[error("{at}: access denied")]
     Denied { at: StoreRequest, source: ErrorSource },
@@ -179,6 +182,9 @@ impl Explain for StoreError {
             Self::Locked { .. } => {
                 advise!("wait until the lock expires, or ask an administrator to remove it")
             }
+            Self::ReadOnly { .. } => advise!(
+                "remove the option, or copy the backups to a new repository with `lifeboat copy`"
+            ),
             // A signature without the right region is refused, which looks like wrong credentials.
             Self::Denied { at, .. } if at.url.starts_with("oss://") => {
                 advise!(

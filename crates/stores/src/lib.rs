@@ -57,6 +57,10 @@ pub trait StoreBackend: Send + Sync + 'static {
     fn url(&self) -> &str;
     /// Whether a second creation of an object is refused by the store itself, even at the same instant.
     fn is_create_only(&self) -> bool;
+    /// Whether this is a view of object versions, which refuses every write.
+    fn is_read_only(&self) -> bool {
+        false
+    }
     /// Finds out, by trying, what [`is_create_only`](Self::is_create_only) says from then on.
     fn probe(&self) -> BoxFuture<'_, Result<bool, StoreError>> {
         Box::pin(async { Ok(self.is_create_only()) })
@@ -64,6 +68,12 @@ pub trait StoreBackend: Send + Sync + 'static {
     /// Fails if what looks like an empty place is none: there is no such bucket, or the disk is not mounted.
     fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async { Ok(()) })
+    }
+    /// If objects whose paths start with `prefix` were deleted or overwritten in a versioned
+    /// bucket, returns the URL of a view that shows them. It costs a request, so call it only when
+    /// something is missing.
+    fn find_hidden<'a>(&'a self, _prefix: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async { None })
     }
     /// Makes a directory refuse to create other objects while this one is missing, which shows that
     /// its disk was unmounted. `None` lifts that. A bucket needs no such guard.

@@ -22,6 +22,7 @@
 //! | `sse-key-env` | s3 | variable that holds the key's base64, with `sse=customer` |
 //! | `storage-class` | s3, gcs | of backup data |
 //! | `checksum` | s3 | `crc32c` or `md5`: send it with each object. Default: only where the store asks for one |
+//! | `show-deleted`, `as-of` | s3 | a read-only view of a versioned bucket: with deleted objects, or at a past time |
 //! | `profile`, `role-arn`, `external-id` | s3 (`role-arn` also oss) | whose credentials are used |
 //! | `credential-file` | gcs | a service account's JSON |
 //! | `account` | azblob | the storage account; default `AZURE_STORAGE_ACCOUNT` |
@@ -91,6 +92,8 @@ impl BucketKind {
                 "profile",
                 "role-arn",
                 "external-id",
+                "show-deleted",
+                "as-of",
             ],
             Self::Gcs => &["storage-class", "credential-file"],
             Self::Azblob => &["account"],
@@ -224,6 +227,18 @@ impl BucketLocation {
         format!("{}://{bucket}{slash}{prefix}", kind.scheme())
     }
 
+    /// The full URL with `show-deleted`, safe within single quotes. It omits `external-id`, which
+    /// some treat as a secret.
+    #[cfg(feature = "buckets")]
+    pub(super) fn url_showing_deleted(&self) -> String {
+        let is_kept = |name: &str| !["external-id", "show-deleted", "as-of"].contains(&name);
+        let mut query = url::form_urlencoded::Serializer::new(String::new());
+        query.extend_pairs(self.settings.iter().filter(|(name, _)| is_kept(name)));
+        let query = query.append_pair("show-deleted", "true").finish();
+        let place = self.url().replace('\'', r"'\''");
+        format!("{place}?{}", query.replace("%3A", ":").replace("%2F", "/"))
+    }
+
     /// A setting, if it is there and not empty.
     pub(super) fn setting(&self, name: &str) -> Option<&str> {
         debug_assert!(
@@ -270,9 +285,13 @@ impl BucketLocation {
             if !COMMON_SETTINGS.contains(&name.as_str())
                 && !self.kind.settings().contains(&name.as_str())
             {
-                return Err(
-                    self.bad_setting(name, format!("{} has no such option", self.kind.scheme()))
-                );
+                let reason = match name.as_str() {
+                    "show-deleted" | "as-of" => "only s3 supports it; undelete the objects with \
+                        the provider's tools (docs/restore/deleted-repository.md)"
+                        .to_owned(),
+                    _ => format!("{} has no such option", self.kind.scheme()),
+                };
+                return Err(self.bad_setting(name, reason));
             }
         }
         if let Some(endpoint) = self.setting("endpoint") {

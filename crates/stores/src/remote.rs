@@ -8,6 +8,7 @@
 //! | [`list`] | which objects there are |
 //! | [`delete`] | deletions, unless the object is locked |
 //! | [`headers`] | what a store says of locks and old versions |
+//! | [`versions`] | read-only views that include deleted objects |
 
 mod create;
 mod delete;
@@ -15,6 +16,7 @@ mod headers;
 mod list;
 mod read;
 mod upload;
+mod versions;
 
 use super::{
     FreedBytes, ObjectLock, ObjectWriter, StoreBackend, StoreError, StoreOperation, StoreRequest,
@@ -31,7 +33,10 @@ use futures::{
     future::{BoxFuture, Either, select},
     stream::{BoxStream, StreamExt},
 };
-use opendal::{Operator, options::ListOptions};
+use opendal::{
+    Operator,
+    options::{ListOptions, StatOptions},
+};
 use read::stream_pieces;
 use std::{
     pin::pin,
@@ -40,6 +45,7 @@ use std::{
 };
 use tokio::sync::OnceCell;
 use upload::BucketWriter;
+pub(super) use versions::VersionView;
 
 /// A bucket as a store; see the [module](self).
 pub(super) struct BucketStore {
@@ -115,7 +121,14 @@ impl StoreBackend for BucketStore {
         self.shared.verdict.get().copied().unwrap_or(true)
     }
 
+    fn is_read_only(&self) -> bool {
+        self.shared.connection.view.is_some()
+    }
+
     fn probe(&self) -> BoxFuture<'_, Result<bool, StoreError>> {
+        if self.is_read_only() {
+            return async { Ok(true) }.boxed();
+        }
         let at = self.shared.at(StoreOperation::Probe, "");
         self.with_deadline(at.clone(), self.shared.heeds_conditions(at))
     }
@@ -123,6 +136,10 @@ impl StoreBackend for BucketStore {
     fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         let at = self.shared.at(StoreOperation::List, "");
         self.with_deadline(at.clone(), self.shared.find_bucket(at))
+    }
+
+    fn find_hidden<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Option<String>> {
+        self.shared.find_hidden(prefix).boxed()
     }
 
     fn object_lock<'a>(
@@ -207,7 +224,10 @@ impl StoreBackend for BucketStore {
             let mut names = Vec::new();
             check_prefix(prefix)?;
             let failed = |e| classify_error(self.shared.at(StoreOperation::List, prefix), &e);
-            for entry in self.shared.operator().list(prefix).await.map_err(failed)? {
+            let versions = self.shared.connection.view.is_some();
+            let options = ListOptions { versions, ..ListOptions::default() };
+            let listed = self.shared.operator().list_options(prefix, options).await;
+            for entry in listed.map_err(failed)? {
                 let name =
                     entry.path().strip_prefix(prefix).and_then(|name| name.strip_suffix('/'));
                 names.extend(name.filter(|name| !name.is_empty()).map(str::to_owned));
@@ -275,15 +295,20 @@ impl BucketState {
 
     async fn size(&self, at: StoreRequest) -> Result<u64, StoreError> {
         check_path(&at.path)?;
-        let found = self.operator().stat(&at.path).await.map_err(|e| classify_error(at, &e))?;
-        Ok(found.content_length())
+        Ok(self.stat(&at).await?.content_length())
+    }
+
+    async fn stat(&self, at: &StoreRequest) -> Result<opendal::Metadata, StoreError> {
+        let options = StatOptions { version: self.find_version(at).await?, ..Default::default() };
+        let found = self.operator().stat_options(&at.path, options).await;
+        found.map_err(|e| classify_error(at.clone(), &e))
     }
 
     async fn read_label(&self, at: StoreRequest, name: &str) -> Result<Option<String>, StoreError> {
         check_path(&at.path)?;
         let failed = |e| classify_error(at.clone(), &e);
-        let (found, headers) = with_headers(self.operator().stat(&at.path)).await;
-        let found = found.map_err(failed)?;
+        let (found, headers) = with_headers(self.stat(&at)).await;
+        let found = found?;
         let has_tags = headers.get("x-ms-tag-count").is_some_and(|count| count != "0");
         let Some(tag_reader) = self.connection.tag_reader.as_ref().filter(|_| has_tags) else {
             return Ok(found.user_metadata().and_then(|all| all.get(name).map(str::to_owned)));

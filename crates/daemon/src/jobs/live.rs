@@ -160,8 +160,8 @@ impl LiveJobs {
             Err(error) => error,
         };
         match (error, self.known.id(name, &place.address)) {
-            (RepositoryError::NotARepository { url }, Some(id)) => {
-                Err(Failure::from(&RepositoryError::Gone { url, id }))
+            (RepositoryError::NotARepository { url, view }, Some(id)) => {
+                Err(Failure::from(&RepositoryError::Gone { url, id, view }))
             }
             (RepositoryError::NotARepository { .. }, None) => Ok(None),
             (error, _) => Err(Failure::from(&error)),

@@ -356,10 +356,13 @@ impl BackupFilter {
             named.extend(read_cluster_setting()?);
         }
         if named.is_empty() {
+            if known.is_empty() {
+                warn_if_hidden(repository, None).await;
+            }
             return Ok(known);
         }
         match named.iter().find(|name| !known.contains(name)) {
-            Some(unknown) => Err(no_such_cluster(repository, unknown, &known)),
+            Some(unknown) => Err(no_such_cluster(repository, unknown, &known).await),
             None => Ok(named),
         }
     }
@@ -427,11 +430,23 @@ pub(crate) fn require_cluster_name(
     })
 }
 
-fn no_such_cluster(
+/// Explains missing or damaged backups, if a versioned bucket has deleted or overwritten objects.
+pub(super) async fn warn_if_hidden(repository: &Repository, cluster: Option<&ClusterName>) {
+    if let Some(view) = repository.find_hidden(cluster).await {
+        stderr_line!(
+            "warning: {} has deleted or overwritten objects whose earlier versions still exist; {}",
+            repository.store().url(),
+            repository::advise_view(&view).text(|_| None)
+        );
+    }
+}
+
+async fn no_such_cluster(
     repository: &Repository,
     unknown: &ClusterName,
     known: &[ClusterName],
 ) -> Failure {
+    warn_if_hidden(repository, Some(unknown)).await;
     let (url, known) = (repository.store().url(), join_names(known));
     Failure::new(
         Exit::Failed,
@@ -451,8 +466,11 @@ pub(crate) async fn one_cluster(
     {
         return match clusters.contains(&cluster) {
             true => Ok(cluster),
-            false => Err(no_such_cluster(repository, &cluster, &clusters)),
+            false => Err(no_such_cluster(repository, &cluster, &clusters).await),
         };
+    }
+    if clusters.is_empty() {
+        warn_if_hidden(repository, None).await;
     }
     match select_own_clusters(repository, &clusters)?.as_slice() {
         [cluster] => Ok(cluster.clone()),

@@ -2,7 +2,7 @@
 
 mod terminal;
 
-use super::args::{BackupFilter, RepositoryArgs};
+use super::args::{BackupFilter, RepositoryArgs, warn_if_hidden};
 use crate::{
     context::CommandContext,
     output::{self, Format, humanize_bytes},
@@ -14,7 +14,7 @@ use operator::store::{BackupsInStore, show_once};
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
     history::HistoryStatus,
-    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, UnfitReason},
+    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, State, UnfitReason},
 };
 use serde::Serialize;
 use std::io::{IsTerminal, stdout};
@@ -110,6 +110,13 @@ impl ListArgs {
             let are_all = clusters.len() == repository.clusters().await?.len();
             for cluster in clusters {
                 let mut listing = repository.backups_by_index(&cluster).await?;
+                let is_intact = |backup: &ListedBackup| backup.state == State::Whole;
+                if listing.backups.is_empty()
+                    || !listing.unreadable.is_empty()
+                    || !listing.backups.iter().all(is_intact)
+                {
+                    warn_if_hidden(&repository, Some(&cluster)).await;
+                }
                 note_history(&repository, &listing).await;
                 let fell = listing.fallen_revision(Timestamp::now());
                 fallen.extend(fell.map(|fell| (cluster, fell)));

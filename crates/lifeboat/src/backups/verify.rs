@@ -243,6 +243,7 @@ impl VerifyArgs {
             true => Identities::none(),
             false => place.identities_of(&self.identities, backups.iter().map(|b| &b.manifest))?,
         };
+        let record = !self.no_record && !repository.store().is_read_only();
         let checking = CheckRun {
             repository,
             cluster,
@@ -252,7 +253,7 @@ impl VerifyArgs {
             allow_keyless: false,
             objects: objects.clone(),
             history: backup::check::HistoryCheck::default(),
-            record: !self.no_record,
+            record,
         };
         let watch = |backup: &ListedBackup| Show::reading(backup.manifest.db.bytes).watcher();
         let mut told = Ok(());
@@ -282,7 +283,7 @@ impl VerifyArgs {
                 identities,
                 spool_dir,
             };
-            let options = ProofOptions { again: self.all, record: !self.no_record };
+            let options = ProofOptions { again: self.all, record };
             failure = worse(failure, verify_history(context, &access, options).await.err());
         }
         told.map(|()| (looked_at, failure))

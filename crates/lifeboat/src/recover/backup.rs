@@ -495,7 +495,7 @@ impl BackupArgs {
         };
         let cluster = context.block_on(async {
             let repository = match Repository::open(place.store.clone()).await {
-                Err(RepositoryError::NotARepository { url }) => {
+                Err(RepositoryError::NotARepository { url, view: None }) => {
                     return Err(Failure::new(
                         Exit::Failed,
                         format!("{url} is not a repository: lifeboat.json was not found"),

@@ -8,6 +8,7 @@
 mod ahead;
 mod chains;
 mod configured;
+mod deleted;
 mod emulators;
 mod failing_stores;
 mod faults;
@@ -109,10 +110,11 @@ impl Repo {
         Self { env: identity.env(), ..self.clone() }
     }
 
-    /// A command on it, not yet started.
+    /// A command on it, not yet started. The first argument may be two words: `history mark`.
     fn command<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Command {
         let mut arguments = arguments.into_iter();
-        let mut command = lifeboat().command(arguments.next());
+        let name = arguments.next().unwrap();
+        let mut command = lifeboat().command(name.as_ref().to_str().unwrap().split(' '));
         command.args(["--repo", &self.url]).args(arguments).envs(self.env.iter().cloned());
         if let Some(keys) = &self.keys {
             command.env("LIFEBOAT_IDENTITY", &keys.identity);

@@ -31,7 +31,9 @@ const OLD_MARK: &str = "lifeboat-writer";
 
 impl BucketState {
     /// Whether the store heeds conditions; tries it if nobody has yet. `at` is what is to be done for it.
+    /// Every creation starts here, so this is where a view refuses it.
     pub(super) async fn heeds_conditions(&self, at: StoreRequest) -> Result<bool, StoreError> {
+        self.check_writable(&at)?;
         self.verdict.get_or_try_init(|| self.try_conditions(at)).await.copied()
     }
 

@@ -26,6 +26,7 @@ const UNVERSIONED_FOR: Duration = Duration::from_secs(300);
 impl BucketState {
     pub(super) async fn delete(&self, at: StoreRequest) -> Result<FreedBytes, StoreError> {
         check_path(&at.path)?;
+        self.check_writable(&at)?;
         let seen = || self.seen_unversioned.lock().unwrap_or_else(PoisonError::into_inner);
         let may_lock = seen().is_none_or(|seen| seen.elapsed() > UNVERSIONED_FOR);
         let before = if may_lock { self.read_lock_headers(&at).await? } else { None };

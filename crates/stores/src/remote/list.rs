@@ -28,6 +28,10 @@ impl BucketState {
         prefix: &str,
         after: &str,
     ) -> Result<Vec<StoredObject>, StoreError> {
+        if let Some(view) = &self.connection.view {
+            check_prefix(prefix)?;
+            return self.list_view(view, prefix, after).await;
+        }
         let mut objects = self.list_range(prefix, after, None).await?.objects;
         objects.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(objects)

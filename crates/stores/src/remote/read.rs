@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
-use opendal::options::ReadOptions;
+use opendal::options::{ReadOptions, ReaderOptions};
 use std::{sync::Arc, time::Duration};
 
 /// What is read by one request, and how many of these run at once.
@@ -42,7 +42,8 @@ impl BucketState {
         bytes_max: u64,
     ) -> Result<Bytes, StoreError> {
         let sorted = |e| classify_error(at.clone(), &e);
-        let reader = self.operator().reader(&at.path).await.map_err(sorted)?;
+        let options = ReaderOptions { version: self.find_version(at).await?, ..Default::default() };
+        let reader = self.operator().reader_options(&at.path, options).await.map_err(sorted)?;
         let mut pieces = reader.into_stream(..).await.map_err(sorted)?;
         let mut content: Vec<u8> = Vec::new();
         while let Some(piece) = pieces.next().await {
@@ -64,7 +65,9 @@ impl BucketState {
     ) -> Result<Bytes, StoreError> {
         let mut attempts_left = PIECE_ATTEMPTS_MAX.min(self.connection.retries);
         loop {
-            let options = ReadOptions { range: (from..to).into(), ..ReadOptions::default() };
+            let version = self.find_version(at).await?;
+            let options =
+                ReadOptions { range: (from..to).into(), version, ..ReadOptions::default() };
             let error = match self.operator().read_options(&at.path, options).await {
                 Ok(read) if u64::try_from(read.len()).is_ok_and(|len| len == to - from) => {
                     return Ok(read.to_bytes());
