@@ -3,7 +3,7 @@
 use crate::{HistoryAccess, HistoryError};
 use data_dir::{ChangePage, ChangeQuery, TimeBounds};
 use etcd_schema::KeyValue;
-use repository::history::{RevisionRange, TimelineHistory, TimelineId};
+use repository::history::{RevisionRange, TimelineHistory};
 use std::collections::BTreeMap;
 use units::Revision;
 
@@ -56,7 +56,7 @@ impl HistoryAccess {
                 ));
             }
             let query = ChangeQuery { limit: query.limit - page.changes.len(), ..query.clone() };
-            let older = self.read_step(timeline.start.id, step, query).await?;
+            let older = self.read_step(timeline, step, query).await?;
             page.changes.extend(older.changes);
             page.warnings.extend(older.warnings);
             (page.has_more, unread) = (older.has_more, step.after);
@@ -66,11 +66,11 @@ impl HistoryAccess {
 
     async fn read_step(
         &self,
-        timeline: TimelineId,
+        timeline: &TimelineHistory,
         revisions: RevisionRange,
         query: ChangeQuery,
     ) -> Result<ChangePage, HistoryError> {
-        let reading = self.read_changes(timeline, revisions, move |reader| {
+        let reading = self.read_changes(timeline.start.id, revisions, move |reader| {
             let mut page = ChangePage::default();
             let summary = reader.visit(|revision, changes, _| {
                 for change in &changes.changes {

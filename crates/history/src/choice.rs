@@ -14,7 +14,7 @@ use repository::{
         HistoryCatalog, HistoryStatus, RevisionRange, Standing, Stretch, TimelineId, Verdict,
         find_latest,
     },
-    listing::{FallenRevision, FoundBackup, ListedBackup, Target, UnfitReason},
+    listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
 use units::{Revision, age};
@@ -149,34 +149,50 @@ impl HistoryAccess {
         now: Timestamp,
         warn: &(dyn Fn(String) + Sync),
     ) -> Result<ChosenPoint, HistoryError> {
-        let (catalog, target) = (self.repository.history(&self.cluster).await?, point.as_target());
-        let listing = match &target {
+        let lister = self.repository.start_history_listing(&self.cluster).await?;
+        if lister.is_long() {
+            let listing = self.repository.backups(&self.cluster).await?;
+            listing.describe_unreadable().into_iter().for_each(warn);
+            if let Some(chosen) = self.choose_from_part(point, &lister, &listing, now).await? {
+                return Ok(chosen);
+            }
+            let catalog = lister.list_all().await?;
+            return self.choose_from(point, keyring, (&catalog, &listing), now, warn).await;
+        }
+        let catalog = lister.list_all().await?;
+        let listing = match &point.as_target() {
             Some(target) if catalog.timelines.is_empty() => {
                 self.repository.backups_near(&self.cluster, target, now).await?
             }
             _ => self.repository.backups(&self.cluster).await?,
         };
         listing.describe_unreadable().into_iter().for_each(warn);
+        self.choose_from(point, keyring, (&catalog, &listing), now, warn).await
+    }
+
+    pub(crate) async fn choose_from(
+        &self,
+        point: &RestorePoint,
+        keyring: Option<&Keyring>,
+        (catalog, listing): (&HistoryCatalog, &Listing),
+        now: Timestamp,
+        warn: &(dyn Fn(String) + Sync),
+    ) -> Result<ChosenPoint, HistoryError> {
         catalog.unreadable.iter().for_each(|error| warn(error.to_string()));
-        let stretches = catalog.stretches(&listing);
-        let status = HistoryStatus::new(&catalog, &listing);
+        let (stretches, target) = (catalog.stretches(listing), point.as_target());
+        let status = HistoryStatus::new(catalog, listing);
         let ranked = match target {
-            Some(Target::Time(time)) => self.rank_timelines_at(&catalog, time).await?,
+            Some(Target::Time(time)) => self.rank_timelines_at(catalog, time).await?,
             _ => Vec::new(),
         };
-        let from = Candidates {
-            catalog: &catalog,
-            listing: &listing,
-            stretches: &stretches,
-            ranked: &ranked,
-        };
+        let from = Candidates { catalog, listing, stretches: &stretches, ranked: &ranked };
         let mut chosen = match (&target, point) {
             (_, RestorePoint::Fixed(base, revision)) => {
-                self.choose_fixed(*base, *revision, &listing, &stretches, now).await?
+                self.choose_fixed(*base, *revision, listing, &stretches, now).await?
             }
             (Some(target), _) => self.choose_nearest(target, &from, now).await?,
             (None, _) => {
-                let choosing = self.choose_named(point, &catalog, &stretches, keyring, warn);
+                let choosing = self.choose_named(point, catalog, &stretches, keyring, warn);
                 choosing.await.inspect_err(|_| {
                     status
                         .timelines
@@ -198,8 +214,8 @@ impl HistoryAccess {
         }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
-        self.check_time(point, &mut chosen, (&catalog, &listing), now, warn).await?;
-        self.describe_other_keys(&chosen, &catalog).await.into_iter().for_each(warn);
+        self.check_time(point, &mut chosen, (catalog, listing), now, warn).await?;
+        self.describe_other_keys(&chosen, catalog).await.into_iter().for_each(warn);
         Ok(chosen)
     }
 
@@ -366,10 +382,7 @@ impl HistoryAccess {
         }
         if possible > known {
             let indexes = self
-                .read_indexes(
-                    stretch.timeline.start.id,
-                    RevisionRange { after: known, last: possible },
-                )
+                .read_indexes(stretch.timeline, RevisionRange { after: known, last: possible })
                 .await?;
             let received = indexes
                 .iter()
@@ -396,9 +409,8 @@ impl HistoryAccess {
     ) -> Result<ChosenPoint, HistoryError> {
         let (timeline, backup) = (stretch.timeline, self.choose_base(stretch, revision).await?);
         let revisions = RevisionRange { after: backup.manifest.etcd.revision, last: revision };
-        let indexes = self
-            .read_indexes(timeline.start.id, RevisionRange { after: revision, last: revision })
-            .await?;
+        let indexes =
+            self.read_indexes(timeline, RevisionRange { after: revision, last: revision }).await?;
         let dated = indexes
             .iter()
             .flat_map(|index| index.dated_revisions())

@@ -45,8 +45,7 @@ impl HistoryAccess {
         member: StoppedMember,
         encoding: &Encoding,
     ) -> Result<RevisionRange, HistoryError> {
-        let indexes =
-            self.read_indexes(timeline.start.id, RevisionRange { last: gap.after, ..gap }).await?;
+        let indexes = self.read_indexes(timeline, RevisionRange { last: gap.after, ..gap }).await?;
         let previous = indexes
             .into_iter()
             .filter(|index| index.revisions().last == gap.after)

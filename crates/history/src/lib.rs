@@ -28,6 +28,7 @@ mod key_trend;
 mod mark;
 mod missing;
 mod other_timelines;
+mod partial_choice;
 mod point;
 mod presence;
 mod proof;

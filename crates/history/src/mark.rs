@@ -13,6 +13,9 @@ use tokio::time::{Instant, sleep};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// A poll of a long history sees only its end. After a clock step, new names can sort before that.
+const LIST_ALL_EVERY: Duration = Duration::from_secs(20);
+
 /// Waits for a segment that has every write that etcd had acknowledged when the wait started.
 ///
 /// The times of changes cannot show that: they are those of their arrival, however late it was.
@@ -47,16 +50,21 @@ impl HistoryAccess {
         patience: Duration,
     ) -> Result<Mark, HistoryError> {
         let (began, cluster) = (Instant::now(), self.cluster.clone());
-        let catalog = self.repository.history(&cluster).await?;
+        let mut catalog = self.repository.history(&cluster).await?;
         if catalog.timelines.is_empty() {
             return Err(HistoryError::NoHistory { cluster });
         }
-        let seen = list_segments(&catalog).collect();
-        let mut catch_up = CatchUp { started: Timestamp::now(), seen, ahead: None };
+        let (started, mut listed) = (Timestamp::now(), Instant::now());
+        let seen = list_segments(&catalog).filter(|segment| segment.until >= started).collect();
+        let mut catch_up = CatchUp { started, seen, ahead: None };
         let mut confirmed: Option<SegmentName> = None;
         while began.elapsed() < patience {
             sleep(LOOK_EVERY).await;
-            let catalog = self.repository.history(&cluster).await?;
+            if listed.elapsed() < LIST_ALL_EVERY {
+                catalog = self.repository.poll_history(&cluster, catalog).await?;
+            } else {
+                (catalog, listed) = (self.repository.history(&cluster).await?, Instant::now());
+            }
             confirmed = self.find_confirmed(&catalog, &mut catch_up).await?.or(confirmed);
             // Only the timeline that the cluster is on counts: a copy may be captured next to it.
             let current = catalog.timelines.last().map(|timeline| timeline.start.id);
@@ -86,7 +94,7 @@ impl HistoryAccess {
     ) -> Result<Option<SegmentName>, HistoryError> {
         let mut confirmed = None;
         for segment in list_segments(catalog) {
-            if !catch_up.seen.insert(segment) || segment.until < catch_up.started {
+            if segment.until < catch_up.started || !catch_up.seen.insert(segment) {
                 continue;
             }
             let blocks = match self.repository.read_segment(&self.cluster, segment).await {

@@ -153,7 +153,7 @@ impl HistoryAccess {
             _ => Vec::new(),
         };
         if let Some(own) = own.filter(|_| chosen.replays_changes())
-            && self.check_base(own.start.id, base).await? == BaseFit::Contradicted
+            && self.check_base(own, base).await? == BaseFit::Contradicted
         {
             doubts.push(format!(
                 "it had already passed revision {} when its base {} was taken; either the clocks differ, or that backup is of a copy of the cluster",

@@ -63,7 +63,7 @@ impl HistoryAccess {
             last: all.last.max(one.last),
         });
         let indexes = match revisions {
-            Some(revisions) => self.read_indexes(timeline.start.id, revisions).await?,
+            Some(revisions) => self.read_indexes_at(timeline, revisions, Some(time)).await?,
             None => Vec::new(),
         };
         let ends: Vec<_> = indexes.iter().map(|index| index.until).collect();

@@ -162,7 +162,7 @@ impl HistoryAccess {
         at: usize,
     ) -> Option<usize> {
         for (index, base) in bases.iter().enumerate().take(at + 2).skip(at.max(1)) {
-            let fit = self.check_base(timeline.start.id, base).await;
+            let fit = self.check_base(timeline, base).await;
             if matches!(fit, Ok(BaseFit::Contradicted)) || self.is_ahead(timeline, base).await {
                 return Some(index);
             }

@@ -13,8 +13,8 @@ use jiff::Timestamp;
 use repository::{
     RepositoryError,
     history::{
-        Block, BlockError, BlockIndex, ListedSegment, RevisionRange, SEGMENT_BYTES_MAX,
-        SegmentName, TimelineId,
+        Block, BlockError, BlockIndex, EMPTY_BLOCK_BYTES, HistoryCatalog, ListedSegment,
+        RevisionRange, SEGMENT_BYTES_MAX, SegmentName, TimelineHistory, TimelineId,
     },
 };
 use std::{
@@ -27,6 +27,20 @@ use units::Revision;
 
 /// How often segments are listed anew because one was merged away.
 const LISTINGS_MAX: usize = 10;
+
+/// How many segments are read at each end of an idle period, and on each side of a time in it.
+const IDLE_KEPT: usize = 32;
+
+/// Which segments are fetched.
+#[derive(Clone, Copy)]
+struct Feed {
+    timeline: TimelineId,
+    revisions: RevisionRange,
+    /// The time around which idle segments are needed.
+    time: Option<Timestamp>,
+    /// Whether only part of the timeline was listed.
+    is_partial: bool,
+}
 
 type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
 
@@ -97,8 +111,17 @@ impl HistoryAccess {
     ) -> Result<T, HistoryError> {
         let ((to_decoder, fetched), (to_reader, decoded)) = (mpsc::channel(1), mpsc::channel(2));
         let identities = self.identities.clone();
+        let feeding = async {
+            let lister = self.repository.start_history_listing(&self.cluster).await?;
+            let (segments, is_partial) = match lister.list_along(timeline, revisions).await? {
+                Some(segments) => (segments, true),
+                None => (select_along(&lister.list_all().await?, timeline, revisions), false),
+            };
+            let feed = Feed { timeline, revisions, time: None, is_partial };
+            self.feed_segments(feed, segments, to_decoder).await
+        };
         let (fed, _, consumed) = futures::join!(
-            self.feed_segments(timeline, revisions, to_decoder),
+            feeding,
             run_blocking(move || decode_segments(fetched, revisions, &identities, &to_reader)),
             run_blocking(move || consume(ChangeReader { decoded, revisions })),
         );
@@ -109,9 +132,21 @@ impl HistoryAccess {
     /// The indexes of the sound blocks that have one of these revisions, or begin or end there.
     pub(crate) async fn read_indexes(
         &self,
-        timeline: TimelineId,
+        timeline: &TimelineHistory,
         revisions: RevisionRange,
     ) -> Result<Vec<BlockIndex>, HistoryError> {
+        self.read_indexes_at(timeline, revisions, None).await
+    }
+
+    /// Like [`read_indexes`](Self::read_indexes), but skips no idle segment near this time.
+    pub(crate) async fn read_indexes_at(
+        &self,
+        timeline: &TimelineHistory,
+        revisions: RevisionRange,
+        time: Option<Timestamp>,
+    ) -> Result<Vec<BlockIndex>, HistoryError> {
+        let segments = timeline.segments_along(revisions).copied().collect();
+        let feed = Feed { timeline: timeline.start.id, revisions, time, is_partial: false };
         let ((sender, mut fetched), mut indexes) = (mpsc::channel::<FetchedSegment>(1), Vec::new());
         let gathering = async {
             while let Some((_, blocks, _)) = fetched.recv().await {
@@ -123,21 +158,25 @@ impl HistoryAccess {
                 );
             }
         };
-        futures::join!(self.feed_segments(timeline, revisions, sender), gathering).0?;
+        futures::join!(self.feed_segments(feed, segments, sender), gathering).0?;
         Ok(indexes)
     }
 
+    /// Sends the listed segments. Lists the history again if one has gone, or if one is damaged
+    /// and a partial listing may have missed another copy of its revisions.
     async fn feed_segments(
         &self,
-        timeline: TimelineId,
-        revisions: RevisionRange,
+        feed: Feed,
+        mut segments: Vec<ListedSegment>,
         sender: mpsc::Sender<FetchedSegment>,
     ) -> Result<(), HistoryError> {
         let mut sent = BTreeSet::new();
         'listings: for listings in 1.. {
-            let catalog = self.repository.history(&self.cluster).await?;
-            let Some(timeline) = catalog.timeline(timeline) else { break };
-            let mut unsent: VecDeque<_> = timeline.segments_along(revisions).copied().collect();
+            if listings > 1 {
+                let catalog = self.repository.history(&self.cluster).await?;
+                segments = select_along(&catalog, feed.timeline, feed.revisions);
+            }
+            let mut unsent = skip_idle(&segments, feed.time);
             unsent.retain(|segment| !sent.contains(&segment.name));
             while !unsent.is_empty() {
                 let names = take_batch(&mut unsent);
@@ -152,6 +191,7 @@ impl HistoryAccess {
                         {
                             continue 'listings;
                         }
+                        Ok((_, Some(_))) if feed.is_partial && listings == 1 => continue 'listings,
                         read => read?,
                     };
                     if sender.send((name, blocks, error)).await.is_err() {
@@ -164,6 +204,28 @@ impl HistoryAccess {
         }
         Ok(())
     }
+}
+
+fn select_along(
+    catalog: &HistoryCatalog,
+    timeline: TimelineId,
+    revisions: RevisionRange,
+) -> Vec<ListedSegment> {
+    let timeline = catalog.timeline(timeline).into_iter();
+    timeline.flat_map(|timeline| timeline.segments_along(revisions)).copied().collect()
+}
+
+/// Drops the segments in the middle of a long idle period whose size shows that they are empty.
+fn skip_idle(segments: &[ListedSegment], time: Option<Timestamp>) -> VecDeque<ListedSegment> {
+    let is_skipped = |at: usize| {
+        let before = at.checked_sub(IDLE_KEPT).map(|before| segments[before].name);
+        before.zip(segments.get(at + IDLE_KEPT)).is_some_and(|(before, after)| {
+            segments[at].bytes == EMPTY_BLOCK_BYTES
+                && before.revisions == after.name.revisions
+                && time.is_none_or(|time| !(before.from..=after.name.until).contains(&time))
+        })
+    };
+    (0..segments.len()).filter(|at| !is_skipped(*at)).map(|at| segments[at]).collect()
 }
 
 /// Takes as many segments as may be fetched at once: many small ones, or a large one.

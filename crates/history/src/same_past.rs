@@ -8,7 +8,7 @@ use crate::{HistoryAccess, HistoryError};
 use jiff::Timestamp;
 use repository::{
     Manifest,
-    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineHistory, TimelineId},
+    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineHistory},
     listing::ListedBackup,
 };
 use units::Revision;
@@ -49,7 +49,7 @@ impl HistoryAccess {
             if unconfirmed.is_some_and(|it| it.manifest.encryption != base.manifest.encryption) {
                 break;
             }
-            match self.check_base(stretch.timeline.start.id, &base.manifest).await? {
+            match self.check_base(stretch.timeline, &base.manifest).await? {
                 BaseFit::Confirmed => return Ok(base),
                 BaseFit::Unconfirmed if self.is_ahead(stretch.timeline, &base.manifest).await => {}
                 BaseFit::Unconfirmed if base.manifest.etcd.revision == revision => return Ok(base),
@@ -84,7 +84,7 @@ impl HistoryAccess {
 
     pub(crate) async fn check_base(
         &self,
-        timeline: TimelineId,
+        timeline: &TimelineHistory,
         base: &Manifest,
     ) -> Result<BaseFit, HistoryError> {
         let revision = base.etcd.revision;

@@ -96,7 +96,7 @@ impl HistoryAccess {
             });
         let mut blocks = Vec::new();
         for revisions in RevisionRange::join(first.into_iter().chain([at_revision])) {
-            blocks.extend(self.read_indexes(timeline.start.id, revisions).await?);
+            blocks.extend(self.read_indexes_at(timeline, revisions, Some(time)).await?);
         }
         Ok(blocks)
     }
@@ -115,7 +115,7 @@ impl HistoryAccess {
             let Some(next) = names.find(|next| next.contains(RevisionRange { after, last })) else {
                 return Ok(true);
             };
-            for block in self.read_indexes(timeline.start.id, next).await? {
+            for block in self.read_indexes_at(timeline, next, Some(time)).await? {
                 let held = block.revisions();
                 if block.caught_up < time && held.reaches(revisions.last) {
                     (revisions.last, *until) = (held.last, block.until.max(*until));

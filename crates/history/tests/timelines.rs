@@ -2,6 +2,9 @@
 //! so these repositories have no contents.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "timelines/long.rs"]
+mod long;
+
 use codec::{Encoding, Identities};
 use history::HistoryAccess;
 use jiff::Timestamp;

@@ -16,6 +16,7 @@ mod checksums;
 mod copy;
 mod mark;
 mod merge;
+mod partial;
 mod range;
 mod rekey;
 mod retention;
@@ -29,7 +30,9 @@ mod undescribed;
 #[cfg(test)]
 mod tests;
 
-pub use block::{AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, read_blocks};
+pub use block::{
+    AuthState, BLOCK_BYTES_MAX, Block, BlockError, BlockIndex, EMPTY_BLOCK_BYTES, read_blocks,
+};
 pub use catalog::{
     BASE_SKEW_MAX, HistoryCatalog, ListedSegment, Stretch, TimelineHistory, Verdict,
 };
@@ -37,6 +40,7 @@ pub use checksums::{ChecksummedRange, SegmentFindings};
 pub use copy::{CopiedHistory, HistoryCopy};
 pub use mark::Mark;
 pub use merge::SEGMENT_BYTES_MAX;
+pub use partial::HistoryLister;
 pub use range::RevisionRange;
 pub use rekey::{HistoryRekey, RekeyedHistory};
 pub(crate) use retention::{OldHistory, plan_retention};

@@ -36,7 +36,13 @@ use std::{
 /// `store`, and the switch of its faults.
 pub fn faulty(store: Store) -> (Store, Arc<Faults>) {
     let faults = Arc::new(Faults::default());
-    (Store::new(Faulty { store, faults: faults.clone() }), faults)
+    (Store::new(Faulty { store, faults: faults.clone(), pages: None }), faults)
+}
+
+/// Like [`faulty`], but lists single pages as S3 does. The pages show the objects that exist now.
+pub async fn paged(store: Store) -> Result<(Store, Arc<Faults>), StoreError> {
+    let (faults, pages) = (Arc::new(Faults::default()), Some(store.list("").await?));
+    Ok((Store::new(Faulty { store, faults: faults.clone(), pages }), faults))
 }
 
 /// Which operations fail, and what was asked so far.
@@ -198,6 +204,7 @@ fn injected(at: StoreRequest) -> StoreError {
 
 struct Faulty {
     store: Store,
+    pages: Option<Vec<StoredObject>>,
     faults: Arc<Faults>,
 }
 
@@ -268,6 +275,19 @@ impl StoreBackend for Faulty {
 
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
         self.faults.apply(self.at(StoreOperation::List, prefix), self.store.list(prefix)).boxed()
+    }
+
+    fn list_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        count: usize,
+    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
+        let Some(objects) = &self.pages else { return async { Ok(None) }.boxed() };
+        let later = objects.iter().filter(|it| it.path.starts_with(prefix) && *it.path > *after);
+        let page = later.take(count).cloned().collect();
+        let at = self.at(StoreOperation::List, &format!("page of {prefix}"));
+        self.faults.apply(at, async { Ok(Some(page)) }).boxed()
     }
 
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {

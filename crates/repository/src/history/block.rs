@@ -18,6 +18,9 @@ const FORMAT: u32 = 2;
 const FRAME_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 4;
 
+/// The size of a block that has neither revisions nor content. It only shows that a capture ran.
+pub const EMPTY_BLOCK_BYTES: u64 = 84;
+
 /// The most bytes of a block, and of its content. A revision is never split, so this is also the limit of one revision.
 pub const BLOCK_BYTES_MAX: usize = 1 << 30;
 

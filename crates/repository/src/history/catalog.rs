@@ -15,7 +15,7 @@ use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use stores::{REQUESTS_PARALLEL, StoreError};
+use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use units::Revision;
 
 /// How far the time of a base may differ from the time at which history has its revision.
@@ -266,17 +266,19 @@ impl HistoryCatalog {
 impl Repository {
     /// Lists the history of a cluster. No segment is opened.
     pub async fn history(&self, cluster: &ClusterName) -> Result<HistoryCatalog, RepositoryError> {
+        self.start_history_listing(cluster).await?.list_all().await
+    }
+
+    pub(super) async fn build_catalog(
+        &self,
+        cluster: &ClusterName,
+        objects: &[StoredObject],
+    ) -> Result<HistoryCatalog, RepositoryError> {
         let folder = history_folder(cluster);
-        let objects = self.store().list(&folder).await?;
-        let names: Vec<_> = objects
-            .iter()
-            .filter_map(|object| Some((object.path.strip_prefix(&folder)?, object.bytes)))
-            .collect();
+        let names = objects.iter().filter_map(|object| object.path.strip_prefix(&folder));
+        let names: Vec<_> = names.filter(|name| !name.ends_with(".log")).collect();
         let stems_in = |kind: &str| -> Vec<&str> {
-            names
-                .iter()
-                .filter_map(|(name, _)| name.strip_prefix(kind)?.strip_suffix(".json"))
-                .collect()
+            names.iter().filter_map(|name| name.strip_prefix(kind)?.strip_suffix(".json")).collect()
         };
         let (numbers, mark_names, mut unreadable) =
             (stems_in("timelines/"), stems_in("marks/"), Vec::new());
@@ -287,14 +289,8 @@ impl Repository {
         let marks =
             self.read_all_json(&format!("{folder}marks/"), mark_names, &mut unreadable).await?;
 
-        let mut segments: Vec<_> = names
-            .iter()
-            .filter_map(|&(name, bytes)| {
-                Some(ListedSegment { name: SegmentName::parse(name)?, bytes })
-            })
-            .collect();
-        let verdicts: Vec<_> = names.iter().filter_map(|(name, _)| Verdict::parse(name)).collect();
-        segments.sort();
+        let segments = parse_segments(&folder, objects);
+        let verdicts: Vec<_> = names.iter().filter_map(|name| Verdict::parse(name)).collect();
         let mut undescribed = Vec::new();
         for id in segments.iter().rev().map(|segment| segment.name.timeline) {
             if taken.insert(id.number) {
@@ -421,6 +417,17 @@ impl Repository {
         }
         Ok(())
     }
+}
+
+/// The segments among the objects of a history folder, sorted.
+pub(super) fn parse_segments(folder: &str, objects: &[StoredObject]) -> Vec<ListedSegment> {
+    let segments = objects.iter().filter_map(|object| {
+        let name = SegmentName::parse(object.path.strip_prefix(folder)?)?;
+        Some(ListedSegment { name, bytes: object.bytes })
+    });
+    let mut segments: Vec<_> = segments.collect();
+    segments.sort();
+    segments
 }
 
 impl SegmentName {

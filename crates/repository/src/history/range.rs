@@ -1,5 +1,6 @@
 //! Runs of revisions, and sets of them.
 
+use super::segment_name::parse_padded;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use units::Revision;
@@ -79,10 +80,10 @@ impl RevisionRange {
     pub(super) fn from_name(name: &str) -> Option<Self> {
         let (first, last) = name.split_once('-')?;
         let range = Self {
-            after: Revision(first.parse::<i64>().ok()? - 1),
-            last: Revision(last.parse().ok()?),
+            after: Revision(parse_padded::<i64>(first, 20)? - 1),
+            last: Revision(parse_padded(last, 20)?),
         };
-        (range.after <= range.last && range.to_name() == name).then_some(range)
+        (range.after <= range.last).then_some(range)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{Block, RevisionRange, TimelineId};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use sha2::{Digest, Sha256};
-use std::fmt;
+use std::{fmt, str::FromStr};
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.6fZ";
 
@@ -43,18 +43,20 @@ impl SegmentName {
         })
     }
 
-    /// Reads a path below the folder `history`.
+    /// Reads a path below the folder `history`. It must be exactly as this type displays it.
     pub fn parse(path: &str) -> Option<Self> {
         let (timeline, name) = path.split_once('/')?;
         let mut parts = name.strip_suffix(".log")?.rsplitn(4, '-');
-        let parsed = Self {
+        let digest = parts.next().filter(|digest| {
+            digest.len() == 16 && digest.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        });
+        Some(Self {
             timeline: TimelineId::from_name(timeline)?,
-            digest: u64::from_str_radix(parts.next()?, 16).ok()?,
+            digest: u64::from_str_radix(digest?, 16).ok()?,
             until: parse_time(parts.next()?)?,
             from: parse_time(parts.next()?)?,
             revisions: RevisionRange::from_name(parts.next()?)?,
-        };
-        (parsed.to_string() == path).then_some(parsed)
+        })
     }
 }
 
@@ -75,6 +77,21 @@ pub(super) fn format_time(time: Timestamp) -> impl fmt::Display {
     time.strftime(TIME_FORMAT)
 }
 
+/// Reads [`TIME_FORMAT`]. `strptime` is too slow for a listing, which can have a million times.
 pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
-    Offset::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, text).ok()?).ok()
+    let bytes = text.as_bytes();
+    if bytes.len() != 23 || [bytes[8], bytes[15], bytes[22]] != *b"T.Z" {
+        return None;
+    }
+    let pair = |at: usize| parse_padded::<i8>(text.get(at..at + 2)?, 2);
+    let (year, micros) = (parse_padded(text.get(..4)?, 4)?, text.get(16..22)?);
+    let nanos = parse_padded::<i32>(micros, 6)? * 1000;
+    let time = DateTime::new(year, pair(4)?, pair(6)?, pair(9)?, pair(11)?, pair(13)?, nanos);
+    Offset::UTC.to_timestamp(time.ok()?).ok()
+}
+
+/// Reads a number that was padded with zeros to this width.
+pub(super) fn parse_padded<T: FromStr>(text: &str, width: usize) -> Option<T> {
+    let is_padded = text.len() == width || text.len() > width && !text.starts_with('0');
+    text.parse().ok().filter(|_| is_padded && !text.starts_with(['+', '-']))
 }

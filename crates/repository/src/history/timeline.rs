@@ -2,7 +2,7 @@
 
 use super::{
     HistoryCatalog,
-    segment_name::{format_time, parse_time},
+    segment_name::{format_time, parse_padded, parse_time},
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -30,7 +30,7 @@ pub struct TimelineId {
 impl TimelineId {
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         let (number, began) = name.split_once('-')?;
-        Some(Self { number: number.parse().ok()?, began: parse_time(began)? })
+        Some(Self { number: parse_padded(number, 4)?, began: parse_time(began)? })
     }
 }
 
@@ -78,7 +78,10 @@ impl Repository {
             // The description may have expired before the segments.
             Err(RepositoryError::Store(error)) if error.is_not_found() => {
                 let folder = format!("{}{id}/", history_folder(cluster));
-                Ok(!self.store().list(&folder).await?.is_empty())
+                match self.store().list_page(&folder, "", 1).await? {
+                    Some(page) => Ok(!page.is_empty()),
+                    None => Ok(!self.store().list(&folder).await?.is_empty()),
+                }
             }
             Err(RepositoryError::Store(error)) => Err(error.into()),
             Err(_) => Ok(false),
