@@ -117,14 +117,18 @@ impl ObjectChanges {
     }
 
     /// The latest version that did not overwrite another.
-    fn into_last_created(self) -> Option<Version> {
-        let follows_deletion = |pair: &[Version]| {
-            let between = pair[1].change.time..=pair[0].change.time;
-            self.deletions.iter().any(|it| !it.is_latest && between.contains(&it.time))
-        };
-        let first = self.versions.len().checked_sub(1)?;
-        let index = self.versions.windows(2).position(follows_deletion).unwrap_or(first);
-        self.versions.into_iter().nth(index)
+    fn into_last_created(mut self) -> Option<Version> {
+        let mut created = self.versions.pop()?;
+        self.deletions.retain(|it| !it.is_latest && it.time >= created.change.time);
+        self.deletions.sort_by_key(|it| Reverse(it.time));
+        while let Some(version) = self.versions.pop() {
+            // Each deletion explains one creation, even if several changes share its second.
+            if self.deletions.pop_if(|it| it.time <= version.change.time).is_some() {
+                self.deletions.retain(|it| it.time >= version.change.time);
+                created = version;
+            }
+        }
+        Some(created)
     }
 }
 
@@ -248,6 +252,8 @@ mod tests {
             ("p/snapshots/s/damaged.json", "a1", ""),
             ("p/history/t/1-2.damaged", "a1", ""),
             ("p/history/marks/m.json", "a1 -2 b2 c3 -3", "b"),
+            ("p/history/marks/m.json", "a1 -2 b2 -2 c2", "c"),
+            ("p/keep/k.json", "a1 -2 -3 b4 c5", "b"),
             ("p/keep/k.json", "a1 b2 -3", "a"),
         ] {
             assert_eq!(select(path, changes, true, 9), id, "{path}: {changes}");
