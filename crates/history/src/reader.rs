@@ -42,6 +42,14 @@ struct Feed {
     is_partial: bool,
 }
 
+impl Feed {
+    /// Returns true if the segment has needed changes, which an unlisted segment may have too.
+    fn may_lack_copy_of(self, segment: SegmentName) -> bool {
+        let (held, needed) = (segment.revisions, self.revisions);
+        self.is_partial && held.after.max(needed.after) < held.last.min(needed.last)
+    }
+}
+
 type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
 
 enum Decoded {
@@ -191,7 +199,9 @@ impl HistoryAccess {
                         {
                             continue 'listings;
                         }
-                        Ok((_, Some(_))) if feed.is_partial && listings == 1 => continue 'listings,
+                        Ok((_, Some(_))) if listings == 1 && feed.may_lack_copy_of(name) => {
+                            continue 'listings;
+                        }
                         read => read?,
                     };
                     if sender.send((name, blocks, error)).await.is_err() {
