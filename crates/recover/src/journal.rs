@@ -159,6 +159,11 @@ impl RunStore {
         Self { folder: state.join("recover") }
     }
 
+    /// The directory that contains all runs. It exists once a cluster has been locked.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Locks a cluster for this process. Fails if another process works on it.
     pub fn lock_cluster(&self, cluster: &str) -> Result<ClusterLock, JournalError> {
         make_folder(&self.folder)?;

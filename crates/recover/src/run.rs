@@ -17,7 +17,7 @@ use crate::{
     },
 };
 use hashing::HashingTask;
-use send::send_missing_files;
+use send::{SendPreparation, send_missing_files};
 use std::path::PathBuf;
 use tokio::task::JoinSet;
 
@@ -98,7 +98,14 @@ impl RecoveryRun<'_> {
             }
             let hashing = hashing.take().expect("a run is verified in one step");
             verified.hashes = hashing.finish(self.journal).await?;
-            verified.answers = self.verify_cluster(step, built, verified.hashes).await?;
+            // Every host has its data, and the hashes are stored. Removing a large file takes a while,
+            // so that starts while the members elect a leader.
+            let folder = self.journal.build_dir();
+            let removal = tokio::task::spawn_blocking(|| std::fs::remove_dir_all(folder));
+            let answers = self.verify_cluster(step, built, verified.hashes).await;
+            // Whatever is left is removed when the run ends.
+            let _ = removal.await;
+            verified.answers = answers?;
             Ok(())
         })
         .await?;
@@ -181,7 +188,7 @@ impl RecoveryRun<'_> {
     ) -> Result<(), RunError> {
         match step.kind {
             StepKind::Script if step.id == CLAIM_STEP => self.store_plan_on_hosts(step).await?,
-            StepKind::Script => {}
+            StepKind::Script | StepKind::Send => {}
             _ => self.check_claim(step).await?,
         }
         let mut parts = JoinSet::new();
@@ -194,7 +201,10 @@ impl RecoveryRun<'_> {
             }
             let files = match step.kind {
                 StepKind::Send => {
-                    Some((self.files_to_send(host, built), make_parent_dirs(self.plan, host)))
+                    let claim = self.plan.script_frame(host).check_claim();
+                    let prepare =
+                        SendPreparation { claim, parents: make_parent_dirs(self.plan, host) };
+                    Some((self.files_to_send(host, built), prepare))
                 }
                 _ => None,
             };
@@ -203,9 +213,9 @@ impl RecoveryRun<'_> {
             let program = quote_path(&self.plan.agent.path_on(host));
             let (watcher, check) = (self.fleet.watcher.clone(), part.check.clone());
             parts.spawn(async move {
-                if let Some((files, parents)) = files {
+                if let Some((files, prepare)) = files {
                     let sent =
-                        send_missing_files(&remote, &program, &check, &parents, files, &watcher)
+                        send_missing_files(&remote, &program, &check, &prepare, files, &watcher)
                             .await;
                     sent.inspect_err(|_| {
                         watcher(RunEvent::Failed { label: remote.label().to_owned() });

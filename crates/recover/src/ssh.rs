@@ -156,15 +156,20 @@ fn remove_stale_folder(folder: &Path, user: u32) -> io::Result<()> {
 
 impl Drop for SshConnections {
     fn drop(&mut self) {
+        let mut closing = Vec::new();
         for socket in std::fs::read_dir(self.folder.path()).into_iter().flatten().flatten() {
             let path = format!("ControlPath={}", socket.path().display());
-            // One that is gone already needs no closing.
-            let _ = std::process::Command::new("ssh")
+            let ssh = std::process::Command::new("ssh")
                 .args(["-o", &path, "-O", "exit", "none"])
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
-                .status();
+                .spawn();
+            closing.extend(ssh);
+        }
+        for mut ssh in closing {
+            // One that is gone already needs no closing.
+            let _ = ssh.wait();
         }
     }
 }

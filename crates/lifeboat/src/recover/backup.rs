@@ -25,6 +25,7 @@ use data_dir::{BackupSupply, HistoryPoint};
 use history::{HistoryAccess, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
+use prefetch::Prefetch;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
     RecoveryPlan,
@@ -42,6 +43,7 @@ use std::{
 };
 
 mod export_source;
+mod prefetch;
 mod request;
 
 /// The ways to name a backup.
@@ -113,6 +115,7 @@ pub(super) struct BackupArgs {
 pub(super) struct BackupSource {
     pub(super) chosen: ChosenBackup,
     data: SourceData,
+    prefetch: Option<Prefetch>,
 }
 
 /// What a source is read from.
@@ -282,6 +285,7 @@ impl BackupArgs {
                 identities: Identities::none(),
                 rule: DigestRule::Required,
             },
+            prefetch: None,
         }
     }
 
@@ -474,6 +478,7 @@ impl BackupArgs {
         Ok(BackupSource {
             chosen,
             data: SourceData::File { path: absolute, identities, rule: self.digest_rule() },
+            prefetch: None,
         })
     }
 
@@ -534,7 +539,11 @@ impl BackupArgs {
             OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
         let point =
             context.block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
-        Ok(BackupSource { chosen: to_planned(&point), data: SourceData::Point(point) })
+        Ok(BackupSource {
+            chosen: to_planned(&point),
+            data: SourceData::Point(point),
+            prefetch: None,
+        })
     }
 
     /// The margin by which the revision is raised.
@@ -616,16 +625,30 @@ impl BackupArgs {
         ))
     }
 
+    /// Starts to download the backup to `folder`, unless a flag names another one. A point in
+    /// history is fetched later: its replay prints notices, and sets a hold that it must remove.
+    pub(super) fn start_prefetch(&self, source: &mut BackupSource, folder: &Path) {
+        if let SourceData::Point(point) = &source.data
+            && point.chosen.replay.is_none()
+        {
+            let spool = self.spool_dir.as_deref().unwrap_or(folder);
+            source.prefetch = Some(Prefetch::start(point.with_spool_dir(spool)));
+        }
+    }
+
     /// Fetches the backup to `folder`, unless a flag names another one.
     pub(super) fn fetch_backup(
         &self,
         context: &CommandContext,
-        source: &BackupSource,
+        source: BackupSource,
         folder: &Path,
         interrupt: &Interrupt,
     ) -> Result<(Snapshot<Fetched>, DigestRule), Failure> {
         let spool = self.spool_dir.clone().unwrap_or_else(|| folder.to_owned());
         context.block_on(interrupt.cut_short(async {
+            if let Some(prefetch) = source.prefetch {
+                return Ok((prefetch.finish().await?, DigestRule::Required));
+            }
             match &source.data {
                 SourceData::File { path, identities, rule } => {
                     let watcher = Show::reading(source.chosen.bytes).watcher();

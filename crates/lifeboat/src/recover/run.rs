@@ -70,7 +70,7 @@ type PreparedRun = (RecoveryPlan, Journal, Option<NewRun>);
 struct NewRun {
     /// The backup, unless the data come from a member.
     source: Option<BackupSource>,
-    /// The open connections to the hosts.
+    /// The open connections to the hosts, on which the survey has installed the agent.
     fleet: Fleet,
 }
 
@@ -135,11 +135,15 @@ impl RunArgs {
         hold: &mut Option<HeldPoint>,
     ) -> Result<PreparedRun, Failure> {
         let begun = Instant::now();
-        let (program, agent) = self.program.read_program()?;
-        let source = self.backup.find_backup_if_needed(context, &spec)?;
-        if !self.backup.rescue.is_requested() {
-            *hold = source.as_ref().and_then(BackupSource::hold_against_pruning);
+        let mut source = self.backup.find_backup_if_needed(context, &spec)?;
+        if let Some(source) = source.as_mut().filter(|_| !self.backup.rescue.is_requested()) {
+            *hold = source.hold_against_pruning();
+            // No disk space is used for a run that still has to be confirmed.
+            if self.yes {
+                self.backup.start_prefetch(source, runs.folder());
+            }
         }
+        let (program, agent) = self.program.read_program()?;
         let view = ProgressView::new(&spec);
         let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
         let mut survey = unless_interrupted(context, interrupt, async {
@@ -273,11 +277,12 @@ impl RunArgs {
         let fleet = fleet.with_patience(self.patience.duration());
         let fleet = fleet.with_variables(read_variables(plan));
         let run = RecoveryRun { plan, journal, fleet: &fleet };
-        let needs_data = unless_interrupted(context, interrupt, async {
-            let (program, _) = self.program.read_program()?;
-            run.fleet.push_agent(&plan.agent, &program).await?;
-            Ok(is_new || run.needs_data().await?)
-        })?;
+        let needs_data = is_new
+            || unless_interrupted(context, interrupt, async {
+                let (program, _) = self.program.read_program()?;
+                run.fleet.push_agent(&plan.agent, &program).await?;
+                Ok(run.needs_data().await?)
+            })?;
         let mut built = match BuiltData::load_reusable(journal, needs_data) {
             Some(built) => built,
             None => self.build_data(context, plan, journal, source, interrupt)?,
@@ -327,7 +332,7 @@ impl RunArgs {
         };
         let begun = Instant::now();
         let (snapshot, rule) =
-            self.backup.fetch_backup(context, &source, journal.folder(), interrupt)?;
+            self.backup.fetch_backup(context, source, journal.folder(), interrupt)?;
         let bar = ByteProgress::new("building", 0);
         let on_progress = |progress| {
             match progress {

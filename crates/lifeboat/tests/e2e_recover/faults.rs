@@ -25,9 +25,9 @@ fn etcd_still_runs(scene: &Scene) {
 
 /// Overwrites what was built, as a power cut does with what was not yet on the disk.
 #[track_caller]
-fn damage_what_was_built(scene: &Scene) {
+fn damage_what_was_built(scene: &Scene, file: &str) {
     let runs = scene.state_dir.join("recover");
-    let built = runs.read_dir().unwrap().map(|run| run.unwrap().path().join("build/db.zst"));
+    let built = runs.read_dir().unwrap().map(|run| run.unwrap().path().join("build").join(file));
     let built = built.into_iter().find(|file| file.exists()).unwrap();
     let len = std::fs::metadata(&built).unwrap().len();
     std::fs::write(&built, vec![0; usize::try_from(len).unwrap()]).unwrap();
@@ -44,7 +44,7 @@ fn what_is_damaged_or_cut_off_on_its_way_is_sent_again() {
     first.kill();
     first.end();
     before_the_claim.open();
-    damage_what_was_built(&scene);
+    damage_what_was_built(&scene, "db.zst");
     once_while_the_db_arrives(&scene, 0, "head -c 1000 >/dev/null");
     once_while_the_db_arrives(
         &scene,
@@ -83,7 +83,9 @@ fn a_disk_that_is_full_before_or_while_data_arrive_stops_the_run_and_not_etcd() 
     scene.hosts[1].empty_disk();
     etcd_still_runs(&scene);
 
-    // The same command goes on from there.
-    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["resuming run"]);
+    // The same command goes on from there. A file that travels inside a script is verified too.
+    damage_what_was_built(&scene, "m2.wal");
+    let rebuilt = "m2.wal has changed since it was built";
+    Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["resuming run", rebuilt]);
     scene.assert_serves_backup();
 }

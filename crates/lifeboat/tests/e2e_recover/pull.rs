@@ -4,10 +4,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Identity, Run, S3};
+use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Identity, Run, S3, until};
 
 use crate::secrets::{assert_not_in_process_list, find_files_with};
-use crate::{Scene, lifeboat};
+use crate::{Gate, Scene, WatchedRun, lifeboat};
 
 /// Where a host keeps the program, and what is there: its inode, its hash.
 fn program(host: &Host) -> (String, String) {
@@ -81,4 +81,17 @@ fn hosts_fetch_the_backup_themselves_and_keep_no_credentials() {
     let again: Vec<_> = scene.hosts.iter().map(program).collect();
     assert_eq!((&again[0], &again[2]), (&programs[0], &programs[2]));
     assert!(again[1].1 == programs[1].1 && again[1].0 != programs[1].0, "{again:?}");
+
+    // The download starts during the survey, and leaves no file if the run is refused.
+    let files = || scene.state_dir.join("recover").read_dir().unwrap().count();
+    let (files_before, reads_before) = (files(), reads_of_data());
+    let survey = Gate::before(&scene.hosts[0], "uname", "-m");
+    let mut command = scene.recover("run", ["--backup", &repo]);
+    let run = WatchedRun::start(command.envs(s3.env(Identity::ReadOnly)));
+    survey.wait();
+    let has_started = || (reads_of_data() > reads_before).then_some(());
+    until("the download", has_started, || format!("{:?}", proxy.seen()));
+    survey.open();
+    run.end().code_is(5).stderr_has(&["the cluster is healthy"]);
+    assert_eq!(files(), files_before);
 }

@@ -4,7 +4,7 @@ use super::{RecoveryRun, RunError, retry_patiently, run_all_or_fail};
 use crate::{
     claim::{self, RunElsewhere, RunOutcome, RunOwnership},
     journal::JournalLineKind,
-    shell::{CLAIM_STEP, quote, sync_file},
+    shell::{CLAIM_STEP, quote, quote_path, sync_file},
     spec::ResolvedHost,
     steps::{RunStep, list_steps},
 };
@@ -93,24 +93,28 @@ impl RecoveryRun<'_> {
     }
 
     /// Stores the plan on the hosts, so that another machine can continue the run if this one is lost.
+    /// The agent is synced first, because a rollback after a power loss uses it as it is.
     pub(super) async fn store_plan_on_hosts(&self, step: &RunStep) -> Result<(), RunError> {
         let yaml = quote(&self.plan.to_yaml());
         let text = |host: &ResolvedHost| {
             let run_dir = self.plan.script_frame(host).run_dir();
+            let agent = quote_path(&self.plan.agent.path_on(host));
             wrap_in_main(&format!(
                 "umask 077\n\
+                 if [ -e {agent} ]; then {}; fi\n\
                  mkdir -p {run_dir}\n\
                  printf %s {yaml} >{run_dir}/plan.yaml.part\n\
                  mv {run_dir}/plan.yaml.part {run_dir}/plan.yaml\n\
                  {}",
+                sync_file(&agent),
                 sync_file(&format!("{run_dir}/plan.yaml"))
             ))
         };
         self.run_on_hosts(step, "store the plan on the hosts", text).await
     }
 
-    /// Fails if another process has taken the run over. The scripts of steps check this themselves; everything else calls this
-    /// first.
+    /// Fails if another process has taken the run over. The scripts of steps and transfers check this themselves; everything
+    /// else calls this first.
     pub(super) async fn check_claim(&self, step: &RunStep) -> Result<(), RunError> {
         self.run_on_hosts(step, &step.title, |host| self.claim_check_script(host)).await
     }

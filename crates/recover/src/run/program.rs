@@ -80,14 +80,12 @@ impl LocalProgram {
         // `openssl` uses the processor's instructions for SHA-256, which `sha256sum` does not on many hosts.
         let take = format!(
             r#"{take}
-sum=$({{ openssl dgst -sha256 -r <"$part" 2>/dev/null || sha256sum <"$part"; }} | cut -c1-64)
-sync "$part" 2>/dev/null || sync"#
+sum=$({{ openssl dgst -sha256 -r <"$part" 2>/dev/null || sha256sum <"$part"; }} | cut -c1-64)"#
         );
-        receive_command(
-            &take,
-            to,
-            &self.sha256,
-            "chmod 755 \"$part\"\n\"$part\" --version >/dev/null",
-        )
+        let try_it = "chmod 755 \"$part\"\n\"$part\" --version >/dev/null";
+        // The survey need not wait for the disk: a copy that a power loss has damaged is replaced.
+        // A run waits for this sync before it stores its plan.
+        let install = receive_command(&take, to, &self.sha256, try_it);
+        install + "\nsync \"$to\" </dev/null >/dev/null 2>&1 &"
     }
 }

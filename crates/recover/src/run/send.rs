@@ -6,10 +6,12 @@ use crate::{
     shell::{ALREADY_DONE, quote},
     ssh::{HostError, RemoteHost},
 };
-use std::path::Path;
+use std::{fs, path::Path};
 
 /// How often a file is sent if it arrives damaged. After that, the file on this machine is checked.
 const SENDS_MAX: u32 = 2;
+/// The largest file that is sent as part of a script.
+const INLINE_BYTES_MAX: u64 = 16 << 10;
 
 /// Commands that write standard input to `$part` and its SHA-256 to `$sum`, with tools that every host has.
 const AS_IT_IS: &str = "rm -f \"$part.fifo\" \"$part.sum\"
@@ -81,24 +83,72 @@ pub(super) async fn send_file(
     }
 }
 
+/// Shell commands that run on a host before it is sent files.
+pub(super) struct SendPreparation {
+    /// Fails unless this process still holds the host.
+    pub(super) claim: String,
+    /// Creates the parent directories.
+    pub(super) parents: String,
+}
+
+/// The same as [`receive_command`], but a late process discards the file if the step is done.
+fn receive_member_file(take: &str, file: &MemberFile, to: &str, check: &str) -> String {
+    let not_needed = format!(
+        "check() {{\n{check}\n}}\nif check; then rm -f \"$part\"; echo \"$sum\"; return 0; fi"
+    );
+    receive_command(take, to, &file.sha256, &not_needed)
+}
+
+/// Commands that write a small file's contents to `$part`, and its SHA-256 to `$sum`.
+fn write_inline(file: &MemberFile) -> Option<String> {
+    let is_small = !file.packed && fs::metadata(&file.path).ok()?.len() <= INLINE_BYTES_MAX;
+    let bytes = is_small.then(|| fs::read(&file.path))?.ok()?;
+    let escaped: String = bytes.iter().map(|byte| format!("\\{byte:03o}")).collect();
+    Some(format!(
+        "printf '{escaped}' >\"$part\" || {{ rm -f \"$part\"; return 1; }}\n\
+         sum=$(sha256sum <\"$part\" | cut -c1-64)\n\
+         sync \"$part\" 2>/dev/null || sync"
+    ))
+}
+
+/// A script that prints `there NUMBER` for each file that need not be sent. It contains the small
+/// files, because each ssh session costs several round trips and processes.
+fn prepare_script(
+    check: &str,
+    prepare: &SendPreparation,
+    files: &[(MemberFile, String)],
+) -> String {
+    let SendPreparation { claim, parents } = prepare;
+    let mut text = format!(
+        "{claim}check() {{\n{check}\n}}\nif check; then echo {ALREADY_DONE}; exit; fi\n{parents}\n"
+    );
+    for (number, (file, to)) in files.iter().enumerate() {
+        text += &match write_inline(file) {
+            // If this fails, the file is sent in its own session, which reports why.
+            Some(take) => format!(
+                "sum=$({})\nif [ \"$sum\" = {} ]; then echo there {number}; fi\n",
+                receive_member_file(&take, file, to, check),
+                quote(&file.sha256)
+            ),
+            None => format!(
+                "if [ -f {to} ] && {}; then echo there {number}; fi\n",
+                test_sha256(to, &file.sha256)
+            ),
+        };
+    }
+    format!("main() {{\n{text}}}\nmain </dev/null\n")
+}
+
 /// Sends the files that the host does not have yet. `program` is the path of `lifeboat` on the host.
 pub(super) async fn send_missing_files(
     remote: &RemoteHost,
     program: &str,
     check: &str,
-    parents: &str,
+    prepare: &SendPreparation,
     files: Vec<(MemberFile, String)>,
     watcher: &RunWatcher,
 ) -> Result<(), HostError> {
-    let mut look = format!(
-        "check() {{\n{check}\n}}\nif check; then echo {ALREADY_DONE}; exit; fi\n{parents}\n"
-    );
-    for (number, (file, to)) in files.iter().enumerate() {
-        look += &format!(
-            "if [ -f {to} ] && {}; then echo there {number}; fi\n",
-            test_sha256(to, &file.sha256)
-        );
-    }
+    let look = prepare_script(check, prepare, &files);
     let there = retry_patiently(remote, watcher, || remote.run_script(&look)).await?;
     if there.contains(ALREADY_DONE) {
         return Ok(());
@@ -107,14 +157,11 @@ pub(super) async fn send_missing_files(
         if there.lines().any(|line| line == format!("there {number}")) {
             continue;
         }
-        let of = std::fs::metadata(&file.path).map_or(0, |found| found.len());
+        let of = fs::metadata(&file.path).map_or(0, |found| found.len());
         let label = remote.label().to_owned();
         let on_bytes = |bytes| watcher(RunEvent::Sent { label: label.clone(), bytes, of });
-        let not_needed = format!(
-            "check() {{\n{check}\n}}\nif check; then rm -f \"$part\"; echo \"$sum\"; return 0; fi"
-        );
         let take = if file.packed { unpack_command(program) } else { AS_IT_IS.to_owned() };
-        let receive = receive_command(&take, to, &file.sha256, &not_needed);
+        let receive = receive_member_file(&take, file, to, check);
         send_file(remote, &receive, &file.path, &file.sha256, &on_bytes, watcher).await?;
     }
     Ok(())
