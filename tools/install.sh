@@ -271,8 +271,8 @@ if wanted e2e; then
   put LIFEBOAT_CHROMIUM unpacked chromium-driver chromium chromium-common fonts-dejavu-core
   put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"
 fi
-if wanted deploy e2e old kube; then
-  put LIFEBOAT_HELM wheels helm
+! wanted deploy e2e old kube || put LIFEBOAT_HELM wheels helm
+if wanted deploy e2e old kube bench; then
   put LIFEBOAT_ETCD_3_7 built etcd-3.7
   put LIFEBOAT_KUBE_ASSETS kubernetes
   put LIFEBOAT_KUBECTL echo "$LIFEBOAT_KUBE_ASSETS/kubectl"

@@ -1280,8 +1280,9 @@ spec:
               history:
                 description: 'Continuous backup for point-in-time recovery (PITR)
                   to any revision or second, for the template''s cluster and store.
-                  `{}` enables the defaults. Runs in the operator, regardless of `runAs`.
-                  Default: disabled.'
+                  `{}` enables the defaults. Runs in the operator, or with `runAs:
+                  Job` in a Deployment with the template''s `job` options. Default:
+                  disabled.'
                 properties:
                   baseEvery:
                     description: 'Take a new base backup when the latest backup reaches
@@ -1298,8 +1299,8 @@ spec:
                     pattern: ^([0-9]+[smhd])+$
                     type: string
                   maxSpoolSize:
-                    description: 'Disk space for buffering changes in the operator
-                      while the store is unavailable. Default: `1GiB`.'
+                    description: 'Disk space for buffering changes while the store
+                      is unavailable. Default: `1GiB`.'
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   segmentAge:
@@ -1873,7 +1874,9 @@ spec:
                   succeeded. `Retained`: retention was applied after the last backup.
                   `RevisionFallen`: the latest backup has a lower revision than an
                   earlier one. `Recording`: history can restore the latest changes.
-                  `DrillPassed`, `VerificationPassed`: the result of the last run.'
+                  `CaptureDeployed`: with `runAs: Job`, a Deployment captures history;
+                  if false, the operator does. `DrillPassed`, `VerificationPassed`:
+                  the result of the last run.'
                 items:
                   description: A condition of the object.
                   properties:
@@ -1979,8 +1982,8 @@ spec:
                     type: string
                 type: object
               history:
-                description: Restorable range of history, at most 30 seconds out of
-                  date.
+                description: Restorable range of history, updated every 30 seconds;
+                  less often if the operator has more than 100 captures.
                 properties:
                   damagedRanges:
                     description: Number of damaged revision ranges.
@@ -3013,18 +3016,24 @@ rules:
   - pods
   verbs:
   - list
-- apiGroups:
-  - ""
-  resources:
-  - persistentvolumeclaims
-  verbs:
-  - list
+  - watch
 - apiGroups:
   - apps
   resources:
   - deployments
   verbs:
   - get
+  - list
+  - watch
+  - create
+  - update
+  - delete
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumeclaims
+  verbs:
+  - list
 - apiGroups:
   - apps
   resources:

@@ -80,7 +80,6 @@ begin_node() {
   ip link set lo up
   mount -t overlay -o "lowerdir=$LIFEBOAT_HOSTS,upperdir=$NODE/upper,workdir=$NODE/work" node "$disk"
   cp -r tools/kube/node/. "$disk"
-  printf '%s\n' "${KUBEADM_CLUSTER:-}" >>"$disk/etc/kubeadm.yaml" # more lines of its ClusterConfiguration
   echo node1 >"$disk/etc/hostname"
   echo '127.0.0.1 localhost node1' >"$disk/etc/hosts"
   echo 'nameserver 10.200.0.1' >"$disk/etc/resolv.conf"

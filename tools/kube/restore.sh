@@ -9,6 +9,8 @@
 # 2. A cluster that does not come up is taken back: the data from before serve again. The operator is killed in these phases too.
 # 3. A backup that is damaged in the store changes nothing.
 # 4. The data directories, and the snapshot itself, are written into a volume that nothing uses.
+# 5. History is captured in a Deployment. etcd is written to and compacted while no operator runs, and a restore to a time within that
+#    window brings back exactly the data of that time.
 # Needs root, LIFEBOAT_WEED (tools/install.sh kube) and what the header of tools/kube/node.sh says.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -18,10 +20,11 @@ killer=''
 tell_all() {
   stop_killing
   kubectl get all -o wide
-  kubectl get etcdrestores,etcdbackups,backupstores -o yaml
+  kubectl get etcdrestores,etcdbackups,etcdbackupschedules,backupstores -o yaml
   kubectl get events --sort-by=.lastTimestamp | tail -n 40
   kubectl logs -l app.kubernetes.io/component=operator --tail 60
   kubectl logs -l lifeboat.dev/job=restore --prefix --tail 20
+  kubectl logs -l lifeboat.dev/job=capture --prefix --tail 30
   find "$work/volumes" -maxdepth 3
 }
 
@@ -86,14 +89,14 @@ stop_killing() {
   [ -z "$killer" ] || kill "$killer" 2>/dev/null || true
   killer=''
 }
-# restore NAME [LINES of the target]: without confirm.
+# restore NAME [LINES of the target] [READY SECONDS] [SOURCE]: without confirm.
 restore() {
   kubectl apply -f - >/dev/null <<YAML
 apiVersion: lifeboat.dev/v1alpha1
 kind: EtcdRestore
 metadata: {name: $1}
 spec:
-  source: {backupName: good}
+  source: {${4:-backupName: good}}
   readySeconds: ${3:-180}
   target:
     statefulSet:
@@ -161,6 +164,17 @@ until_true 30 'its data are there' is_since
 with_old "$(run_of wrong)" .failed
 say 'the data from before serve again, and what failed is kept'
 
+# The capture of part 5 starts while parts 3 and 4 run.
+kubectl apply -f - >/dev/null <<YAML
+apiVersion: lifeboat.dev/v1alpha1
+kind: EtcdBackupSchedule
+metadata: {name: recorded}
+spec:
+  schedule: "@yearly"
+  history: {segmentAge: 1s}
+  template: {spec: {storeName: s3, runAs: Job, cluster: {name: recorded, statefulSet: {name: etcd}}}}
+YAML
+
 # --- 3. a damaged backup
 object=$(kubectl get etcdbackup good -o 'jsonpath={.status.uri}' | sed 's|^s3://||')
 size=$(s3 -I "http://$host:8333/$object" | tr -d '\r' | sed -n 's/^[Cc]ontent-[Ll]ength: //p')
@@ -215,4 +229,51 @@ YAML
 done
 [ -s "$work/spare/m1/member/snap/db" ]
 "$binary" snapshot status "$work/spare/snapshots/etcd.db"
+
+# --- 5. to a point in time
+holds() { kubectl wait etcdbackupschedule/recorded --for="condition=$1" --timeout=1s; }
+capture_pods() { kubectl get pods -l lifeboat.dev/job=capture -o 'jsonpath={range .items[*]}{.metadata.uid} {.status.containerStatuses[0].restartCount}{"\n"}{end}'; }
+# The pod is replaced once, when the BackupStore has recorded the ID of its repository.
+is_settled() {
+  kubectl get pods -l lifeboat.dev/job=capture -o 'jsonpath={.items[*].spec.containers[0].args[2]}' | has '"repository":{' &&
+    [ "$(capture_pods | wc -l)" = 1 ] && holds CaptureDeployed && holds Recording
+}
+until_true 90 'history is captured in a Deployment' is_settled
+before=$(capture_pods)
+kubectl scale deployment/lifeboat-operator --replicas=0 >/dev/null
+kubectl delete pod -l app.kubernetes.io/component=operator --grace-period=0 --force >/dev/null 2>&1
+no_operator() { ! inside pgrep -f '^[^ ]*lifeboat operator --no-leader-election'; }
+until_true 30 'the operator is killed, and stays down' no_operator
+# field PATH: of the JSON on stdin, as a Python subscript.
+field() { python3 -c "import json, sys; print(json.load(sys.stdin)$1)"; }
+# Every key with its value, version and revisions.
+contents() { etcdctl get '' --prefix -w json | field '["kvs"]'; }
+revision() { etcdctl get none -w json | field '["header"]["revision"]'; }
+is_recorded() {
+  [ "$(AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=a-secret "$binary" history status --cluster recorded --json \
+    --repo "s3://backups/restore?endpoint=http://$host:8333&region=us-east-1" | field '["latest"]["revision"]')" = "$(revision)" ]
+}
+written put key1 'changed without an operator'
+written put added 'without an operator'
+written del key2
+until_true 30 'these writes are in the store' is_recorded
+expected=$(contents)
+point=$(date -u +%FT%T.%NZ)
+written put key1 'too late'
+written del key --prefix
+until_true 30 'the later writes are in the store' is_recorded
+etcdctl compact "$(revision)" >/dev/null
+kubectl scale deployment/lifeboat-operator --replicas=1 >/dev/null
+restore in-time '' 180 "store: {name: s3, cluster: recorded, at: 'time:$point'}"
+confirm in-time
+until_true 300 'a restore to a point in time has ended' ended in-time
+is etcdrestore/in-time Succeeded || fail "it failed: $(reason in-time)"
+is_as_expected() { [ "$(contents)" = "$expected" ]; }
+until_true 30 'etcd has exactly the data of that time' is_as_expected
+written put after 'the restore'
+until_true 90 'the capture continues after the restore' is_recorded
+[ "$(capture_pods)" = "$before" ] || fail 'the capture pod was restarted'
+kubectl patch etcdbackupschedule recorded --type=merge -p '{"spec": {"suspend": true}}' >/dev/null
+no_capture() { [ -z "$(capture_pods)" ]; }
+until_true 30 'suspending the schedule stops its capture' no_capture
 say 'all is well'

@@ -1179,7 +1179,7 @@ spec:
                 minimum: 0
                 type: integer
               history:
-                description: "Continuous backup for point-in-time recovery (PITR) to any revision or second, for the template's cluster and store. `{}` enables the defaults. Runs in the operator, regardless of `runAs`. Default: disabled."
+                description: "Continuous backup for point-in-time recovery (PITR) to any revision or second, for the template's cluster and store. `{}` enables the defaults. Runs in the operator, or with `runAs: Job` in a Deployment with the template's `job` options. Default: disabled."
                 properties:
                   baseEvery:
                     description: "Take a new base backup when the latest backup reaches this age. Default: `24h`."
@@ -1193,7 +1193,7 @@ spec:
                     pattern: ^([0-9]+[smhd])+$
                     type: string
                   maxSpoolSize:
-                    description: "Disk space for buffering changes in the operator while the store is unavailable. Default: `1GiB`."
+                    description: "Disk space for buffering changes while the store is unavailable. Default: `1GiB`."
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   segmentAge:
@@ -1706,7 +1706,7 @@ spec:
                 description: The running EtcdBackup.
                 type: string
               conditions:
-                description: "`Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than an earlier one. `Recording`: history can restore the latest changes. `DrillPassed`, `VerificationPassed`: the result of the last run."
+                description: "`Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than an earlier one. `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`, `VerificationPassed`: the result of the last run."
                 items:
                   description: A condition of the object.
                   properties:
@@ -1809,7 +1809,9 @@ spec:
                     type: string
                 type: object
               history:
-                description: Restorable range of history, at most 30 seconds out of date.
+                description: >-
+                  Restorable range of history, updated every 30 seconds; less often if the
+                  operator has more than 100 captures.
                 properties:
                   damagedRanges:
                     description: Number of damaged revision ranges.

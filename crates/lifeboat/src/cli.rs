@@ -163,6 +163,7 @@ const OFFLINE_COMMANDS: &[&str] = &[
     "version",
     "operator",
     "backup-job",
+    "capture-job",
     "check-job",
     "volume",
     "crds",

@@ -11,6 +11,8 @@ pub(crate) enum KubernetesCommand {
     #[command(hide = true)]
     BackupJob(operator::BackupJobArgs),
     #[command(hide = true)]
+    CaptureJob(operator::CaptureJobArgs),
+    #[command(hide = true)]
     CheckJob(operator::CheckJobArgs),
     #[command(hide = true)]
     Volume(VolumeArgs),
@@ -22,6 +24,7 @@ impl KubernetesCommand {
         match self {
             Self::Operator(args) => args.run(),
             Self::BackupJob(args) => args.run(),
+            Self::CaptureJob(args) => args.run(),
             Self::CheckJob(args) => args.run(),
             Self::Volume(args) => args.run(context),
             Self::Crds(args) => args.run(),

@@ -99,10 +99,7 @@ impl OperatorArgs {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let listen = self.listen_address()?;
         let format = if self.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
-        daemon::start_logging(&LogSettings { format, level: log_filter(&self.log_level) })
-            .map_err(|error| {
-                usage_failure(error.to_string(), "pass a valid --log-level, such as info")
-            })?;
+        start_logging(format, &self.log_level)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let ended = runtime.block_on(self.run_operator(listen));
         runtime.shutdown_background();
@@ -173,6 +170,35 @@ impl BackupJobArgs {
     }
 }
 
+/// Capture the history of an EtcdBackupSchedule in its Deployment (internal)
+#[derive(Debug, clap::Args)]
+pub(crate) struct CaptureJobArgs {
+    /// The operator's request, as JSON
+    request: String,
+
+    /// Address for the readiness probe and the operator's status requests
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: SocketAddr,
+}
+
+impl CaptureJobArgs {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        start_logging(LogFormat::Json, "info")?;
+        // A node with many cores may run many of these pods.
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let ended = runtime.block_on(async {
+            let mut signals = stop_signals().map_err(to_failure)?;
+            let stop = async move { _ = signals.recv().await };
+            operator::schedule::run_capture_in_pod(&self.request, self.listen, stop)
+                .await
+                .map_err(|error| to_failure(OperatorError::Kubernetes(error)))
+        });
+        runtime.shutdown_background();
+        ended
+    }
+}
+
 /// Run the drill or verification of an EtcdBackupSchedule Job (internal)
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckJobArgs {
@@ -224,6 +250,11 @@ fn parse_kubernetes_name(name: &str) -> Result<String, &'static str> {
             "a name must be 1 to 63 characters (a-z, 0-9 and -) and must not start or end with -",
         ),
     }
+}
+
+fn start_logging(format: LogFormat, level: &str) -> Result<(), Failure> {
+    daemon::start_logging(&LogSettings { format, level: log_filter(level) })
+        .map_err(|error| usage_failure(error.to_string(), "pass a valid --log-level, such as info"))
 }
 
 /// The log filter for a level. It silences the libraries of the Kubernetes client where the operator reports the same

@@ -169,7 +169,9 @@ pub async fn run_controller(
     let api: Api<EtcdBackup> = scope.api(&context.client);
     let jobs: Api<k8s_openapi::api::batch::v1::Job> = scope.api(&context.client);
     let ours = watcher::Config::default().labels(&format!("{}=backup", job::JOB_LABEL));
-    let controller = Controller::new(api, watcher::Config::default().page_size(500))
+    let (backups, changed) =
+        context.cache(scope.0.as_deref().unwrap_or_default()).watch_backups(api);
+    let controller = Controller::for_stream(changed, backups)
         .owns(jobs, ours.page_size(500))
         .graceful_shutdown_on(stop);
     crate::controller::drive_controller(controller, context, "EtcdBackup", reconcile).await;

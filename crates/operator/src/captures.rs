@@ -1,42 +1,68 @@
-//! What the controllers know of the captures of history that run in this process.
+//! What the controllers know of the history captures, in this process and in pods.
 
-use crate::metrics::BackupLabels;
-use daemon::capture::CaptureSummary;
+use crate::{conditions::ConditionStatus, metrics::BackupLabels, names::hash};
+use daemon::capture::RecordedHistory;
+use jiff::Timestamp;
 use std::{
     collections::HashMap,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-/// Where each capture writes, and its state, by the uid of its schedule.
-type CapturesByUid = HashMap<String, (BackupLabels, Option<CaptureSummary>)>;
+/// The status, reason and message of a condition.
+pub(crate) type Verdict = (ConditionStatus, &'static str, String);
 
+/// What the status of a schedule shows of its capture.
+#[derive(Clone)]
+pub(crate) struct CaptureStatus {
+    /// The generation of the schedule that is captured.
+    pub(crate) generation: Option<i64>,
+    pub(crate) place: BackupLabels,
+    pub(crate) recorded: Option<RecordedHistory>,
+    pub(crate) recording: Verdict,
+    /// Only with `runAs: Job`.
+    pub(crate) deployed: Option<Verdict>,
+}
+
+/// The captures by the uid of their schedule.
 #[derive(Default)]
-pub(crate) struct RunningCaptures(Mutex<CapturesByUid>);
+pub(crate) struct RunningCaptures(Mutex<HashMap<String, CaptureStatus>>);
 
 impl RunningCaptures {
-    pub(crate) fn record_capture(
-        &self,
-        uid: String,
-        place: BackupLabels,
-        summary: Option<CaptureSummary>,
-    ) {
-        self.lock().insert(uid, (place, summary));
+    /// Returns whether a condition has changed.
+    pub(crate) fn record_capture(&self, uid: String, status: &CaptureStatus) -> bool {
+        self.lock().insert(uid, status.clone()).is_none_or(|before| {
+            before.recording != status.recording || before.deployed != status.deployed
+        })
     }
 
     pub(crate) fn forget_capture(&self, uid: &str) {
         self.lock().remove(uid);
     }
 
-    pub(crate) fn find_summary(&self, uid: &str) -> Option<CaptureSummary> {
-        self.lock().get(uid)?.1.clone()
+    pub(crate) fn find_status(&self, uid: &str) -> Option<CaptureStatus> {
+        self.lock().get(uid).cloned()
+    }
+
+    /// The interval of each capture's routine API requests. It grows beyond 100 captures, so that
+    /// the total rate does not.
+    pub(crate) fn refresh_interval(&self) -> Duration {
+        Duration::from_millis(300 * self.lock().len().max(100) as u64)
+    }
+
+    /// The time until a capture's next refresh. Each has its own offset, which spreads the requests.
+    pub(crate) fn until_refresh(&self, uid: &str, now: Timestamp) -> Duration {
+        let interval = u64::try_from(self.refresh_interval().as_millis()).unwrap_or(u64::MAX);
+        let phase = hash(uid) % interval + now.as_millisecond().unsigned_abs();
+        Duration::from_millis(interval - phase % interval)
     }
 
     /// Whether a capture may make bases of that cluster in that store.
     pub(crate) fn is_writing_to(&self, place: &BackupLabels) -> bool {
-        self.lock().values().any(|(written, _)| written == place)
+        self.lock().values().any(|status| status.place == *place)
     }
 
-    fn lock(&self) -> MutexGuard<'_, CapturesByUid> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, CaptureStatus>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

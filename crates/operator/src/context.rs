@@ -1,6 +1,7 @@
 //! What all controllers share.
 
 use crate::{
+    cache::ScopeCache,
     captures::RunningCaptures,
     failure::Failure,
     files::SecretFiles,
@@ -20,7 +21,13 @@ use kube::{
 use repository::lease::Holder;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
-use std::{collections::HashMap, fmt::Debug, net::SocketAddr, path::PathBuf, sync::Mutex};
+use std::{
+    collections::HashMap,
+    fmt::Debug,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// The field manager of everything that the operator applies.
@@ -71,8 +78,10 @@ pub struct OperatorContext {
     /// Stores to check again soon, because a backup failed there.
     pub store_rechecks: StoreRechecks,
     /// One permit for each backup that may run in the operator.
-    pub backups: Semaphore,
-    /// The captures of history that run in this process.
+    pub backups: Arc<Semaphore>,
+    /// The cache of each watched namespace, or one for all.
+    caches: Mutex<HashMap<String, Arc<ScopeCache>>>,
+    /// The captures of history.
     pub(crate) captures: RunningCaptures,
     /// The listings of stores, which need not be read anew each time.
     pub listings: StoreListings,
@@ -106,7 +115,8 @@ impl OperatorContext {
             files: SecretFiles::default(),
             watches: WatchFailures::default(),
             store_rechecks: StoreRechecks::default(),
-            backups: Semaphore::new(settings.parallel_backups.max(1)),
+            backups: Arc::new(Semaphore::new(settings.parallel_backups.max(1))),
+            caches: Mutex::default(),
             captures: RunningCaptures::default(),
             listings: StoreListings::default(),
             bandwidths: Mutex::default(),
@@ -115,6 +125,13 @@ impl OperatorContext {
             interrupt,
             settings,
         }
+    }
+
+    /// The cache of the watch scope that includes a namespace.
+    pub(crate) fn cache(&self, namespace: &str) -> Arc<ScopeCache> {
+        let scope = if self.settings.namespaces.is_empty() { "" } else { namespace };
+        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        caches.entry(scope.to_owned()).or_insert_with(ScopeCache::new).clone()
     }
 
     /// The API for objects of another kind in an object's namespace.

@@ -16,6 +16,7 @@ pub mod crds;
 
 mod attempt;
 pub mod backup;
+mod cache;
 mod captures;
 pub mod checks;
 mod client;

@@ -30,6 +30,18 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     Some(waiting.or_else(unscheduled).unwrap_or_else(|| "the pod has not started".to_owned()))
 }
 
+/// Why our container has exited, if it has and is not running again.
+pub(crate) fn crash_reason(pod: &Pod) -> Option<String> {
+    let own = own_status(pod)?;
+    let state = own.state.as_ref().filter(|state| state.running.is_none())?;
+    let ended =
+        state.terminated.as_ref().or_else(|| own.last_state.as_ref()?.terminated.as_ref())?;
+    let (reason, output) = (ended.reason.as_deref().unwrap_or("Error"), ended.message.as_deref());
+    let output = Vec::from_iter(output.unwrap_or_default().split_whitespace()).join(" ");
+    let text = format!("its container exited with code {} ({reason}) {output}", ended.exit_code);
+    Some(text.trim_end().to_owned())
+}
+
 /// Whether our container has started. A pod stays `Pending` until all its containers have.
 pub(crate) fn has_begun(pod: &Pod) -> bool {
     let state = own_status(pod).and_then(|own| own.state.as_ref());

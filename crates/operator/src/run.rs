@@ -20,7 +20,7 @@ use crate::{
 use futures::{FutureExt, future::BoxFuture, future::join_all};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
@@ -216,7 +216,10 @@ async fn check_definitions(
 fn watch_scopes(settings: &OperatorSettings) -> Vec<WatchScope> {
     match settings.namespaces.is_empty() {
         true => vec![WatchScope(None)],
-        false => settings.namespaces.iter().cloned().map(|name| WatchScope(Some(name))).collect(),
+        false => {
+            let names = BTreeSet::from_iter(settings.namespaces.iter().cloned());
+            names.into_iter().map(|name| WatchScope(Some(name))).collect()
+        }
     }
 }
 

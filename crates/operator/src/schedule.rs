@@ -26,12 +26,12 @@ use crate::{
     names::short_hash,
 };
 use apply::ScheduleActions;
-use futures::FutureExt;
+pub use capture::run_in_pod as run_capture_in_pod;
+use futures::{FutureExt, channel::mpsc};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
     Api, Resource, ResourceExt,
-    api::ListParams,
     runtime::{
         Controller,
         controller::{self, Action},
@@ -263,11 +263,11 @@ pub async fn run_controller(
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let api: Api<EtcdBackupSchedule> = scope.api(&context.client);
-    let backups: Api<EtcdBackup> = scope.api(&context.client);
     let jobs: Api<k8s_openapi::api::batch::v1::Job> = scope.api(&context.client);
-    let ours = watcher::Config::default().labels(SCHEDULE_LABEL).page_size(500);
+    let (trigger, triggered) = mpsc::unbounded();
+    context.cache(scope.0.as_deref().unwrap_or_default()).schedule_trigger.get_or_init(|| trigger);
     let controller = Controller::new(api, watcher::Config::default().page_size(500))
-        .owns(backups, ours)
+        .reconcile_on(triggered)
         .owns(jobs, watcher::Config::default().labels(&checks::job_selector()).page_size(500))
         .with_config(controller::Config::default().concurrency(CONCURRENCY))
         .graceful_shutdown_on(stop);
@@ -280,7 +280,7 @@ pub async fn run_controller(
     )
     .boxed()
     .shared();
-    futures::join!(following.clone(), capture::run_captures(context, schedules, following));
+    futures::join!(following.clone(), capture::run_captures(context, scope, schedules, following));
 }
 
 async fn reconcile(
@@ -292,7 +292,7 @@ async fn reconcile(
     }
     let (schedule, next_check) = checks::reconcile(&context, schedule).await;
     let api: Api<EtcdBackup> = context.api_beside(&*schedule);
-    let children = list_backups(&api, &schedule).await?;
+    let children = list_backups(&context, &api, &schedule).await?;
     let now = Timestamp::now();
     match decide_next(&schedule, &children, now) {
         Ok(mut decision) => {
@@ -314,18 +314,19 @@ async fn reconcile(
     }
 }
 
-/// Lists the EtcdBackups of a schedule.
-///
-/// The list comes from the API server's cache, which also sends their changes. Otherwise the API server would read all EtcdBackups of
-/// the namespace from its etcd for every schedule, and hundreds of schedules that are due at once would keep it busy.
+/// Lists the EtcdBackups of a schedule from the cache, whose changes trigger the schedule.
 async fn list_backups(
+    context: &OperatorContext,
     api: &Api<EtcdBackup>,
     schedule: &EtcdBackupSchedule,
 ) -> Result<Vec<EtcdBackup>, Failure> {
-    let label = format!("{SCHEDULE_LABEL}={}", short_name(&schedule.name_any()));
-    let found = api.list(&ListParams::default().labels(&label).match_any()).await?;
-    let mut children: Vec<_> =
-        found.items.into_iter().filter(|child| is_made_by(child, schedule)).collect();
+    let cache = context.cache(&schedule.namespace().unwrap_or_default());
+    let mut children = cache.backups_of_owner(&schedule.uid().unwrap_or_default()).await?;
+    let label = short_name(&schedule.name_any());
+    children.retain(|child| {
+        child.namespace() == schedule.namespace()
+            && child.labels().get(SCHEDULE_LABEL) == Some(&label)
+    });
     // The cache may not have the EtcdBackup yet that was just created. Without it, none would seem to be running.
     if let Some(active) = schedule.status.as_ref().and_then(|status| status.active.as_ref())
         && !children.iter().any(|child| child.name_any() == *active)

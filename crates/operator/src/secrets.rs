@@ -16,7 +16,11 @@ use k8s_openapi::api::core::v1;
 use kube::{Api, Client};
 use repository::retention::Policy;
 use settings::RepositoryAccess;
-use std::{collections::BTreeMap, path::Path, sync::PoisonError};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, PoisonError},
+};
 use stores::{Credentials, Secret, Store, StoreOptions};
 
 /// Keys of a Secret that can hold an access key id, or the name of a storage account.
@@ -153,6 +157,18 @@ pub async fn get_store(
     store: &str,
 ) -> Result<BackupStore, Failure> {
     get_store_by_client(&context.client, namespace, store).await
+}
+
+/// Takes the BackupStore of that name from the cache, which may be a moment behind, or reads it.
+pub(crate) async fn get_cached_store(
+    context: &OperatorContext,
+    namespace: &str,
+    store: &str,
+) -> Result<Arc<BackupStore>, Failure> {
+    match context.cache(namespace).find_store(namespace, store) {
+        Some(cached) => Ok(cached),
+        None => get_store(context, namespace, store).await.map(Arc::new),
+    }
 }
 
 /// Reads a BackupStore without an operator's context.

@@ -103,6 +103,7 @@ pub async fn run_controller(
     let controller = Controller::new(api, watcher::Config::default().page_size(500))
         .reconcile_all_on(context.store_rechecks.watch_requests())
         .graceful_shutdown_on(stop);
+    context.cache(scope.0.as_deref().unwrap_or_default()).stores.get_or_init(|| controller.store());
     crate::controller::drive_controller(controller, context, "BackupStore", reconcile).await;
 }
 

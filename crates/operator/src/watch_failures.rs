@@ -91,7 +91,7 @@ impl WatchFailures {
 }
 
 /// Explains a failed watch, and tells whether it was refused. None if nothing is wrong.
-fn classify_error(error: watcher::Error) -> Option<(Failure, bool)> {
+pub(crate) fn classify_error(error: watcher::Error) -> Option<(Failure, bool)> {
     use watcher::Error::{InitialListFailed, WatchError, WatchFailed, WatchStartFailed};
     let error = match error {
         InitialListFailed(error) | WatchStartFailed(error) | WatchFailed(error) => error,

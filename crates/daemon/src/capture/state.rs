@@ -3,7 +3,7 @@
 use history::capture::{CaptureActivity, CaptureEvent};
 use jiff::Timestamp;
 use repository::history::{DatedRevision, HistoryStatus, RevisionRange, TimelineId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -11,7 +11,7 @@ use std::{
 use units::Revision;
 
 /// The state of a capture, for metrics and statuses.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct CaptureSummary {
     /// What the repository has, unless it could never be listed.
     #[serde(flatten)]
@@ -44,7 +44,8 @@ pub struct CaptureSummary {
 }
 
 /// The history of a cluster in a repository, in figures.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct RecordedHistory {
     /// The earliest point that can be restored.
     pub earliest: Option<DatedRevision>,

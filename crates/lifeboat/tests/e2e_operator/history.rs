@@ -20,7 +20,11 @@ use testbed::{Cluster, Etcd};
 use units::Revision;
 
 /// Changes the schedule, and waits until its condition `Recording` has that reason.
-async fn change_schedule(world: &World, spec: Value, reason: &str) -> EtcdBackupScheduleStatus {
+pub(crate) async fn change_schedule(
+    world: &World,
+    spec: Value,
+    reason: &str,
+) -> EtcdBackupScheduleStatus {
     let patch = Patch::Merge(json!({ "spec": spec }));
     world.all::<EtcdBackupSchedule>().patch("prod", &PatchParams::default(), &patch).await.unwrap();
     let has_reason = |schedule: &EtcdBackupSchedule| {
@@ -43,7 +47,7 @@ async fn wait_for_revision(operator: &Operator, revision: Option<i64>) {
     panic!("history is not at {revision:?}\n{}", operator.log());
 }
 
-async fn record_value(cluster: &Cluster, operator: &Operator, value: &str) -> Revision {
+pub(crate) async fn record_value(cluster: &Cluster, operator: &Operator, value: &str) -> Revision {
     cluster.put("key", value);
     let revision = cluster.revision();
     wait_for_revision(operator, Some(revision)).await;

@@ -5,7 +5,7 @@ use crate::world::World;
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     batch::v1::Job,
-    core::v1::{PersistentVolumeClaim, Pod, Secret},
+    core::v1::{PersistentVolumeClaim, Pod, PodSpec, Secret},
 };
 use kube::{
     Api, Resource, ResourceExt,
@@ -36,6 +36,18 @@ pub(crate) async fn claim(world: &World, name: &str) {
 /// Runs a Job to its end: its volume, mounted at `mounted`, is the folder `volume`.
 pub(crate) async fn run(world: &World, job: &Job, mounted: &str, volume: &Path) -> Run {
     let pod = job.spec.clone().unwrap().template.spec.unwrap();
+    let args = mount_secrets(world, pod).await.into_iter();
+    let args =
+        args.map(|arg| arg.replace(&format!("\"{mounted}"), &format!("\"{}", volume.display())));
+    // As in the etcd image of a drill.
+    let path = testbed::from_environment("LIFEBOAT_ETCD_3_7");
+    let run = Run::of(Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(args).env("PATH", path));
+    end(world, job, &run).await;
+    run
+}
+
+/// Writes a pod's Secrets to files, and returns its arguments with their paths.
+pub(crate) async fn mount_secrets(world: &World, pod: PodSpec) -> Vec<String> {
     let secrets = world.folder().join("mounted");
     for found in pod.volumes.unwrap() {
         let Some(name) = found.secret.and_then(|secret| secret.secret_name) else { continue };
@@ -46,15 +58,8 @@ pub(crate) async fn run(world: &World, job: &Job, mounted: &str, volume: &Path) 
             std::fs::write(folder.join(key), value.0).unwrap();
         }
     }
-    let args = pod.containers[0].args.clone().unwrap().into_iter().map(|arg| {
-        let arg = arg.replace("/etc/lifeboat/", &format!("{}/", secrets.display()));
-        arg.replace(&format!("\"{mounted}"), &format!("\"{}", volume.display()))
-    });
-    // As in the etcd image of a drill.
-    let path = testbed::from_environment("LIFEBOAT_ETCD_3_7");
-    let run = Run::of(Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(args).env("PATH", path));
-    end(world, job, &run).await;
-    run
+    let args = pod.containers[0].args.iter().flatten();
+    args.map(|arg| arg.replace("/etc/lifeboat/", &format!("{}/", secrets.display()))).collect()
 }
 
 /// What Kubernetes says of a Job whose pod has ended.
@@ -92,7 +97,7 @@ pub(crate) async fn end_job(world: &World, job: &Job, succeeded: bool) {
     patch_status::<Job>(world, &job.name_any(), &json!({ "status": status })).await;
 }
 
-async fn patch_status<K: Kind>(world: &World, name: &str, status: &Value) {
+pub(crate) async fn patch_status<K: Kind>(world: &World, name: &str, status: &Value) {
     let all: Api<K> = world.all();
     all.patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
 }

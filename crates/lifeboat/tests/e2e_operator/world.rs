@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::{
     fs::File,
     io::{Read, Write},
-    net::TcpStream,
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// What `deploy/operator` allows: operators here act as its ServiceAccount, and so prove that it is enough.
-    fn install_rights(&self) {
+    pub(crate) fn install_rights(&self) {
         // Definitions were applied before, by another name.
         let file = format!("{DEPLOY}/lifeboat-operator.yaml");
         self.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &file]);
@@ -270,7 +270,7 @@ impl World {
         args.into_iter().map(str::to_owned).collect()
     }
 
-    fn spawn(&self, name: &str, mut command: Command) -> Operator {
+    pub(crate) fn spawn(&self, name: &str, mut command: Command) -> Operator {
         let log = self.folder.path().join(format!("{name}.log"));
         command.env("KUBECONFIG", self.kube.kubeconfig_of_operator()).env("POD_NAME", name);
         let file = File::create(&log).unwrap();
@@ -339,13 +339,17 @@ impl Operator {
         poll(&format!("it says {what:?} {times} times"), || self.log(), look).await;
     }
 
-    /// What it answers over HTTP, with the status.
-    pub(crate) async fn answers(&self, path: &str) -> String {
+    /// The address that it listens on.
+    pub(crate) async fn address(&self) -> SocketAddr {
         self.wait_for_log("\"message\":\"listening\"").await;
         let log = self.log();
         let (_, rest) = log.split_once("\"address\":\"").unwrap();
-        let (address, _) = rest.split_once('"').unwrap();
-        let mut stream = TcpStream::connect(address).unwrap();
+        rest.split_once('"').unwrap().0.parse().unwrap()
+    }
+
+    /// What it answers over HTTP, with the status.
+    pub(crate) async fn answers(&self, path: &str) -> String {
+        let mut stream = TcpStream::connect(self.address().await).unwrap();
         write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();

@@ -25,8 +25,7 @@ pub struct HistorySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]
     pub base_every: Option<String>,
-    /// Disk space for buffering changes in the operator while the store is unavailable. Default:
-    /// `1GiB`.
+    /// Disk space for buffering changes while the store is unavailable. Default: `1GiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+ ?([kKmMgGtT]i?)?B?$"))]
     pub max_spool_size: Option<String>,

@@ -82,8 +82,8 @@ pub struct EtcdBackupScheduleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
     /// Continuous backup for point-in-time recovery (PITR) to any revision or second, for the
-    /// template's cluster and store. `{}` enables the defaults. Runs in the operator, regardless of
-    /// `runAs`. Default: disabled.
+    /// template's cluster and store. `{}` enables the defaults. Runs in the operator, or with
+    /// `runAs: Job` in a Deployment with the template's `job` options. Default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySpec>,
     /// Restore drills: a Job restores a point, starts etcd on it and stores a report. To start one
@@ -126,7 +126,8 @@ pub struct BackupTemplate {
 pub struct EtcdBackupScheduleStatus {
     /// `Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was
     /// applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than
-    /// an earlier one. `Recording`: history can restore the latest changes. `DrillPassed`,
+    /// an earlier one. `Recording`: history can restore the latest changes. `CaptureDeployed`:
+    /// with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`,
     /// `VerificationPassed`: the result of the last run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
@@ -134,7 +135,8 @@ pub struct EtcdBackupScheduleStatus {
     /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Restorable range of history, at most 30 seconds out of date.
+    /// Restorable range of history, updated every 30 seconds; less often if the operator has more
+    /// than 100 captures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<ScheduleHistoryStatus>,
     /// Restore drills.

@@ -27,7 +27,6 @@ use crate::{
     context::OperatorContext,
     failure::{ConditionReason, Failure},
     pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
-    secrets::SecretContent,
 };
 pub use in_pod::{TERMINATION_LOG, run_in_pod};
 use jiff::{SignedDuration, Timestamp};
@@ -38,6 +37,7 @@ use kube::{
     runtime::controller::Action,
 };
 pub use request::BackupRequest;
+pub(crate) use request::RequestWithSecrets;
 pub(super) use request::job_name;
 use request::{build_job, build_request};
 use std::{collections::BTreeMap, ops::ControlFlow};
@@ -70,7 +70,7 @@ pub(super) fn labels() -> BTreeMap<String, String> {
 }
 
 /// Whether an object has an owner reference to `owner`. Its name is not sufficient.
-pub(super) fn is_owned_by(object: &impl ResourceExt, owner: &impl ResourceExt) -> bool {
+pub(crate) fn is_owned_by(object: &impl ResourceExt, owner: &impl ResourceExt) -> bool {
     object.owner_references().iter().any(|found| Some(&found.uid) == owner.meta().uid.as_ref())
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn start_attempt(
     check_attempt(context, backup, status, number).await
 }
 
-/// Builds the Job once everything that it needs exists. A pod with a missing Secret would wait without saying for what.
+/// Builds the Job once everything that it needs exists.
 async fn prepare_job(
     context: &OperatorContext,
     backup: &EtcdBackup,
@@ -106,10 +106,7 @@ async fn prepare_job(
     snapshots: Option<SnapshotMounts>,
 ) -> Result<Job, Failure> {
     let request = build_request(context, backup, snapshots).await?;
-    let namespace = backup.namespace().unwrap_or_default();
-    for (_, secret) in &request.secrets {
-        SecretContent::read(context, &namespace, secret).await?;
-    }
+    request.check_secrets(context, &backup.namespace().unwrap_or_default()).await?;
     build_job(context, backup, &request, name)
 }
 

@@ -10,7 +10,7 @@ use crate::{
     failure::Failure,
 };
 use jiff::Timestamp;
-use kube::{Api, Resource, ResourceExt, api::ListParams};
+use kube::{Api, Resource, ResourceExt};
 use repository::listing::{Listing, State};
 
 /// The condition that says whether the backup is in the store.
@@ -23,16 +23,14 @@ pub(crate) struct LostBackup {
     pub(crate) text: String,
 }
 
-/// Lists the objects that show a backup in a store. Call this before listing the store, so that no object is newer than
+/// Lists the EtcdBackups of a store. Call this before listing the store, so that no object is newer than
 /// that listing.
 pub(crate) async fn list_objects_of_store(
     context: &OperatorContext,
     store: &BackupStore,
 ) -> Result<Vec<EtcdBackup>, Failure> {
-    let all: Api<EtcdBackup> = context.api_beside(store);
-    let name = store.name_any();
-    let found = all.list(&ListParams::default()).await?.items;
-    Ok(found.into_iter().filter(|backup| shows_backup_in(backup, &name)).collect())
+    let (namespace, name) = (store.namespace().unwrap_or_default(), store.name_any());
+    context.cache(&namespace).backups_in_store(&namespace, &name, None).await
 }
 
 /// Whether an object shows a backup in the store of that name.
@@ -47,11 +45,11 @@ pub(crate) fn shows_backup_in(backup: &EtcdBackup, store: &str) -> bool {
 /// clusters without a listing have no backups.
 pub(crate) async fn report_lost_backups(
     context: &OperatorContext,
-    shown: &[EtcdBackup],
+    objects: &[EtcdBackup],
     listings: &[Listing],
     are_all: bool,
 ) -> Result<(), Failure> {
-    for backup in shown {
+    for backup in objects.iter().filter(|it| shows_backup_in(it, &it.spec_in_force().store_name)) {
         if let Some(found) = find_loss(backup, listings, are_all) {
             write_stored_condition(context, backup, found.as_ref()).await?;
         }
@@ -113,8 +111,9 @@ pub(crate) async fn report_pruned_backups(
         return Ok(());
     }
     let (store, cluster) = store_and_cluster;
-    let all: Api<EtcdBackup> = context.api_beside(beside);
-    for backup in all.list(&ListParams::default()).await?.items {
+    let namespace = beside.namespace().unwrap_or_default();
+    let cache = context.cache(&namespace);
+    for backup in cache.backups_in_store(&namespace, store, Some(cluster)).await? {
         let id = backup.status.as_ref().and_then(|status| status.backup.as_ref());
         let is_gone =
             id.is_some_and(|id| removed.contains(id)) && !but.contains(&backup.name_any());

@@ -37,9 +37,13 @@ pub enum ConditionReason {
     NotAllowed,
     /// The API server does not answer, or refuses.
     Kubernetes,
+    /// The API server does not allow the Deployment of a capture.
+    Forbidden,
+    /// The store is a directory that only the operator's pod can reach.
+    FileStore,
     /// Another object has the name of a scheduled backup, a Job or a VolumeSnapshot.
     NameTaken,
-    /// No image is known for the pods of a restore.
+    /// No image is known for the pods of a restore or a capture.
     NoImage,
     /// A Job has failed without giving one of the other reasons.
     Job,

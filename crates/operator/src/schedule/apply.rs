@@ -57,7 +57,7 @@ impl ScheduleActions<'_> {
         }
         let store = &schedule.spec.template.spec.store_name;
         let namespace = schedule.namespace().unwrap_or_default();
-        if let Err(failure) = secrets::get_store(context, &namespace, store).await {
+        if let Err(failure) = secrets::get_cached_store(context, &namespace, store).await {
             let (generation, text) = (schedule.meta().generation, failure.text());
             let conditions = &mut decision.status.conditions;
             conditions::set(

@@ -1,77 +1,249 @@
-//! Runs a capture of history for each schedule that asks for one.
+//! Runs a capture of history for each schedule that asks for one: in the operator, or with
+//! `runAs: Job` in a Deployment.
+//!
+//! * Two captures at once are safe, so a capture that moves stops only when its successor records.
+//! * The operator also captures where no pod can, and the condition `CaptureDeployed` says why.
+//! * That condition tells the next operator whether a handover to a pod is still in progress.
 
-use super::{parse_times, retention};
-use crate::{
-    api::{EtcdBackupSchedule, HistorySpec},
-    cluster,
-    context::OperatorContext,
-    failure::{ConditionReason, Failure},
-    help::in_objects,
-    metrics::{BackupLabels, ObjectLabels},
-    secrets::{self, SecretContent},
-    store::{KnownRepository, known::FORGET_ANNOTATION},
+mod deployed;
+mod deployment;
+mod in_operator;
+mod in_pod;
+
+use super::{
+    parse_times,
+    recording::{HANDING_OVER, judge_capture, was_captured_by_operator},
 };
-use advice::Advice;
-use codec::Identities;
-use daemon::capture::{CaptureOwner, CaptureSummary, keep_capturing};
+use crate::{
+    api::{EtcdBackupSchedule, HistorySpec, RunAs},
+    captures::{CaptureStatus, Verdict},
+    conditions::ConditionStatus,
+    context::OperatorContext,
+    controller::WatchScope,
+    failure::{ConditionReason, Failure},
+    metrics::{BackupLabels, ObjectLabels},
+};
+use daemon::capture::CaptureSummary;
+use deployed::DeployedCapture;
+use deployment::{CaptureWorkloads, deployment_name};
 use futures::future::join_all;
-use history::capture::{CaptureJob, CaptureOptions};
+use history::capture::CaptureOptions;
+use in_operator::{RunningCapture, ScheduleCapture};
+pub use in_pod::run_in_pod;
 use jiff::Timestamp;
 use kube::{
     Resource, ResourceExt,
     runtime::reflector::{ObjectRef, Store},
 };
-use repository::{ClusterName, Repository, retention::Size};
+use repository::retention::Size;
 use settings::Span;
-use std::{
-    collections::HashMap,
-    hash::{DefaultHasher, Hash, Hasher},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
+use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
+use tokio::{
+    sync::{oneshot, watch},
+    task::JoinHandle,
+    time::{sleep, timeout},
 };
-use tokio::{task::JoinHandle, time::timeout};
 
 /// How often the controller's cache is looked at, which costs no request. A controller is not told of a deletion.
 const CACHE_POLL: Duration = Duration::from_secs(1);
 
-/// Keeps the captures as the schedules want them until `stop`, and returns when all have stored what they had.
+/// Staggers starts. A thousand take 50 s, well within the five minutes between compactions.
+const STARTS_PER_POLL: usize = 20;
+
+/// The longest interval between two looks at the state of a capture.
+const STATE_POLL_MAX: Duration = Duration::from_secs(30);
+
+/// The task for one generation of a schedule.
+struct CaptureTask {
+    schedule: Arc<EtcdBackupSchedule>,
+    /// Dropped to stop the task.
+    wanted: Option<oneshot::Sender<()>>,
+    handle: JoinHandle<()>,
+}
+
+/// Keeps the captures as the schedules want them until `stop`, and returns when those in this
+/// process have stored what they had. Deployments keep running.
 pub(super) async fn run_captures(
     context: Arc<OperatorContext>,
+    scope: WatchScope,
     schedules: Store<EtcdBackupSchedule>,
     stop: impl Future<Output = ()> + Clone + Send + 'static,
 ) {
-    let mut running: HashMap<_, JoinHandle<()>> = HashMap::new();
-    while timeout(CACHE_POLL, stop.clone()).await.is_err() {
-        running.retain(|_, task| !task.is_finished());
-        for schedule in schedules.state() {
-            let key = ObjectRef::from_obj(&*schedule);
-            if !running.contains_key(&key)
-                && let Ok(Some(options)) = choose_capture_options(&schedule)
-            {
-                let outdated =
-                    wait_until_outdated(schedule.clone(), schedules.clone(), stop.clone());
-                let capture = ScheduleCapture { context: context.clone(), schedule, options };
-                running.insert(key, tokio::spawn(capture.run_until(outdated)));
+    let workloads = Arc::new(CaptureWorkloads::new());
+    let mut tasks: HashMap<ObjectRef<EtcdBackupSchedule>, CaptureTask> = HashMap::new();
+    let follow_schedules = async {
+        while timeout(CACHE_POLL, stop.clone()).await.is_err() {
+            tasks.retain(|key, task| {
+                if !schedules.get(key).is_some_and(|now| is_same_spec(&now, &task.schedule)) {
+                    task.wanted = None;
+                }
+                !task.handle.is_finished()
+            });
+            let idle = schedules.state().into_iter();
+            let idle =
+                idle.filter(|schedule| !tasks.contains_key(&ObjectRef::from_obj(&**schedule)));
+            let started = idle.filter_map(|schedule| start_task(&context, &workloads, schedule));
+            for task in started.take(STARTS_PER_POLL).collect::<Vec<_>>() {
+                tasks.insert(ObjectRef::from_obj(&*task.schedule), task);
             }
         }
+    };
+    tokio::select! {
+        () = follow_schedules => {}
+        never = workloads.watch(&context, &scope) => match never {},
     }
-    join_all(running.into_values()).await;
+    join_all(tasks.into_values().map(|task| task.handle)).await;
 }
 
-/// Waits until the schedule is gone or has another spec, or for `stop`.
-async fn wait_until_outdated(
+fn is_same_spec(a: &EtcdBackupSchedule, b: &EtcdBackupSchedule) -> bool {
+    (&a.meta().uid, a.meta().generation) == (&b.meta().uid, b.meta().generation)
+}
+
+/// Starts a schedule's capture, or the deletion of a Deployment that it no longer needs.
+fn start_task(
+    context: &Arc<OperatorContext>,
+    workloads: &Arc<CaptureWorkloads>,
     schedule: Arc<EtcdBackupSchedule>,
-    schedules: Store<EtcdBackupSchedule>,
-    stop: impl Future<Output = ()>,
-) {
-    let (key, mut stop) = (ObjectRef::from_obj(&*schedule), pin!(stop));
-    let version = (schedule.uid(), schedule.meta().generation);
-    while timeout(CACHE_POLL, &mut stop).await.is_err() {
-        if schedules.get(&key).is_none_or(|now| (now.uid(), now.meta().generation) != version) {
-            return;
+) -> Option<CaptureTask> {
+    let options = choose_capture_options(&schedule).ok().flatten();
+    if options.is_none() && workloads.find_deployment(&schedule).is_none() {
+        return None;
+    }
+    let (wanted, unwanted) = oneshot::channel();
+    let (context, workloads, captured) = (context.clone(), workloads.clone(), schedule.clone());
+    let handle = tokio::spawn(async move {
+        let Some(options) = options else {
+            return tokio::select! {
+                () = workloads.delete_deployment(&context, &captured) => {}
+                _ = unwanted => {}
+            };
+        };
+        let summary = watch::Sender::new(None);
+        let capture = ScheduleCapture { context, schedule: captured, options, summary };
+        let mut keeper = CaptureKeeper { capture: &capture, workloads: &workloads, own: None };
+        tokio::select! {
+            never = keeper.keep_capturing() => match never {},
+            _ = unwanted => keeper.finish().await,
+        }
+    });
+    Some(CaptureTask { schedule, wanted: Some(wanted), handle })
+}
+
+/// Decides where a schedule's capture runs, and publishes its state.
+struct CaptureKeeper<'a> {
+    capture: &'a ScheduleCapture,
+    workloads: &'a CaptureWorkloads,
+    /// The capture in the operator, while one runs.
+    own: Option<RunningCapture>,
+}
+
+impl CaptureKeeper<'_> {
+    async fn keep_capturing(&mut self) -> Infallible {
+        let ScheduleCapture { context, schedule, .. } = self.capture;
+        let mut pod = (schedule.spec.template.spec.run_as == RunAs::Job)
+            .then(|| DeployedCapture::new(self.capture, self.workloads));
+        if was_captured_by_operator(schedule) {
+            self.own = Some(self.capture.start());
+        }
+        loop {
+            let (recording, deployed) = match &mut pod {
+                None => (self.take_over().await, None),
+                Some(pod) => match pod.observe().await {
+                    Ok((summary, recording)) => self.hand_over(summary, recording).await,
+                    Err(failure) => {
+                        let (reason, why) = (failure.reason.as_str(), failure.text());
+                        let text = format!("history is captured in the operator: {why}");
+                        (self.take_over().await, Some((ConditionStatus::False, reason, text)))
+                    }
+                },
+            };
+            self.publish_state(recording, deployed);
+            sleep((context.captures.refresh_interval() / 15).min(STATE_POLL_MAX)).await;
         }
     }
+
+    /// Captures in the operator, and deletes the Deployment once that works.
+    async fn take_over(&mut self) -> Verdict {
+        let ScheduleCapture { context, schedule, summary, .. } = self.capture;
+        if self.own.is_none() {
+            summary.send_replace(None);
+            self.own = Some(self.capture.start());
+        }
+        if is_recording(summary.borrow().as_ref()) {
+            self.workloads.delete_deployment(context, schedule).await;
+        }
+        judge_capture(summary.borrow().as_ref(), Timestamp::now())
+    }
+
+    /// Stops capturing in the operator once the pod records. Returns both conditions.
+    async fn hand_over(
+        &mut self,
+        of_pod: Option<CaptureSummary>,
+        recording: Verdict,
+    ) -> (Verdict, Option<Verdict>) {
+        let ScheduleCapture { schedule, summary, options, .. } = self.capture;
+        let name = deployment_name(schedule);
+        if self.own.is_some() && !is_recording(of_pod.as_ref()) {
+            let (_, _, why) = recording;
+            let text = format!(
+                "history is captured in the operator until Deployment {name} records: {why}"
+            );
+            let recording = judge_capture(summary.borrow().as_ref(), Timestamp::now());
+            return (recording, Some((ConditionStatus::False, HANDING_OVER, text)));
+        }
+        self.stop_own().await;
+        let deployed = match of_pod {
+            Some(_) => (ConditionStatus::True, "Running", format!("Deployment {name} is running")),
+            None => (ConditionStatus::Unknown, "Waiting", format!("waiting for Deployment {name}")),
+        };
+        // Without a report the metrics stand still or are zero, so that the alert on them fires.
+        let segment_age = options.segment_age;
+        summary.send_modify(|shown| {
+            let unknown = CaptureSummary { segment_age, ..CaptureSummary::default() };
+            *shown = of_pod.or(shown.take()).or(Some(unknown));
+        });
+        (recording, Some(deployed))
+    }
+
+    async fn stop_own(&mut self) {
+        if let Some(own) = &mut self.own {
+            own.stop().await;
+        }
+        self.own = None;
+    }
+
+    fn publish_state(&self, recording: Verdict, deployed: Option<Verdict>) {
+        let ScheduleCapture { context, schedule, summary, .. } = self.capture;
+        let (namespace, summary) = (self.capture.namespace(), summary.borrow());
+        context.metrics.history.show_capture(&self.metric_labels(), summary.as_ref());
+        let status = CaptureStatus {
+            generation: schedule.meta().generation,
+            place: BackupLabels::of_spec(namespace.clone(), &schedule.spec.template.spec),
+            recorded: summary.as_ref().and_then(|summary| summary.recorded),
+            recording,
+            deployed,
+        };
+        if context.captures.record_capture(schedule.uid().unwrap_or_default(), &status) {
+            context.cache(&namespace).trigger_schedule(ObjectRef::from_obj(&**schedule));
+        }
+    }
+
+    async fn finish(&mut self) {
+        let ScheduleCapture { context, schedule, .. } = self.capture;
+        self.stop_own().await;
+        context.metrics.history.show_capture(&self.metric_labels(), None);
+        context.captures.forget_capture(&schedule.uid().unwrap_or_default());
+    }
+
+    fn metric_labels(&self) -> ObjectLabels {
+        ObjectLabels { namespace: self.capture.namespace(), name: self.capture.schedule.name_any() }
+    }
+}
+
+/// Whether a capture can replace another. A current history alone may be the other's work.
+fn is_recording(summary: Option<&CaptureSummary>) -> bool {
+    summary
+        .is_some_and(|it| it.has_started && it.error.is_none() && it.is_current(Timestamp::now()))
 }
 
 /// The options of a schedule's capture, unless none is to run.
@@ -115,151 +287,4 @@ fn parse_options(spec: &HistorySpec) -> Result<CaptureOptions, String> {
         options.check().map_err(|invalid| format!("{field} must be {}", invalid.range))?;
     }
     Ok(options)
-}
-
-/// The capture of one schedule, as it was when the capture began.
-#[derive(Clone)]
-struct ScheduleCapture {
-    context: Arc<OperatorContext>,
-    schedule: Arc<EtcdBackupSchedule>,
-    options: CaptureOptions,
-}
-
-impl ScheduleCapture {
-    async fn run_until(self, stop: impl Future<Output = ()>) {
-        self.publish_state(None);
-        keep_capturing(self.clone(), self.options.segment_age, stop).await;
-        self.publish_state(None);
-        self.context.captures.forget_capture(&self.schedule.uid().unwrap_or_default());
-    }
-
-    fn namespace(&self) -> String {
-        self.schedule.namespace().unwrap_or_default()
-    }
-
-    fn publish_state(&self, summary: Option<CaptureSummary>) {
-        let Self { context, schedule, .. } = self;
-        let object = ObjectLabels { namespace: self.namespace(), name: schedule.name_any() };
-        context.metrics.history.show_capture(&object, summary.as_ref());
-        let place = BackupLabels::of_spec(self.namespace(), &schedule.spec.template.spec);
-        context.captures.record_capture(schedule.uid().unwrap_or_default(), place, summary);
-    }
-
-    async fn make_job(&self) -> Result<CaptureJob, Failure> {
-        let (context, namespace, spec) =
-            (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
-        let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
-        let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
-        let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
-        let repository_id =
-            find_repository_id(KnownRepository::recorded_in(&store), place.store.clone()).await?;
-        if KnownRepository::recorded_in(&store).is_none() {
-            // The check records the new repository in the status of the BackupStore.
-            context.store_rechecks.request_check(&namespace, &spec.store_name);
-        }
-        // Without private keys bases come from etcd. The BackupStore reports keys that cannot be read.
-        let with_keys =
-            secrets::resolve_store_with_keys(context, &namespace, &spec.store_name).await;
-        // Two tenants may use the same names and URL for different things, and must never upload each other's segments.
-        let spool_dir =
-            context.settings.spool.join(format!("store-{}", store.uid().unwrap_or_default()));
-        Ok(CaptureJob {
-            cluster: retention::parse_cluster_name(&self.schedule)?,
-            connector: reached.connector,
-            endpoints: reached.endpoints,
-            is_backup_pending: Default::default(),
-            backup_slots: None,
-            target: backup::Target {
-                name: spec.store_name.clone(),
-                store: place.store,
-                encoding: place.encoding,
-                may_expose: place.may_expose,
-            },
-            identities: with_keys.map_or_else(|_| Identities::none(), |place| place.identities),
-            backup_options: backup::Options {
-                spool_dir,
-                hash_kv: spec.hash_mismatch.into(),
-                known_repositories: [(spec.store_name.clone(), repository_id)].into(),
-                holder: context.holder.clone(),
-                ..backup::Options::default()
-            },
-            options: self.options.clone(),
-        })
-    }
-
-    /// Hashes all that a job is made of besides the schedule: the store, the members and the Secrets.
-    async fn hash_inputs(&self, digest: &mut DefaultHasher) -> Result<(), Failure> {
-        let (context, namespace, spec) =
-            (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
-        let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
-        (store.uid(), store.meta().generation, store.annotations().get(FORGET_ANNOTATION))
-            .hash(digest);
-        let names = [
-            store.spec.credentials.as_ref().map(|from| &from.secret_name),
-            store.spec.ca.as_ref().map(|from| &from.secret_name),
-            spec.cluster.tls.as_ref().map(|from| &from.secret_name),
-            spec.cluster.auth_secret_name.as_ref(),
-        ];
-        for name in names.into_iter().flatten() {
-            SecretContent::read(context, &namespace, name).await?.hash(digest);
-        }
-        cluster::member_urls(context, &namespace, &spec.cluster).await?.hash(digest);
-        Ok(())
-    }
-}
-
-/// The id of the repository that a capture may write to. One is made only where none is known.
-async fn find_repository_id(
-    known: Option<KnownRepository>,
-    store: stores::Store,
-) -> Result<String, Failure> {
-    let Some(known) = known else {
-        let opened = Repository::open_or_create_unless_known(store, Timestamp::now(), None).await;
-        return Ok(opened.map_err(|error| Failure::caused_by(&error))?.id().to_owned());
-    };
-    match known.open(store).await {
-        Err(failure) if failure.reason != ConditionReason::StoreUnreachable => Err(failure),
-        // While the store is away, a capture goes on from its spool.
-        _ => Ok(known.id),
-    }
-}
-
-impl CaptureOwner for ScheduleCapture {
-    async fn prepare_job(&self) -> Result<CaptureJob, String> {
-        self.make_job().await.map_err(|failure| failure.text())
-    }
-
-    async fn digest_inputs(&self) -> Option<u64> {
-        let mut digest = DefaultHasher::new();
-        match self.hash_inputs(&mut digest).await {
-            // A capture outlasts an API server that is down, and keeps uploading while etcd has no members.
-            Err(Failure {
-                reason: ConditionReason::Kubernetes | ConditionReason::Cluster, ..
-            }) => None,
-            // An object that was deleted cuts the digest short, which ends the capture.
-            _ => Some(digest.finish()),
-        }
-    }
-
-    async fn open_repository(&self) -> Option<(Repository, ClusterName)> {
-        retention::open_repository(&self.context, &self.schedule).await.ok()
-    }
-
-    fn explain_failure(&self, error: &str, advice: &Advice) -> String {
-        Failure::settings(error, in_objects(advice)).with_names_of(&self.context.files).text()
-    }
-
-    fn report_event(&self, text: &str, is_warning: bool) {
-        let (namespace, schedule) = (self.namespace(), self.schedule.name_any());
-        if !is_warning {
-            return tracing::info!(namespace, schedule, "history: {text}");
-        }
-        tracing::warn!(namespace, schedule, "history: {text}");
-        let (Self { context, schedule, .. }, text) = (self.clone(), text.to_owned());
-        tokio::spawn(async move { context.publish_warning(&*schedule, "History", &text).await });
-    }
-
-    fn show_summary(&self, summary: CaptureSummary) {
-        self.publish_state(Some(summary));
-    }
 }

@@ -3,8 +3,10 @@
 use super::capture::choose_capture_options;
 use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus, ScheduleHistoryStatus},
+    captures::Verdict,
     conditions::{self, ConditionStatus, whole_seconds},
     context::OperatorContext,
+    failure::ConditionReason,
 };
 use daemon::capture::{CaptureSummary, RecordedHistory};
 use jiff::{SignedDuration, Timestamp};
@@ -13,13 +15,19 @@ use kube::{Resource, ResourceExt};
 /// The condition that says whether history can restore the newest changes.
 const RECORDING: &str = "Recording";
 
-/// How often the status follows a capture. Metrics follow each segment.
-const REFRESH: SignedDuration = SignedDuration::from_secs(30);
+/// The condition that says whether a Deployment captures, with `runAs: Job`. False: the operator does.
+const DEPLOYED: &str = "CaptureDeployed";
 
-/// The same while a capture starts, when somebody may be waiting for it.
-const REFRESH_AT_START: SignedDuration = SignedDuration::from_secs(3);
+const SUSPENDED: &str = "Suspended";
+pub(super) const HANDING_OVER: &str = "HandingOver";
+pub(super) const STARTING: &str = "Starting";
+pub(super) const CANNOT_BEGIN: &str = "CannotBegin";
 
-/// Brings the status up to date, and publishes an event if the condition has changed. Returns when to do so again.
+/// The longest message of a condition. Part of it may come from a pod.
+const MESSAGE_BYTES_MAX: usize = 4000;
+
+/// Brings the status up to date, and publishes an event if a condition has changed. Returns when to
+/// do so again; a capture whose conditions change triggers it earlier.
 pub(super) async fn report_history(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
@@ -28,30 +36,54 @@ pub(super) async fn report_history(
 ) -> Option<SignedDuration> {
     if schedule.spec.history.is_none() {
         status.history = None;
-        status.conditions.retain(|condition| condition.type_ != RECORDING);
+        status.conditions.retain(|condition| ![RECORDING, DEPLOYED].contains(&&*condition.type_));
         return None;
     }
-    let summary = context.captures.find_summary(&schedule.uid().unwrap_or_default());
-    if let Some(recorded) = summary.as_ref().and_then(|summary| summary.recorded) {
-        status.history = Some(describe_history(recorded));
-    }
     let (generation, options) = (schedule.meta().generation, choose_capture_options(schedule));
-    let (is, reason, text) = match &options {
-        Ok(Some(_)) => judge_capture(summary.as_ref(), now),
-        Ok(None) => (ConditionStatus::False, "Suspended", "spec.suspend is set".to_owned()),
-        Err(failure) => (ConditionStatus::False, failure.reason.as_str(), failure.text()),
-    };
-    if conditions::get(&status.conditions, RECORDING).is_none_or(|before| before.reason != reason) {
-        match is {
-            ConditionStatus::True => context.publish_normal(schedule, RECORDING, &text).await,
-            ConditionStatus::False => {
-                context.publish_warning(schedule, "NotRecording", &text).await;
-            }
-            ConditionStatus::Unknown => {}
+    let uid = schedule.uid().unwrap_or_default();
+    let (recording, deployed) = match &options {
+        Ok(Some(_)) => {
+            // Until the capture has a state, the conditions keep what `was_captured_by_operator` needs.
+            let capture = context.captures.find_status(&uid);
+            let capture = capture.filter(|capture| capture.generation == generation)?;
+            status.history = capture.recorded.map(describe_history).or(status.history.take());
+            (capture.recording, capture.deployed)
         }
+        Ok(None) => ((ConditionStatus::False, SUSPENDED, "spec.suspend is set".to_owned()), None),
+        Err(failure) => ((ConditionStatus::False, failure.reason.as_str(), failure.text()), None),
+    };
+    for (type_, verdict) in [(RECORDING, Some(recording)), (DEPLOYED, deployed)] {
+        let Some((is, reason, mut text)) = verdict else {
+            status.conditions.retain(|condition| condition.type_ != type_);
+            continue;
+        };
+        text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
+        if conditions::get(&status.conditions, type_).is_none_or(|before| before.reason != reason) {
+            match (is, type_) {
+                (ConditionStatus::True, RECORDING) => {
+                    context.publish_normal(schedule, RECORDING, &text).await;
+                }
+                (ConditionStatus::False, RECORDING) => {
+                    context.publish_warning(schedule, "NotRecording", &text).await;
+                }
+                (ConditionStatus::False, _) if reason != HANDING_OVER => {
+                    context.publish_warning(schedule, "CaptureInOperator", &text).await;
+                }
+                _ => {}
+            }
+        }
+        conditions::set(&mut status.conditions, type_, is, reason, &text, generation, now);
     }
-    conditions::set(&mut status.conditions, RECORDING, is, reason, &text, generation, now);
-    options.ok()?.map(|_| if is == ConditionStatus::Unknown { REFRESH_AT_START } else { REFRESH })
+    options.ok()?.and_then(|_| context.captures.until_refresh(&uid, now).try_into().ok())
+}
+
+/// Whether the status shows a capture in an operator: in this one, its predecessor or a release
+/// without Deployments.
+pub(super) fn was_captured_by_operator(schedule: &EtcdBackupSchedule) -> bool {
+    let get = |type_| conditions::get(&schedule.status.as_ref()?.conditions, type_);
+    let stopped = [SUSPENDED, ConditionReason::Invalid.as_str()];
+    get(RECORDING).is_some_and(|recording| !stopped.contains(&&*recording.reason))
+        && get(DEPLOYED).is_none_or(|deployed| deployed.status == ConditionStatus::False.as_str())
 }
 
 fn describe_history(recorded: RecordedHistory) -> ScheduleHistoryStatus {
@@ -66,13 +98,10 @@ fn describe_history(recorded: RecordedHistory) -> ScheduleHistoryStatus {
 }
 
 /// Status, reason and message of the condition.
-fn judge_capture(
-    summary: Option<&CaptureSummary>,
-    now: Timestamp,
-) -> (ConditionStatus, &'static str, String) {
+pub(super) fn judge_capture(summary: Option<&CaptureSummary>, now: Timestamp) -> Verdict {
     let (is, reason, text) = match summary {
         Some(CaptureSummary { start_failure: Some(why), .. }) => {
-            (ConditionStatus::False, "CannotBegin", why.as_str())
+            (ConditionStatus::False, CANNOT_BEGIN, why.as_str())
         }
         Some(summary) if summary.is_current(now) => {
             (ConditionStatus::True, "Current", "every change is recorded")
@@ -82,7 +111,7 @@ fn judge_capture(
             "Behind",
             "the latest changes cannot be restored: they are not stored yet, or have no base backup",
         ),
-        _ => (ConditionStatus::Unknown, "Starting", "history capture is starting"),
+        _ => (ConditionStatus::Unknown, STARTING, "history capture is starting"),
     };
     let troubles = summary.iter().flat_map(|summary| &summary.troubles);
     (is, reason, troubles.fold(text.to_owned(), |text, trouble| format!("{text}; {trouble}")))

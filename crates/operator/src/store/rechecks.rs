@@ -6,6 +6,7 @@ use kube::ResourceExt;
 use std::{
     collections::HashSet,
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 use tokio::sync::watch;
 
@@ -50,10 +51,13 @@ impl StoreRechecks {
         self.stores.lock().unwrap_or_else(PoisonError::into_inner).remove(&store)
     }
 
-    /// An event for each request.
+    /// An event after each request.
     pub(super) fn watch_requests(&self) -> impl Stream<Item = ()> + Send + Sync + 'static {
         stream::unfold(self.requested.subscribe(), |mut requested| async move {
             requested.changed().await.ok()?;
+            // Each event reconciles every store, so a burst of requests makes one event.
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            requested.mark_unchanged();
             Some(((), requested))
         })
     }

@@ -29,7 +29,7 @@ pub struct HistoryStatus {
 }
 
 /// A revision, and a time at which the cluster had it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct DatedRevision {
     /// The revision.
     pub revision: Revision,

@@ -66,7 +66,7 @@ async fn make_backup(
 }
 
 impl BackupRequest {
-    fn to_backup_job(
+    pub(crate) fn to_backup_job(
         &self,
         files: &SecretFiles,
         spool_dir: PathBuf,

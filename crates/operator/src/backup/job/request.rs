@@ -1,7 +1,10 @@
 //! The Job of an attempt, and the request that its pod gets.
 
 use crate::{
-    api::{BackupStoreSpec, ClusterAccess, ClusterTls, EtcdBackup, HashMismatch, JobOptions},
+    api::{
+        BackupStore, ClusterAccess, ClusterTls, EtcdBackup, EtcdBackupSpec, HashMismatch,
+        JobOptions,
+    },
     backup::{
         cluster_name, manifest_tool,
         volume_snapshot::{MountedSnapshot, SnapshotMounts},
@@ -11,7 +14,7 @@ use crate::{
     failure::Failure,
     pods::CONTAINER,
     schedule::RetentionRules,
-    secrets,
+    secrets::{self, SecretContent},
     security::PodSecurity,
     store::KnownRepository,
     volume::StoreAccess,
@@ -84,40 +87,14 @@ pub(super) async fn build_request(
     let namespace = backup.namespace().unwrap_or_default();
     let spec = backup.spec_in_force();
     let found = secrets::get_store(context, &namespace, &spec.store_name).await?;
-    let store = &found.spec;
     // A pod that reads a volume snapshot does not connect to etcd.
     let etcd = Some(&spec.cluster).filter(|_| spec.volume_snapshot.is_none());
-    let tls = etcd.and_then(|etcd| etcd.tls.as_ref());
-    let auth_secret_name = etcd.and_then(|etcd| etcd.auth_secret_name.as_ref());
-    let encryption = store.encryption.as_ref();
-    Ok(BackupRequest {
-        cluster: cluster_name(backup)?.to_string(),
-        endpoints: match etcd {
-            Some(etcd) => cluster::member_urls(context, &namespace, etcd).await?,
-            None => Vec::new(),
-        },
-        volume_snapshot: snapshots.as_ref().map(|snapshots| snapshots.source.clone()),
-        tls: tls.cloned(),
-        tls_folder: tls.map(|_| secret_mount_path("tls")),
-        user_folder: auth_secret_name.map(|_| secret_mount_path("user")),
-        store_name: spec.store_name.clone(),
-        store: StoreAccess {
-            url: store.url.clone(),
-            options: store.options.clone(),
-            credentials: store.credentials.as_ref().map(|_| secret_mount_path("credentials")),
-            ca: store.ca.as_ref().map(|ca| secret_mount_path("ca").join(&ca.key)),
-            identities: None,
-        },
-        repository: KnownRepository::recorded_in(&found),
-        retention: RetentionRules::for_backup(context, backup).await?,
-        recipients: encryption.map(|found| found.recipients.clone()).unwrap_or_default(),
-        unencrypted: store.unencrypted,
-        compression_level: store.compression_level,
-        bandwidth_limit: store.bandwidth_limit.clone(),
-        hash_mismatch: spec.hash_mismatch,
-        tool: manifest_tool(backup),
-    }
-    .with_secrets(store, etcd, snapshots))
+    let mut request = RequestWithSecrets::new(context, spec, &found, etcd).await?;
+    request.backup.cluster = cluster_name(backup)?.to_string();
+    request.backup.volume_snapshot = snapshots.as_ref().map(|snapshots| snapshots.source.clone());
+    request.backup.retention = RetentionRules::for_backup(context, backup).await?;
+    request.backup.tool = manifest_tool(backup);
+    Ok(RequestWithSecrets { snapshots, ..request })
 }
 
 /// Where a Secret is mounted in the pod.
@@ -134,40 +111,10 @@ pub(super) fn build_job(
 ) -> Result<Job, Failure> {
     let broken =
         |error: serde_json::Error| Failure::of_setting("cannot create the Job", &error, "");
-    let defaults = JobOptions::default();
-    let options = backup.spec_in_force().job.as_ref().unwrap_or(&defaults);
-    let image = options.image.as_ref().or(context.settings.image.as_ref()).ok_or_else(|| {
-        Failure::settings(
-            "no image is configured for Jobs",
-            "set spec.job.image, or the operator's --image or LIFEBOAT_IMAGE",
-        )
-    })?;
-    let volumes = request
-        .secrets
-        .iter()
-        .map(|(what, secret)| json!({ "name": what, "secret": { "secretName": secret } }));
-    let mounts = request.secrets.iter().map(
-        |(what, _)| json!({ "name": what, "mountPath": secret_mount_path(what), "readOnly": true }),
-    );
-    let mut more_volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
-    let mut more_mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
-    let mut security = PodSecurity::for_backup(options);
-    if let Some(snapshots) = &request.snapshots {
-        more_volumes.extend_from_slice(&snapshots.volumes);
-        more_mounts.extend_from_slice(&snapshots.mounts);
-        security = snapshots.security.clone();
-    }
+    let args = ["backup-job", &serde_json::to_string(&request.backup).map_err(broken)?];
+    let mut pod = request.pod_spec(context, backup.spec_in_force(), &args)?;
+    pod["restartPolicy"] = json!("Never");
     let labels = super::labels();
-    let container = json!({
-        "name": CONTAINER,
-        "image": image,
-        "imagePullPolicy": "IfNotPresent",
-        "args": ["backup-job", serde_json::to_string(&request.backup).map_err(broken)?],
-        "volumeMounts": mounts.chain(more_mounts).collect::<Vec<Value>>(),
-        "resources": options.resources,
-        "securityContext": security.container,
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-    });
     let owner = backup.controller_owner_ref(&());
     serde_json::from_value(json!({
         "metadata": {
@@ -180,44 +127,132 @@ pub(super) fn build_job(
             "backoffLimit": 0,
             "activeDeadlineSeconds": DEADLINE_SECONDS,
             "ttlSecondsAfterFinished": TTL_SECONDS,
-            "template": { "metadata": { "labels": labels }, "spec": {
-                "restartPolicy": "Never",
-                "automountServiceAccountToken": false,
-                "serviceAccountName": options.service_account_name,
-                "securityContext": security.pod,
-                "nodeSelector": options.node_selector,
-                "tolerations": options.tolerations,
-                "containers": [container],
-                "volumes": volumes.chain(more_volumes).collect::<Vec<Value>>(),
-            } },
+            "template": { "metadata": { "labels": labels }, "spec": pod },
         },
     }))
     .map_err(broken)
 }
 
 /// A request and the Secrets to mount for it.
-pub(super) struct RequestWithSecrets {
-    backup: BackupRequest,
+pub(crate) struct RequestWithSecrets {
+    pub(crate) backup: BackupRequest,
     snapshots: Option<SnapshotMounts>,
     /// The name of each mount with the name of its Secret.
-    pub(super) secrets: Vec<(&'static str, String)>,
+    secrets: Vec<(&'static str, String)>,
 }
 
-impl BackupRequest {
-    fn with_secrets(
-        self,
-        store: &BackupStoreSpec,
+impl RequestWithSecrets {
+    /// What backups and captures both need: access to the store, and to etcd if `etcd` is set.
+    pub(crate) async fn new(
+        context: &OperatorContext,
+        spec: &EtcdBackupSpec,
+        found: &BackupStore,
         etcd: Option<&ClusterAccess>,
-        snapshots: Option<SnapshotMounts>,
-    ) -> RequestWithSecrets {
+    ) -> Result<Self, Failure> {
+        let (namespace, store) = (found.namespace().unwrap_or_default(), &found.spec);
+        let tls = etcd.and_then(|etcd| etcd.tls.as_ref());
+        let auth_secret_name = etcd.and_then(|etcd| etcd.auth_secret_name.as_ref());
+        let encryption = store.encryption.as_ref();
+        let backup = BackupRequest {
+            cluster: spec.cluster.name.clone(),
+            endpoints: match etcd {
+                Some(etcd) => cluster::member_urls(context, &namespace, etcd).await?,
+                None => Vec::new(),
+            },
+            volume_snapshot: None,
+            tls: tls.cloned(),
+            tls_folder: tls.map(|_| secret_mount_path("tls")),
+            user_folder: auth_secret_name.map(|_| secret_mount_path("user")),
+            store_name: spec.store_name.clone(),
+            store: StoreAccess {
+                url: store.url.clone(),
+                options: store.options.clone(),
+                credentials: store.credentials.as_ref().map(|_| secret_mount_path("credentials")),
+                ca: store.ca.as_ref().map(|ca| secret_mount_path("ca").join(&ca.key)),
+                identities: None,
+            },
+            repository: KnownRepository::recorded_in(found),
+            retention: None,
+            recipients: encryption.map(|found| found.recipients.clone()).unwrap_or_default(),
+            unencrypted: store.unencrypted,
+            compression_level: store.compression_level,
+            bandwidth_limit: store.bandwidth_limit.clone(),
+            hash_mismatch: spec.hash_mismatch,
+            tool: String::new(),
+        };
         let secrets = [
-            ("tls", self.tls.as_ref().map(|tls| tls.secret_name.clone())),
-            ("user", etcd.and_then(|etcd| etcd.auth_secret_name.clone())),
+            ("tls", tls.map(|tls| tls.secret_name.clone())),
+            ("user", auth_secret_name.cloned()),
             ("credentials", store.credentials.as_ref().map(|from| from.secret_name.clone())),
             ("ca", store.ca.as_ref().map(|from| from.secret_name.clone())),
         ];
         let secrets = secrets.into_iter().filter_map(|(what, secret)| Some((what, secret?)));
-        RequestWithSecrets { backup: self, snapshots, secrets: secrets.collect() }
+        Ok(Self { backup, snapshots: None, secrets: secrets.collect() })
+    }
+
+    /// Fails if a Secret is missing. Its pod would wait without saying for what.
+    pub(crate) async fn check_secrets(
+        &self,
+        context: &OperatorContext,
+        namespace: &str,
+    ) -> Result<(), Failure> {
+        for (_, secret) in &self.secrets {
+            SecretContent::read(context, namespace, secret).await?;
+        }
+        Ok(())
+    }
+
+    /// The spec of a pod that runs Lifeboat with `args`. Fails only if no image is configured.
+    pub(crate) fn pod_spec(
+        &self,
+        context: &OperatorContext,
+        spec: &EtcdBackupSpec,
+        args: &[&str],
+    ) -> Result<Value, Failure> {
+        let defaults = JobOptions::default();
+        let options = spec.job.as_ref().unwrap_or(&defaults);
+        let image =
+            options.image.as_ref().or(context.settings.image.as_ref()).ok_or_else(|| {
+                Failure::settings(
+                    "no image is configured for Jobs",
+                    "set spec.job.image, or the operator's --image or LIFEBOAT_IMAGE",
+                )
+            })?;
+        let volumes = self
+            .secrets
+            .iter()
+            .map(|(what, secret)| json!({ "name": what, "secret": { "secretName": secret } }));
+        let mounts = self.secrets.iter().map(|(what, _)| {
+            let path = secret_mount_path(what);
+            json!({ "name": what, "mountPath": path, "readOnly": true })
+        });
+        let mut more_volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
+        let mut more_mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
+        let mut security = PodSecurity::for_backup(options);
+        if let Some(snapshots) = &self.snapshots {
+            more_volumes.extend_from_slice(&snapshots.volumes);
+            more_mounts.extend_from_slice(&snapshots.mounts);
+            security = snapshots.security.clone();
+        }
+        let container = json!({
+            "name": CONTAINER,
+            "image": image,
+            "imagePullPolicy": "IfNotPresent",
+            "args": args,
+            "volumeMounts": mounts.chain(more_mounts).collect::<Vec<Value>>(),
+            "resources": options.resources,
+            "securityContext": security.container,
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        });
+        Ok(json!({
+            "automountServiceAccountToken": false,
+            "serviceAccountName": options.service_account_name,
+            "securityContext": security.pod,
+            "nodeSelector": options.node_selector,
+            "tolerations": options.tolerations,
+            "containers": [container],
+            "volumes": volumes.chain(more_volumes).collect::<Vec<Value>>(),
+        }))
     }
 }
 

@@ -1,0 +1,182 @@
+//! A capture that runs in the operator's own process.
+
+use crate::{
+    api::EtcdBackupSchedule,
+    cluster,
+    context::OperatorContext,
+    failure::{ConditionReason, Failure},
+    help::in_objects,
+    schedule::retention,
+    secrets::{self, SecretContent},
+    store::{KnownRepository, known::FORGET_ANNOTATION},
+};
+use advice::Advice;
+use codec::Identities;
+use daemon::capture::{CaptureOwner, CaptureSummary, keep_capturing};
+use history::capture::{CaptureJob, CaptureOptions};
+use jiff::Timestamp;
+use kube::{Resource, ResourceExt};
+use repository::{ClusterName, Repository};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+use tokio::{
+    sync::{oneshot, watch},
+    task::JoinHandle,
+};
+
+/// A running capture. Dropping it stops the capture without waiting.
+pub(super) struct RunningCapture {
+    wanted: Option<oneshot::Sender<()>>,
+    task: JoinHandle<()>,
+}
+
+impl RunningCapture {
+    /// Returns when the capture has stored what it had.
+    pub(super) async fn stop(&mut self) {
+        self.wanted = None;
+        let _ = (&mut self.task).await;
+    }
+}
+
+/// The capture of one schedule, as it was when the capture began.
+#[derive(Clone)]
+pub(super) struct ScheduleCapture {
+    pub(super) context: Arc<OperatorContext>,
+    pub(super) schedule: Arc<EtcdBackupSchedule>,
+    pub(super) options: CaptureOptions,
+    /// The latest state, from the capture in this process or from the pod.
+    pub(super) summary: watch::Sender<Option<CaptureSummary>>,
+}
+
+impl ScheduleCapture {
+    pub(super) fn start(&self) -> RunningCapture {
+        let (wanted, unwanted) = oneshot::channel();
+        let stop = async { _ = unwanted.await };
+        let task = tokio::spawn(keep_capturing(self.clone(), self.options.segment_age, stop));
+        RunningCapture { wanted: Some(wanted), task }
+    }
+
+    pub(super) fn namespace(&self) -> String {
+        self.schedule.namespace().unwrap_or_default()
+    }
+
+    async fn make_job(&self) -> Result<CaptureJob, Failure> {
+        let (context, namespace, spec) =
+            (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
+        let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
+        let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+        let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
+        let repository_id =
+            find_repository_id(KnownRepository::recorded_in(&store), place.store.clone()).await?;
+        if KnownRepository::recorded_in(&store).is_none() {
+            // The check records the new repository in the status of the BackupStore.
+            context.store_rechecks.request_check(&namespace, &spec.store_name);
+        }
+        // Without private keys bases come from etcd. The BackupStore reports keys that cannot be read.
+        let with_keys =
+            secrets::resolve_store_with_keys(context, &namespace, &spec.store_name).await;
+        // Two tenants may use the same names and URL for different things, and must never upload each other's segments.
+        let spool_dir =
+            context.settings.spool.join(format!("store-{}", store.uid().unwrap_or_default()));
+        Ok(CaptureJob {
+            cluster: retention::parse_cluster_name(&self.schedule)?,
+            connector: reached.connector,
+            endpoints: reached.endpoints,
+            is_backup_pending: Default::default(),
+            backup_slots: Some(context.backups.clone()),
+            target: backup::Target {
+                name: spec.store_name.clone(),
+                store: place.store,
+                encoding: place.encoding,
+                may_expose: place.may_expose,
+            },
+            identities: with_keys.map_or_else(|_| Identities::none(), |place| place.identities),
+            backup_options: backup::Options {
+                spool_dir,
+                hash_kv: spec.hash_mismatch.into(),
+                known_repositories: [(spec.store_name.clone(), repository_id)].into(),
+                holder: context.holder.clone(),
+                ..backup::Options::default()
+            },
+            options: self.options.clone(),
+        })
+    }
+
+    /// Hashes all that a job is made of besides the schedule: the store, the members and the Secrets.
+    async fn hash_inputs(&self, digest: &mut DefaultHasher) -> Result<(), Failure> {
+        let (context, namespace, spec) =
+            (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
+        let store = secrets::get_cached_store(context, &namespace, &spec.store_name).await?;
+        (store.uid(), store.meta().generation, store.annotations().get(FORGET_ANNOTATION))
+            .hash(digest);
+        let names = [
+            store.spec.credentials.as_ref().map(|from| &from.secret_name),
+            store.spec.ca.as_ref().map(|from| &from.secret_name),
+            spec.cluster.tls.as_ref().map(|from| &from.secret_name),
+            spec.cluster.auth_secret_name.as_ref(),
+        ];
+        for name in names.into_iter().flatten() {
+            SecretContent::read(context, &namespace, name).await?.hash(digest);
+        }
+        cluster::member_urls(context, &namespace, &spec.cluster).await?.hash(digest);
+        Ok(())
+    }
+}
+
+/// The id of the repository that a capture may write to. One is made only where none is known.
+pub(super) async fn find_repository_id(
+    known: Option<KnownRepository>,
+    store: stores::Store,
+) -> Result<String, Failure> {
+    let Some(known) = known else {
+        let opened = Repository::open_or_create_unless_known(store, Timestamp::now(), None).await;
+        return Ok(opened.map_err(|error| Failure::caused_by(&error))?.id().to_owned());
+    };
+    match known.open(store).await {
+        Err(failure) if failure.reason != ConditionReason::StoreUnreachable => Err(failure),
+        // While the store is away, a capture goes on from its spool.
+        _ => Ok(known.id),
+    }
+}
+
+impl CaptureOwner for ScheduleCapture {
+    async fn prepare_job(&self) -> Result<CaptureJob, String> {
+        self.make_job().await.map_err(|failure| failure.text())
+    }
+
+    async fn digest_inputs(&self) -> Option<u64> {
+        let mut digest = DefaultHasher::new();
+        match self.hash_inputs(&mut digest).await {
+            // A capture outlasts an API server that is down, and keeps uploading while etcd has no members.
+            Err(Failure {
+                reason: ConditionReason::Kubernetes | ConditionReason::Cluster, ..
+            }) => None,
+            // An object that was deleted cuts the digest short, which ends the capture.
+            _ => Some(digest.finish()),
+        }
+    }
+
+    async fn open_repository(&self) -> Option<(Repository, ClusterName)> {
+        retention::open_repository(&self.context, &self.schedule).await.ok()
+    }
+
+    fn explain_failure(&self, error: &str, advice: &Advice) -> String {
+        Failure::settings(error, in_objects(advice)).with_names_of(&self.context.files).text()
+    }
+
+    fn report_event(&self, text: &str, is_warning: bool) {
+        let (namespace, schedule) = (self.namespace(), self.schedule.name_any());
+        if !is_warning {
+            return tracing::info!(namespace, schedule, "history: {text}");
+        }
+        tracing::warn!(namespace, schedule, "history: {text}");
+        let (Self { context, schedule, .. }, text) = (self.clone(), text.to_owned());
+        tokio::spawn(async move { context.publish_warning(&*schedule, "History", &text).await });
+    }
+
+    fn show_summary(&self, summary: CaptureSummary) {
+        self.summary.send_replace(Some(summary));
+    }
+}
