@@ -10,6 +10,7 @@
 
 mod clock;
 mod cluster;
+mod copies;
 mod event;
 mod options;
 mod recorder;
@@ -23,13 +24,17 @@ mod watcher;
 pub use event::{CaptureActivity, CaptureEvent};
 pub use options::{CaptureJob, CaptureOptions, InvalidOption};
 
-use crate::{HistoryAccess, HistoryError};
+use crate::{HistoryAccess, HistoryError, run_blocking};
 use advice::{Explain, FailureKind};
 use cluster::ClusterSamples;
+use copies::UploadedCopies;
 use etcd_live::one_line;
 use jiff::Timestamp;
 use recording::{Recording, RecordingEnd};
-use repository::{Repository, history::RevisionRange};
+use repository::{
+    Repository,
+    history::{RevisionRange, SegmentName, TimelineId},
+};
 use spool::SegmentSpool;
 use std::{
     cell::{Cell, OnceCell, RefCell},
@@ -58,6 +63,8 @@ pub async fn capture(
     stop: impl Future<Output = ()>,
 ) -> Result<(), HistoryError> {
     let stopped_behind = Cell::new(None);
+    let spool_dir = SegmentSpool::locate(job);
+    let spool = run_blocking(move || SegmentSpool::open(spool_dir)).await?;
     let capture = Capture {
         job,
         tell: &|event| {
@@ -67,7 +74,10 @@ pub async fn capture(
             tell(event);
         },
         cluster: RefCell::default(),
-        spool: SegmentSpool::open(job)?,
+        copies: UploadedCopies::new(&spool, job),
+        spool,
+        checked: RefCell::default(),
+        last_stored: Cell::default(),
         repository_id: job
             .backup_options
             .known_repositories
@@ -100,6 +110,10 @@ struct Capture<'j> {
     job: &'j CaptureJob,
     tell: &'j dyn Fn(CaptureEvent),
     spool: SegmentSpool,
+    copies: UploadedCopies,
+    /// The last successful check of a bucket, until it expires or a request fails.
+    checked: RefCell<Option<CheckedBucket>>,
+    last_stored: Cell<Option<SegmentName>>,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,
     /// Whether the marker was missing when the repository was last opened.
@@ -112,6 +126,13 @@ struct Capture<'j> {
     troubles: RefCell<BTreeMap<CaptureActivity, Instant>>,
 }
 
+/// A repository in a bucket that was seen to have a timeline.
+struct CheckedBucket {
+    repository: Repository,
+    timeline: TimelineId,
+    until: Instant,
+}
+
 impl Capture<'_> {
     async fn record_timelines(&self, stop: impl Future<Output = ()>) -> Result<(), HistoryError> {
         // Members that differ would end one timeline after the other, each with a snapshot.
@@ -119,7 +140,7 @@ impl Capture<'_> {
         let (mut stop, mut pause) = (pin!(stop), Backoff::up_to(PAUSE_MAX));
         let mut start = tokio::select! {
             () = &mut stop => return Ok(()),
-            start = self.find_start(None) => start?,
+            start = Box::pin(self.find_start(None)) => start?,
         };
         loop {
             let (timeline, began) = (start.index.timeline, Instant::now());
@@ -143,7 +164,7 @@ impl Capture<'_> {
             };
             start = tokio::select! {
                 () = &mut stop => return Ok(()),
-                start = resuming => start,
+                start = Box::pin(resuming) => start,
             };
         }
     }
@@ -157,32 +178,55 @@ impl Capture<'_> {
 
     async fn upload_spool(&self) -> Result<(), HistoryError> {
         let names = self.spool.list()?;
-        if names.is_empty() {
-            return Ok(());
-        }
-        // It is opened each time, so that nothing is written to where a disk is no longer mounted.
-        let repository = self.open_history().await?.repository;
-        // The spool may have segments for another repository that has had this URL.
-        let mut own = Vec::new();
         for names in names.chunk_by(|first, second| first.timeline == second.timeline) {
-            if repository.has_timeline(&self.job.cluster, names[0].timeline).await? {
-                own.extend(names);
-            } else {
+            // The spool may have segments for another repository that has had this URL.
+            let Some(repository) = self.open_for_upload(names[0].timeline).await? else {
                 for name in names {
                     self.spool.remove_from_memory(name);
                 }
-            }
-        }
-        // They go one after the other, so that the repository never shows a gap that is no hole.
-        for name in own {
-            let stored =
-                repository.write_segment(&self.job.cluster, &self.spool.read(name)?).await?;
-            self.spool.remove(name)?;
-            if let Some(segment) = stored {
-                (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
+                continue;
+            };
+            // They go one after the other, so that the repository never shows a gap that is no hole.
+            for name in names {
+                let blocks = self.spool.read(name)?;
+                let stored = repository.write_segment(&self.job.cluster, &blocks).await;
+                let stored = stored.inspect_err(|_| drop(self.checked.take()))?;
+                self.spool.remove(name, self.copies.reserve(name, &blocks))?;
+                if let Some(segment) = stored {
+                    self.last_stored.set(stored);
+                    (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
+                }
             }
         }
         Ok(())
+    }
+
+    /// Returns the repository if it has the timeline. A directory is checked every time, because
+    /// its disk can be unmounted. For a bucket, the last survey usually counts.
+    async fn open_for_upload(
+        &self,
+        timeline: TimelineId,
+    ) -> Result<Option<Repository>, HistoryError> {
+        if let Some(checked) = &*self.checked.borrow()
+            && checked.timeline == timeline
+            && Instant::now() < checked.until
+        {
+            return Ok(Some(checked.repository.clone()));
+        }
+        let repository = self.open_history().await?.repository;
+        if !repository.has_timeline(&self.job.cluster, timeline).await? {
+            return Ok(None);
+        }
+        self.record_check(&repository, timeline);
+        Ok(Some(repository))
+    }
+
+    fn record_check(&self, repository: &Repository, timeline: TimelineId) {
+        const VALID_FOR: Duration = upkeep::BUCKET_SURVEY_EVERY.saturating_add(STOP_PATIENCE);
+        if !repository.store().is_directory() {
+            let (repository, until) = (repository.clone(), Instant::now() + VALID_FOR);
+            self.checked.replace(Some(CheckedBucket { repository, timeline, until }));
+        }
     }
 
     /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool.

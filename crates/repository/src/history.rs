@@ -24,6 +24,8 @@ mod rewrite;
 mod segment_name;
 mod status;
 mod succession;
+mod summary;
+mod survey;
 mod timeline;
 mod undescribed;
 
@@ -48,5 +50,6 @@ pub use rewrite::RewriteError;
 pub use segment_name::SegmentName;
 pub use status::{DatedRevision, HistoryStatus, Hole, StretchStatus, TimelineStatus};
 pub use succession::{Standing, find_latest};
+pub use survey::{HistorySurvey, HistorySurveyor, SurveyDetail};
 pub(crate) use timeline::GUARD_PIN;
 pub use timeline::{TimelineId, TimelineStart};

@@ -12,10 +12,15 @@ use crate::{
     manifest::manifest_generation,
 };
 use futures::{StreamExt, stream};
+use jiff::SignedDuration;
 use stores::{REQUESTS_PARALLEL, Store, StoreError, StoredObject};
 
 /// Limits the search when a wrong URL leads to a large tree of other data.
 const FOLDERS_MAX: usize = 1000;
+
+/// A capture uploads to an emptied bucket for a few minutes before it notices. Those segments must
+/// not pass for the repository.
+const UNCHECKED_UPLOADS_MAX: SignedDuration = SignedDuration::from_mins(15);
 
 /// A repository without its marker.
 pub(crate) struct UnmarkedRepository {
@@ -77,6 +82,10 @@ async fn has_segment(store: &Store, cluster: &ClusterName) -> Result<bool, Store
         return Ok(false);
     }
     let objects = store.list(&prefix).await?;
-    let mut names = objects.iter().filter_map(|object| object.path.strip_prefix(&prefix));
-    Ok(names.any(|name| SegmentName::parse(name).is_some()))
+    let names = objects.iter().filter_map(|object| object.path.strip_prefix(&prefix));
+    let times: Vec<_> = names.filter_map(SegmentName::parse).map(|name| name.until).collect();
+    let ends = times.iter().min().zip(times.iter().max());
+    Ok(ends.is_some_and(|(first, last)| {
+        store.is_directory() || last.duration_since(*first) > UNCHECKED_UPLOADS_MAX
+    }))
 }

@@ -258,6 +258,11 @@ impl Store {
     pub fn local(root: impl AsRef<Path>) -> Self {
         Self::new(local::FolderStore::new(root.as_ref()))
     }
+
+    /// Returns true for a directory, whose requests cost no money.
+    pub fn is_directory(&self) -> bool {
+        self.url().starts_with("file:")
+    }
 }
 
 impl std::ops::Deref for Store {

@@ -17,6 +17,9 @@ use units::Revision;
 /// A replay keeps the old values that were written since the last sample, so samples are frequent.
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
+/// The interval while nothing is written.
+const IDLE_SAMPLE_EVERY: Duration = Duration::from_secs(5);
+
 /// How long a sample may take, so that a member that hangs does not hold up the next one.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -39,6 +42,10 @@ impl ClusterSamples {
         self.latest.as_ref().map_or(Revision::UNSET, |state| Revision(state.revision))
     }
 
+    fn is_settled_at(&self, revision: Revision) -> bool {
+        self.latest.is_some() && self.unsettled_since.is_none() && self.revision() == revision
+    }
+
     /// Returns true if the members or the minor version have changed since this backup.
     pub(super) fn is_outdated(&self, base: &Manifest) -> bool {
         self.unsettled_since.is_none()
@@ -49,8 +56,14 @@ impl ClusterSamples {
 
 impl Recording<'_> {
     pub(super) async fn keep_sampling_cluster(&self) {
+        let mut sampled = Instant::now();
         loop {
             sleep(SAMPLE_EVERY).await;
+            let is_idle = self.capture.cluster.borrow().is_settled_at(self.last_revision());
+            if is_idle && sampled.elapsed() < IDLE_SAMPLE_EVERY {
+                continue;
+            }
+            sampled = Instant::now();
             self.sample_cluster().await;
             let mut samples = self.capture.cluster.borrow_mut();
             if samples.unsettled_since.take_if(|since| since.elapsed() >= SETTLE_TIME).is_some() {

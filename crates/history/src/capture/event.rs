@@ -61,7 +61,7 @@ pub enum CaptureEvent {
         manifest: Box<Manifest>,
         reason: &'static str,
     },
-    /// The repository was listed, as it is about once a minute.
+    /// The repository was listed, as it is every one to five minutes.
     Surveyed(Box<HistoryStatus>),
     Failed {
         activity: CaptureActivity,

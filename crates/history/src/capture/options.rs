@@ -4,6 +4,7 @@ use data_dir::StoppedMember;
 use etcd_live::{Connector, Endpoint};
 use repository::{ClusterName, Repository};
 use std::{
+    hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -97,6 +98,13 @@ impl CaptureOptions {
 }
 
 impl CaptureJob {
+    /// Returns the cluster's own offset in a period, which spreads the work of many captures.
+    pub(super) fn offset_within(&self, period: Duration) -> Duration {
+        let mut digest = DefaultHasher::new();
+        (self.cluster.as_str(), self.target.store.url()).hash(&mut digest);
+        period * u32::try_from(digest.finish() % 1000).unwrap_or_default() / 1000
+    }
+
     pub(super) fn access(&self, repository: Repository) -> HistoryAccess {
         HistoryAccess {
             repository,

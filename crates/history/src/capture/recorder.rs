@@ -21,6 +21,9 @@ use units::Revision;
 /// How long a change is in memory alone.
 const JOURNAL_EVERY: Duration = Duration::from_millis(100);
 
+/// Captures that start together cut their segments up to half of this time apart.
+const SPREAD_MAX: Duration = Duration::from_secs(10);
+
 /// So many revisions may one watcher be ahead of the other, and they are still compared.
 const CHECKSUMS_MAX: usize = 1 << 16;
 
@@ -77,22 +80,28 @@ impl<'r> Recorder<'r> {
             self.has_news = true;
             self.cut_segment().await?;
         }
-        let [mut journal_due, mut segment_due] = [JOURNAL_EVERY, capture.job.options.segment_age]
-            .map(|period| {
-                let mut ticks = interval_at(Instant::now() + period, period);
+        let age = capture.job.options.segment_age;
+        let first = age.saturating_sub(capture.job.offset_within(age.min(SPREAD_MAX) / 2));
+        let [mut journal_due, mut segment_due] = [(JOURNAL_EVERY, JOURNAL_EVERY), (first, age)]
+            .map(|(first, period)| {
+                let mut ticks = interval_at(Instant::now() + first, period);
                 ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
                 ticks
             });
         loop {
             let has_room = self.check_room();
+            let has_unjournalled = self.journalled < self.draft.index.times.len();
             tokio::select! {
                 biased;
                 _ = segment_due.tick(), if self.has_news => self.cut_segment().await?,
-                _ = journal_due.tick() => self.write_journal().await?,
+                _ = journal_due.tick(), if has_unjournalled => self.write_journal().await?,
                 Some(observation) = observed.recv(), if has_room => {
                     if let ControlFlow::Break(reason) = self.take(observation).await? {
                         self.recording.end(RecordingEnd::Diverged(reason));
                         break;
+                    }
+                    if observed.is_empty() {
+                        self.forget_checksums();
                     }
                 }
                 () = self.recording.wait_for_end() => break,
@@ -237,6 +246,15 @@ impl<'r> Recorder<'r> {
             && (revision != joint || [0, changes.fingerprint()].contains(&fingerprint))
     }
 
+    /// Drops the checksums of revisions that every watcher has passed. A new watch repeats one.
+    fn forget_checksums(&mut self) {
+        let delivered = self.recording.delivered.borrow();
+        let passed = delivered.values().copied().fold(self.last_revision(), Ord::min);
+        while let Some(oldest) = self.checksums.first_entry().filter(|it| *it.key() < passed) {
+            oldest.remove();
+        }
+    }
+
     async fn add_revision(
         &mut self,
         revision: Revision,
@@ -285,9 +303,6 @@ impl<'r> Recorder<'r> {
 
     async fn write_journal(&mut self) -> Result<(), HistoryError> {
         let (capture, revisions) = (self.recording.capture, self.draft.index.times.len());
-        if self.journalled == revisions {
-            return Ok(());
-        }
         let newest = self.draft.skip(std::mem::replace(&mut self.journalled, revisions));
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
         Ok(run_blocking(move || {
@@ -310,7 +325,9 @@ impl<'r> Recorder<'r> {
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
         run_blocking(move || draft.seal(&encoding).map(|block| spool.add(block))).await?;
         if let Some(written) = capture.spool.take_last_write() {
-            capture.report(CaptureActivity::Spool, written);
+            if capture.report(CaptureActivity::Spool, written).is_none() {
+                capture.copies.clear();
+            }
         }
         self.journalled = 0;
         (capture.tell)(CaptureEvent::Spooled { spool_bytes: capture.spool.bytes() });

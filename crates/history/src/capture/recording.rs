@@ -52,6 +52,8 @@ pub(super) struct Recording<'c> {
     pub(super) is_joined: watch::Sender<bool>,
     /// The members that are being watched.
     pub(super) watched: RefCell<BTreeMap<MemberId, Connection>>,
+    /// For each of them, the last revision of its unbroken run.
+    pub(super) delivered: RefCell<BTreeMap<MemberId, Revision>>,
     /// A base is needed at this revision or later, because of a hole.
     pub(super) hole_end: Cell<Revision>,
     /// A base is needed from this time or later, because users or roles have changed.
@@ -79,6 +81,7 @@ impl<'c> Recording<'c> {
             last: watch::Sender::new(start.index.revisions().last),
             is_joined: watch::Sender::new(start.index.fingerprint == 0),
             watched: RefCell::default(),
+            delivered: RefCell::default(),
             hole_end: Cell::default(),
             auth_changed: Cell::new(start.index.auth.changed),
             has_been_large: Cell::new(false),

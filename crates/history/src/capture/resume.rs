@@ -111,6 +111,11 @@ impl Capture<'_> {
         let (cluster, target) = (&self.job.cluster, &self.job.target);
         let access = self.open_or_create_history(live.time).await?;
         backup::refuse_to_expose(cluster, target).await.map_err(Box::new)?;
+        if ended.is_none()
+            && let Some(index) = self.continue_long_timeline(&access, spooled, live).await?
+        {
+            return Ok(index);
+        }
         loop {
             let (catalog, listing) = access.list().await?;
             let reason =
@@ -142,6 +147,27 @@ impl Capture<'_> {
                 return Ok(index);
             }
         }
+    }
+
+    /// Resumes without a full listing. Any other decision is left to one.
+    async fn continue_long_timeline(
+        &self,
+        access: &HistoryAccess,
+        spooled: Option<&BlockIndex>,
+        live: &LiveState,
+    ) -> Result<Option<BlockIndex>, HistoryError> {
+        let HistoryAccess { repository, cluster, .. } = access;
+        let (id, point) = (live.header.cluster_id.to_string(), (live.header.revision, live.time));
+        let Some(catalog) = repository.history_near_end(cluster, &id, point).await? else {
+            return Ok(None);
+        };
+        let Some(timeline) = catalog.timeline_of_cluster(&id) else { return Ok(None) };
+        let listing = repository.backups(cluster).await?;
+        let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
+        if live.find_divergence(timeline, base, &catalog, &listing).await.is_some() {
+            return Ok(None);
+        }
+        self.continue_timeline(access, timeline, base, spooled, live).await.map(Some)
     }
 
     async fn continue_timeline(

@@ -76,14 +76,15 @@ impl Drop for Journal {
 }
 
 impl SegmentSpool {
-    /// Opens the spool, and takes over the journals of captures that were killed.
-    pub(super) fn open(job: &CaptureJob) -> Result<Self, HistoryError> {
+    /// Returns the directory of a job's spool.
+    pub(super) fn locate(job: &CaptureJob) -> PathBuf {
         let repository = Sha256Digest::of(job.target.store.url().as_bytes()).to_string();
-        let dir = job.backup_options.spool_dir.join(format!(
-            "lifeboat-history-{}-{}",
-            job.cluster,
-            &repository[..12]
-        ));
+        let name = format!("lifeboat-history-{}-{}", job.cluster, &repository[..12]);
+        job.backup_options.spool_dir.join(name)
+    }
+
+    /// Opens the spool, and takes over the journals of captures that were killed.
+    pub(super) fn open(dir: PathBuf) -> Result<Self, HistoryError> {
         let open = || {
             make_private_folder(&dir)?;
             for entry in fs::read_dir(&dir)? {
@@ -182,12 +183,8 @@ impl SegmentSpool {
     pub(super) fn list(&self) -> Result<Vec<SegmentName>, HistoryError> {
         let entries = unless_gone(fs::read_dir(&self.dir).map(Some))
             .map_err(HistoryError::of_spool(&self.dir))?;
-        let describe = |entry: fs::DirEntry| {
-            Some((
-                SegmentName::parse(&entry.file_name().to_str()?.replace('_', "/"))?,
-                entry.metadata().ok()?.len(),
-            ))
-        };
+        let describe =
+            |entry: fs::DirEntry| Some((parse_file_name(&entry)?, entry.metadata().ok()?.len()));
         let (mut names, sizes): (Vec<_>, Vec<_>) =
             entries.into_iter().flatten().flatten().filter_map(describe).unzip();
         self.disk_bytes.store(sizes.iter().sum(), Ordering::Relaxed);
@@ -206,11 +203,20 @@ impl SegmentSpool {
         Ok(read_blocks(&bytes.into()).0)
     }
 
-    pub(super) fn remove(&self, name: &SegmentName) -> Result<(), HistoryError> {
+    /// Removes an uploaded segment, by moving it to `copy` if that is possible.
+    pub(super) fn remove(
+        &self,
+        name: &SegmentName,
+        copy: Option<PathBuf>,
+    ) -> Result<(), HistoryError> {
         self.remove_from_memory(name);
         let path = segment_path(&self.dir, name);
-        let removed =
-            path.metadata().and_then(|found| fs::remove_file(&path).map(|()| found.len()));
+        let removed = path.metadata().and_then(|found| {
+            if copy.is_none_or(|copy| fs::rename(&path, copy).is_err()) {
+                fs::remove_file(&path)?;
+            }
+            Ok(found.len())
+        });
         let bytes = unless_gone(removed).map_err(HistoryError::of_spool(&self.dir))?;
         self.disk_bytes
             .fetch_sub(bytes.min(self.disk_bytes.load(Ordering::Relaxed)), Ordering::Relaxed);
@@ -252,8 +258,12 @@ fn adopt_journal(dir: &Path, path: &Path) -> io::Result<()> {
     fs::rename(path, segment_path(dir, &name))
 }
 
-fn segment_path(dir: &Path, name: &SegmentName) -> PathBuf {
+pub(super) fn segment_path(dir: &Path, name: &SegmentName) -> PathBuf {
     dir.join(name.to_string().replace('/', "_"))
+}
+
+pub(super) fn parse_file_name(entry: &fs::DirEntry) -> Option<SegmentName> {
+    SegmentName::parse(&entry.file_name().to_str()?.replace('_', "/"))
 }
 
 fn unless_gone<T: Default>(outcome: io::Result<T>) -> io::Result<T> {

@@ -12,18 +12,30 @@ use advice::{Explain, FailureKind};
 use backup::{Job, Source};
 use jiff::Timestamp;
 use repository::{
-    history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStart},
+    RepositoryError,
+    history::{
+        HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SurveyDetail,
+        TimelineHistory, TimelineStart,
+    },
+    layout::MARKER,
     listing::Listing,
 };
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use stores::ObjectLock;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::SemaphorePermit,
+    time::{Instant, timeout},
+};
 use units::Revision;
 
+/// The interval for a directory, and the longest pause while a base is needed.
 const SURVEY_EVERY: Duration = Duration::from_mins(1);
 
-/// After a merge has failed, as it does without the right to delete, none is tried for so long.
-const MERGE_PAUSE: Duration = Duration::from_hours(1);
+/// A bucket bills for requests. Segments are not merged more often than this anyway.
+pub(super) const BUCKET_SURVEY_EVERY: Duration = Duration::from_mins(5);
+
+/// How long it is remembered whether segments can be deleted, and so whether to merge them.
+const MERGE_DECISION_LASTS: Duration = Duration::from_hours(1);
 
 /// Why a new base is needed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,78 +65,172 @@ impl BaseNeed {
     }
 }
 
-struct RepositorySurvey {
-    access: HistoryAccess,
-    catalog: HistoryCatalog,
-    listing: Listing,
+/// What the upkeep remembers between surveys.
+#[derive(Default)]
+struct UpkeepState<'j> {
+    /// Whether to merge, and when that was decided.
+    merging: Option<(bool, Instant)>,
+    tried_gaps: BTreeSet<RevisionRange>,
+    /// A backup slot that was awaited. It is valid for the next round only.
+    slot: Option<SemaphorePermit<'j>>,
 }
 
-impl Recording<'_> {
+/// When the next round starts.
+enum NextRound {
+    Regular,
+    /// After a short pause, because something has failed or a base is needed.
+    Soon,
+    /// When a backup slot is free. The wait may be long, so the work is decided again after it.
+    WithSlot,
+    /// At once, with a full listing, because old history has changed.
+    AfterFill,
+}
+
+impl<'c> Recording<'c> {
     /// Returns when the recording has ended, and a backup that was under way has cleaned up.
     pub(super) async fn keep_up(&self) -> Option<()> {
-        let (mut known, mut pause) = (None, Backoff::up_to(SURVEY_EVERY));
-        let (mut tried_gaps, mut next_merge) = (BTreeSet::new(), Instant::now());
-        let is_backup_pending = || self.capture.job.is_backup_pending.load(Ordering::Acquire);
+        let (mut surveyor, mut state) = (HistorySurveyor::default(), UpkeepState::default());
+        let mut pause = Backoff::up_to(SURVEY_EVERY);
         loop {
-            // A backup that completes during the survey may be missing from it.
-            let was_backup_pending = is_backup_pending();
-            let surveyed = self.unless_ended(self.survey_repository(known.take())).await?;
-            let Some(survey) = self.capture.report(CaptureActivity::List, surveyed) else {
-                self.unless_ended(pause.wait()).await?;
-                continue;
-            };
-            let current = survey.catalog.timeline_of_cluster(&self.cluster_id.to_string());
-            let Some(timeline) = current.filter(|timeline| timeline.start.id == self.timeline)
-            else {
-                self.end(RecordingEnd::Interrupted);
-                return None;
-            };
-            if let Some(need) = self.find_base_need(timeline, &survey.listing) {
-                if !was_backup_pending && !is_backup_pending() {
-                    self.make_base(&survey.access, need).await?;
+            // Boxed, so that an idle capture does not hold the memory of a backup's future.
+            match Box::pin(self.run_round(&mut surveyor, &mut state)).await? {
+                NextRound::Soon => self.unless_ended(pause.wait()).await?,
+                NextRound::WithSlot => {
+                    let slots = self.capture.job.backup_slots.as_ref()?;
+                    state.slot = self.unless_ended(slots.acquire()).await?.ok();
                 }
-                self.unless_ended(pause.wait()).await?;
-            } else {
-                pause = Backoff::up_to(SURVEY_EVERY);
-                self.unless_ended(self.fill_holes(&survey, timeline, &mut tried_gaps)).await?;
-                if Instant::now() >= next_merge
-                    && self
-                        .capture
-                        .report(
-                            CaptureActivity::Merge,
-                            self.unless_ended(merge_all(&survey)).await?,
-                        )
-                        .is_none()
-                {
-                    next_merge = Instant::now() + MERGE_PAUSE;
+                NextRound::AfterFill => surveyor = HistorySurveyor::default(),
+                NextRound::Regular => {
+                    pause = Backoff::up_to(SURVEY_EVERY);
+                    let woken = timeout(self.time_to_next_survey(), self.base_needed.notified());
+                    let _ = self.unless_ended(woken).await?;
                 }
-                let _ =
-                    self.unless_ended(timeout(SURVEY_EVERY, self.base_needed.notified())).await?;
             }
-            known = Some(survey.listing);
         }
     }
 
-    async fn survey_repository(
-        &self,
-        known: Option<Listing>,
-    ) -> Result<RepositorySurvey, HistoryError> {
-        let access = self.capture.open_history().await?;
-        let mut catalog = access.repository.history(&access.cluster).await?;
-        let recreated = self.recreate_metadata(&access, &catalog).await;
-        if self.capture.report(CaptureActivity::Recreate, recreated).is_some()
-            && catalog.undescribed.contains(&self.timeline)
-        {
-            catalog = access.repository.history(&access.cluster).await?;
-        }
-        let listing = match known {
-            Some(known) => access.repository.backups_again(known).await?,
-            None => access.repository.backups(&access.cluster).await?,
+    fn time_to_next_survey(&self) -> Duration {
+        let job = self.capture.job;
+        let period = match job.target.store.is_directory() {
+            true => SURVEY_EVERY,
+            false => (job.options.base_every / 12).clamp(SURVEY_EVERY, BUCKET_SURVEY_EVERY),
         };
-        (self.capture.tell)(CaptureEvent::Surveyed(Box::new(HistoryStatus::new(
-            &catalog, &listing,
-        ))));
-        Ok(RepositorySurvey { access, catalog, listing })
+        let clock = Timestamp::now().as_duration().unsigned_abs() + job.offset_within(period);
+        period.saturating_sub(Duration::from_secs(clock.as_secs() % period.as_secs()))
+    }
+
+    async fn run_round(
+        &self,
+        surveyor: &mut HistorySurveyor,
+        state: &mut UpkeepState<'c>,
+    ) -> Option<NextRound> {
+        let (capture, mut slot) = (self.capture, state.slot.take());
+        let is_backup_pending = || capture.job.is_backup_pending.load(Ordering::Acquire);
+        // A backup that completes during the survey may be missing from it.
+        let was_backup_pending = is_backup_pending();
+        let surveyed = self.unless_ended(self.survey_repository(surveyor, state)).await?;
+        let surveyed = surveyed.inspect_err(|_| drop(capture.checked.take()));
+        let Some((access, survey)) = capture.report(CaptureActivity::List, surveyed) else {
+            return Some(NextRound::Soon);
+        };
+        let current = survey.catalog.timeline_of_cluster(&self.cluster_id.to_string());
+        let Some(timeline) = current.filter(|timeline| timeline.start.id == self.timeline) else {
+            capture.checked.take();
+            self.end(RecordingEnd::Interrupted);
+            return None;
+        };
+        capture.record_check(&access.repository, self.timeline);
+        if let Some(need) = self.find_base_need(timeline, survey.listing) {
+            if !was_backup_pending && !is_backup_pending() {
+                if !self.try_take_slot(&mut slot) {
+                    return Some(NextRound::WithSlot);
+                }
+                Box::pin(self.make_base(&access, need)).await?;
+            }
+            return Some(NextRound::Soon);
+        }
+        let mut gaps = timeline.list_gaps();
+        gaps.retain(|gap| gap.last != Revision::MAX && !state.tried_gaps.contains(gap));
+        if capture.job.options.member.is_some() && !gaps.is_empty() {
+            if !self.try_take_slot(&mut slot) {
+                return Some(NextRound::WithSlot);
+            }
+            // Each hole is tried once: a log does not grow at its beginning.
+            state.tried_gaps.extend(&gaps);
+            let filled = self.unless_ended(Box::pin(self.fill_holes(&access, &gaps))).await?;
+            if filled.is_err() {
+                capture.report(CaptureActivity::Fill, filled);
+                state.tried_gaps.retain(|gap| !gaps.contains(gap));
+                return Some(NextRound::Regular);
+            }
+            return Some(NextRound::AfterFill);
+        }
+        drop(slot);
+        if state.merging.is_some_and(|(is_merging, _)| is_merging) {
+            let merged = self.unless_ended(self.merge_all(&access, &survey.catalog)).await?;
+            // That happens without the permission to delete, for example.
+            if capture.report(CaptureActivity::Merge, merged).is_none() {
+                state.merging = Some((false, Instant::now()));
+            }
+        }
+        Some(NextRound::Regular)
+    }
+
+    /// Returns false if the limit of concurrent backups is reached.
+    fn try_take_slot(&self, slot: &mut Option<SemaphorePermit<'c>>) -> bool {
+        let Some(slots) = &self.capture.job.backup_slots else { return true };
+        *slot = slot.take().or_else(|| slots.try_acquire().ok());
+        slot.is_some() || slots.is_closed()
+    }
+
+    async fn survey_repository<'s>(
+        &self,
+        surveyor: &'s mut HistorySurveyor,
+        state: &mut UpkeepState<'c>,
+    ) -> Result<(HistoryAccess, HistorySurvey<'s>), HistoryError> {
+        let (capture, now) = (self.capture, Timestamp::now());
+        let access = capture.open_history().await?;
+        let HistoryAccess { repository, cluster, .. } = &access;
+        let detail = if self.decide_merging(&access, state).await? {
+            capture.copies.trim(now);
+            SurveyDetail::Names
+        } else {
+            capture.copies.clear();
+            SurveyDetail::Summary(Some(self.timeline))
+        };
+        let mut survey = surveyor.survey(repository, cluster, detail, now).await?;
+        if survey.has_listed_pins || !survey.catalog.undescribed.is_empty() {
+            let recreated = self.recreate_metadata(&access, &survey.catalog).await;
+            if capture.report(CaptureActivity::Recreate, recreated).is_some()
+                && survey.catalog.undescribed.contains(&self.timeline)
+            {
+                survey.catalog = repository.history(cluster).await?;
+                survey.status = HistoryStatus::new(&survey.catalog, survey.listing);
+            }
+        }
+        (capture.tell)(CaptureEvent::Surveyed(Box::new(survey.status.clone())));
+        Ok((access, survey))
+    }
+
+    /// Returns false where nothing can be deleted, because a merge would only add copies.
+    async fn decide_merging(
+        &self,
+        access: &HistoryAccess,
+        state: &mut UpkeepState<'c>,
+    ) -> Result<bool, RepositoryError> {
+        if let Some((is_merging, decided)) = state.merging
+            && decided.elapsed() < MERGE_DECISION_LASTS
+        {
+            return Ok(is_merging);
+        }
+        let latest = self.capture.last_stored.get().map(|name| name.path(&access.cluster));
+        let path = latest.as_deref().unwrap_or(MARKER);
+        let is_merging = match access.repository.store().object_lock(Some(path)).await {
+            Err(error) if error.is_unreachable() => return Err(error.into()),
+            lock => !matches!(lock, Ok(ObjectLock::Locked(_))),
+        };
+        state.merging = Some((is_merging, Instant::now()));
+        Ok(is_merging)
     }
 
     /// Recreates what a lifecycle rule has deleted. The recording knows its own timeline's cluster
@@ -219,23 +325,20 @@ impl Recording<'_> {
         Some(())
     }
 
-    /// Each hole is tried once: a log does not grow at its beginning.
+    /// Fails only if the repository cannot be listed. A gap that cannot be filled is reported.
     async fn fill_holes(
         &self,
-        survey: &RepositorySurvey,
-        timeline: &TimelineHistory,
-        tried: &mut BTreeSet<RevisionRange>,
-    ) {
+        access: &HistoryAccess,
+        gaps: &[RevisionRange],
+    ) -> Result<(), HistoryError> {
         let (capture, job) = (self.capture, self.capture.job);
-        let Some(member) = &job.options.member else { return };
-        for gap in timeline
-            .list_gaps()
-            .into_iter()
-            .filter(|gap| gap.last != Revision::MAX && tried.insert(*gap))
-        {
-            let filled = survey
-                .access
-                .fill_gap(timeline, &survey.listing, gap, member.clone(), &job.target.encoding)
+        // A survey may lack the names of the segments.
+        let (catalog, listing) = access.list().await?;
+        let found = catalog.timeline(self.timeline).zip(job.options.member.as_ref());
+        let Some((timeline, member)) = found else { return Ok(()) };
+        for gap in timeline.list_gaps().into_iter().filter(|gap| gaps.contains(gap)) {
+            let filled = access
+                .fill_gap(timeline, &listing, gap, member.clone(), &job.target.encoding)
                 .await;
             if let Some(revisions) = capture
                 .report(CaptureActivity::Fill, filled)
@@ -244,17 +347,21 @@ impl Recording<'_> {
                 (capture.tell)(CaptureEvent::Filled(revisions));
             }
         }
+        Ok(())
     }
-}
 
-async fn merge_all(survey: &RepositorySurvey) -> Result<(), HistoryError> {
-    let HistoryAccess { repository, cluster, .. } = &survey.access;
-    // Where nothing can be deleted, a merge would only add copies.
-    if matches!(repository.store().object_lock(None).await, Ok(ObjectLock::Locked(_))) {
-        return Ok(());
+    async fn merge_all(
+        &self,
+        HistoryAccess { repository, cluster, .. }: &HistoryAccess,
+        catalog: &HistoryCatalog,
+    ) -> Result<(), HistoryError> {
+        for timeline in &catalog.timelines {
+            let find_copy = async |name| self.capture.copies.take(name).await;
+            repository
+                .merge_segments_with_copies(cluster, timeline, Timestamp::now(), find_copy)
+                .await?;
+        }
+        self.capture.copies.trim(Timestamp::now());
+        Ok(())
     }
-    for timeline in &survey.catalog.timelines {
-        repository.merge_segments(cluster, timeline, Timestamp::now()).await?;
-    }
-    Ok(())
 }

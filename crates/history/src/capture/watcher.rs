@@ -10,7 +10,6 @@ use etcd_schema::MemberId;
 use futures::{StreamExt, stream};
 use repository::history::RevisionRange;
 use std::{
-    cell::Cell,
     collections::{BTreeSet, HashMap},
     time::Duration,
 };
@@ -78,12 +77,13 @@ impl Recording<'_> {
             return Ok(WatchEnd::Taken);
         }
         self.watched.borrow_mut().insert(member, connection);
-        let watcher =
-            MemberWatcher { recording: self, member, delivered: Cell::new(self.last_revision()) };
+        self.delivered.borrow_mut().insert(member, self.last_revision());
+        let watcher = MemberWatcher { recording: self, member };
         let end = tokio::select! {
             end = watcher.forward_changes() => end,
             end = watcher.keep_probing() => end,
         };
+        self.delivered.borrow_mut().remove(&member);
         let connection = self.watched.borrow_mut().remove(&member);
         if let (Ok(WatchEnd::Lost(revision)), Some(connection)) = (&end, connection) {
             self.end_if_bumped(&connection, *revision).await?;
@@ -118,8 +118,6 @@ impl Recording<'_> {
 struct MemberWatcher<'r> {
     recording: &'r Recording<'r>,
     member: MemberId,
-    /// The last revision of its unbroken run.
-    delivered: Cell<Revision>,
 }
 
 impl MemberWatcher<'_> {
@@ -127,11 +125,15 @@ impl MemberWatcher<'_> {
         self.recording.watched.borrow()[&self.member].clone()
     }
 
+    fn delivered(&self) -> Revision {
+        self.recording.delivered.borrow()[&self.member]
+    }
+
     /// etcd takes a watch from its compact revision, though that revision may no longer be whole. So the first revision of a
     /// watch is thrown away, and the watch begins early enough to see the last recorded one again: it must be the same.
     async fn forward_changes(&self) -> Result<WatchEnd, LiveError> {
         let (capture, connection, after) =
-            (self.recording.capture, self.connection(), self.delivered.get());
+            (self.recording.capture, self.connection(), self.delivered());
         let mut from = Revision(after.0 - 1).max(Revision::FIRST);
         let mut stream = connection.watch_all(from).await?;
         capture
@@ -144,9 +146,9 @@ impl MemberWatcher<'_> {
             let mut revisions = match stream.next().await? {
                 WatchBatch::Revisions(revisions) => revisions,
                 WatchBatch::Compacted(compacted)
-                    if from < compacted && compacted <= self.delivered.get() =>
+                    if from < compacted && compacted <= self.delivered() =>
                 {
-                    from = self.delivered.get();
+                    from = self.delivered();
                     self.recording.is_joined.send_replace(true);
                     drop(stream);
                     stream = self.connection().watch_all(from).await?;
@@ -156,7 +158,7 @@ impl MemberWatcher<'_> {
             };
             let received = Instant::now().into_std();
             revisions.retain(|(revision, _)| *revision > from);
-            let (before, mut delivered) = (self.delivered.get(), self.delivered.get());
+            let (before, mut delivered) = (self.delivered(), self.delivered());
             let behind_gap = cut_at_gap(&mut revisions, &mut delivered);
             if ttls_since.elapsed() > TTL_REMEMBERED {
                 (ttls, ttls_since) = (HashMap::new(), Instant::now());
@@ -166,7 +168,7 @@ impl MemberWatcher<'_> {
                 .into_iter()
                 .map(|(revision, changes)| (revision, add_ttls(changes, &ttls)));
             self.recording.observe(Observation::Revisions(revisions.collect(), received)).await;
-            self.delivered.set(delivered);
+            self.recording.delivered.borrow_mut().insert(self.member, delivered);
             match behind_gap {
                 // Only a gap at the very beginning of a watch is in the member's data. Any other may be a fault of this watch.
                 Some(next) if (before, delivered) == (after, after) => {
@@ -215,7 +217,7 @@ impl MemberWatcher<'_> {
         let (recording, mut stalled_probes, mut pause) =
             (self.recording, 0, Backoff::up_to(Duration::from_secs(30)));
         while stalled_probes < STALLED_PROBES_MAX {
-            let before = self.delivered.get();
+            let before = self.delivered();
             sleep(PROBE_EVERY).await;
             let (connection, asked) = (self.connection(), Instant::now().into_std());
             let newest = match recording.ask_newest(&connection).await {
@@ -233,7 +235,7 @@ impl MemberWatcher<'_> {
                 continue;
             };
             recording.observe(Observation::Newest(newest.revision, asked)).await;
-            let is_stalled = newest.revision > before && self.delivered.get() == before;
+            let is_stalled = newest.revision > before && self.delivered() == before;
             stalled_probes = if is_stalled { stalled_probes + 1 } else { 0 };
             if stalled_probes == STALLED_PROBES_TOLD {
                 let revisions = RevisionRange { after: before, last: newest.revision };

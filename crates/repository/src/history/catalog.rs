@@ -88,7 +88,7 @@ impl Verdict {
         format!("{}{timeline}/{}.{}", history_folder(cluster), revisions.to_name(), self.as_str())
     }
 
-    fn parse(path: &str) -> Option<(TimelineId, (Self, RevisionRange))> {
+    pub(super) fn parse(path: &str) -> Option<(TimelineId, (Self, RevisionRange))> {
         let (timeline, name) = path.split_once('/')?;
         let (revisions, ending) = name.split_once('.')?;
         let verdict = [Self::Proved, Self::Damaged, Self::Pruned]

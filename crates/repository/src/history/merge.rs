@@ -3,7 +3,7 @@
 //! One pass writes a merged segment, and the next one deletes its parts, after it has read them back in it. So a listing that
 //! runs meanwhile sees the one or the others. Several may merge at once: a segment goes only for a larger one that has it all.
 
-use super::{Block, ListedSegment, TimelineHistory};
+use super::{Block, ListedSegment, SegmentName, TimelineHistory};
 use crate::{ClusterName, Repository, RepositoryError};
 use jiff::Timestamp;
 use stores::StoreError;
@@ -25,14 +25,30 @@ impl Repository {
         timeline: &TimelineHistory,
         now: Timestamp,
     ) -> Result<(), RepositoryError> {
+        self.merge_segments_with_copies(cluster, timeline, now, async |_| Vec::new()).await
+    }
+
+    /// Like [`merge_segments`](Self::merge_segments), but a part is not downloaded if `find_copy`
+    /// returns the blocks that match its name.
+    pub async fn merge_segments_with_copies(
+        &self,
+        cluster: &ClusterName,
+        timeline: &TimelineHistory,
+        now: Timestamp,
+        find_copy: impl AsyncFn(SegmentName) -> Vec<Block>,
+    ) -> Result<(), RepositoryError> {
         let remaining = self.delete_merged_parts(cluster, &timeline.segments).await?;
         'groups: for group in group_segments(&remaining, now) {
             let mut blocks = Vec::new();
             for segment in &group {
-                let Some(more) = self.read_if_sound(cluster, segment).await? else {
+                let copy = find_copy(segment.name).await;
+                if SegmentName::of_blocks(&copy) == Some(segment.name) {
+                    blocks.extend(copy);
+                } else if let Some(stored) = self.read_if_sound(cluster, segment).await? {
+                    blocks.extend(stored);
+                } else {
                     continue 'groups;
-                };
-                blocks.extend(more);
+                }
             }
             blocks.sort_by_key(|block| {
                 (block.index.revisions(), block.index.until, block.bytes().clone())
@@ -62,8 +78,11 @@ impl Repository {
             }
             let Some(held) = self.read_if_sound(cluster, whole).await? else { continue };
             for part in parts {
-                let blocks = self.read_if_sound(cluster, part).await?;
-                if blocks.is_some_and(|blocks| blocks.iter().all(|block| held.contains(block))) {
+                // With two captures, another's blocks may be between those of the part.
+                let is_held = holds_in_a_row(&held, part)
+                    || (self.read_if_sound(cluster, part).await?)
+                        .is_some_and(|blocks| blocks.iter().all(|block| held.contains(block)));
+                if is_held {
                     self.store().delete(&part.name.path(cluster)).await?;
                     remaining.remove(part);
                 }
@@ -89,6 +108,23 @@ fn may_hold(whole: &ListedSegment, part: &ListedSegment) -> bool {
     part.bytes < whole.bytes
         && part.name.until <= whole.name.until
         && whole.name.revisions.contains(part.name.revisions)
+}
+
+/// Returns true if consecutive blocks have the part's name, which includes a digest of its bytes.
+fn holds_in_a_row(blocks: &[Block], part: &ListedSegment) -> bool {
+    let starts_part = |at: &usize| {
+        let index = &blocks[*at].index;
+        index.after == part.name.revisions.after
+            && *index.times.first().unwrap_or(&index.until) == part.name.from
+    };
+    (0..blocks.len()).filter(starts_part).any(|start| {
+        let mut bytes = 0;
+        let row = blocks[start..].iter().take_while(|block| {
+            bytes += block.bytes().len() as u64;
+            bytes <= part.bytes
+        });
+        SegmentName::of_blocks(&blocks[start..start + row.count()]) == Some(part.name)
+    })
 }
 
 /// Groups of several segments that begin in one window of the past, leave no gap, and are small enough together.

@@ -51,6 +51,17 @@ impl World {
         Ok(())
     }
 
+    fn list(&self, prefix: &str, after: &str, count: usize) -> Vec<StoredObject> {
+        let objects = self.0.lock().unwrap();
+        let below = objects.iter().filter(|(it, _)| it.as_str() > after && it.starts_with(prefix));
+        let entry = |(path, bytes): (&String, &Bytes)| StoredObject {
+            path: path.clone(),
+            bytes: bytes.len() as u64,
+            etag: Some(crc32c::crc32c(bytes).to_string()),
+        };
+        below.take(count).map(entry).collect()
+    }
+
     fn get(&self, path: &str) -> Result<Bytes, StoreError> {
         let missing =
             || StoreError::NotFound { at: StoreRequest::new(URL, StoreOperation::Read, path) };
@@ -113,16 +124,16 @@ impl StoreBackend for Door {
     }
 
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.pass(move || {
-            let objects = self.world.0.lock().unwrap();
-            let below = objects.iter().filter(|(path, _)| path.starts_with(prefix));
-            let entry = |(path, bytes): (&String, &Bytes)| StoredObject {
-                path: path.clone(),
-                bytes: bytes.len() as u64,
-                etag: None,
-            };
-            Ok(below.map(entry).collect())
-        })
+        self.pass(move || Ok(self.world.list(prefix, "", usize::MAX)))
+    }
+
+    fn list_page<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+        count: usize,
+    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
+        self.pass(move || Ok(Some(self.world.list(prefix, after, count))))
     }
 
     fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
