@@ -113,6 +113,7 @@ struct Capture<'j> {
     copies: UploadedCopies,
     /// The last successful check of a bucket, until it expires or a request fails.
     checked: RefCell<Option<CheckedBucket>>,
+    /// The latest segment in the repository, which shows whether new objects are locked.
     last_stored: Cell<Option<SegmentName>>,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,

@@ -4,7 +4,6 @@
 
 mod listing_common;
 #[path = "lease/memory.rs"]
-#[expect(dead_code, reason = "the lease tests use the rest")]
 mod memory;
 
 use codec::Encoding;

@@ -324,10 +324,10 @@ impl<'r> Recorder<'r> {
         let capture = self.recording.capture;
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
         run_blocking(move || draft.seal(&encoding).map(|block| spool.add(block))).await?;
-        if let Some(written) = capture.spool.take_last_write() {
-            if capture.report(CaptureActivity::Spool, written).is_none() {
-                capture.copies.clear();
-            }
+        if let Some(written) = capture.spool.take_last_write()
+            && capture.report(CaptureActivity::Spool, written).is_none()
+        {
+            capture.copies.clear();
         }
         self.journalled = 0;
         (capture.tell)(CaptureEvent::Spooled { spool_bytes: capture.spool.bytes() });

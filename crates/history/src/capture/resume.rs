@@ -181,6 +181,7 @@ impl Capture<'_> {
         let id = timeline.start.id;
         let mut ends = Vec::from_iter(spooled.filter(|index| index.timeline == id).cloned());
         if let Some(last) = timeline.last_segment() {
+            self.last_stored.set(Some(last));
             // What a damaged segment has lost is asked for again.
             ends.push(live.index_at(id, last.revisions.after, id.began));
             ends.extend(

@@ -156,14 +156,13 @@ impl<'c> Recording<'c> {
                 return Some(NextRound::WithSlot);
             }
             // Each hole is tried once: a log does not grow at its beginning.
-            state.tried_gaps.extend(&gaps);
-            let filled = self.unless_ended(Box::pin(self.fill_holes(&access, &gaps))).await?;
-            if filled.is_err() {
-                capture.report(CaptureActivity::Fill, filled);
-                state.tried_gaps.retain(|gap| !gaps.contains(gap));
-                return Some(NextRound::Regular);
-            }
-            return Some(NextRound::AfterFill);
+            let Err(error) = self.unless_ended(Box::pin(self.fill_holes(&access, &gaps))).await?
+            else {
+                state.tried_gaps.extend(gaps);
+                return Some(NextRound::AfterFill);
+            };
+            capture.report(CaptureActivity::List, Err::<(), _>(error));
+            return Some(NextRound::Soon);
         }
         drop(slot);
         if state.merging.is_some_and(|(is_merging, _)| is_merging) {

@@ -76,13 +76,12 @@ impl HistorySurveyor {
             }
             SurveyDetail::Names => None,
         };
-        let names = match summarized {
-            Some(names) => names,
-            None => {
-                self.summary = HistorySummary::default();
-                let folder = history_folder(cluster);
-                HistoryNames::parse(&folder, repository.store().list(&folder).await?)
-            }
+        let names = if let Some(names) = summarized {
+            names
+        } else {
+            self.summary = HistorySummary::default();
+            let folder = history_folder(cluster);
+            HistoryNames::parse(&folder, repository.store().list(&folder).await?)
         };
         let catalog = describe(repository, cluster, &names, &mut self.described).await?;
         let status =
