@@ -90,11 +90,12 @@ impl<'r> Recorder<'r> {
             });
         loop {
             let has_room = self.check_room();
-            let has_unjournalled = self.journalled < self.draft.index.times.len();
+            // The tick also rechecks a full spool.
+            let needs_tick = !has_room || self.journalled < self.draft.index.times.len();
             tokio::select! {
                 biased;
                 _ = segment_due.tick(), if self.has_news => self.cut_segment().await?,
-                _ = journal_due.tick(), if has_unjournalled => self.write_journal().await?,
+                _ = journal_due.tick(), if needs_tick => self.write_journal().await?,
                 Some(observation) = observed.recv(), if has_room => {
                     if let ControlFlow::Break(reason) = self.take(observation).await? {
                         self.recording.end(RecordingEnd::Diverged(reason));
@@ -303,6 +304,9 @@ impl<'r> Recorder<'r> {
 
     async fn write_journal(&mut self) -> Result<(), HistoryError> {
         let (capture, revisions) = (self.recording.capture, self.draft.index.times.len());
+        if self.journalled == revisions {
+            return Ok(());
+        }
         let newest = self.draft.skip(std::mem::replace(&mut self.journalled, revisions));
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
         Ok(run_blocking(move || {
