@@ -43,7 +43,8 @@ def bump_revision(rig: Rig, revisions: int) -> None:
 def prepare_history(rig: Rig, bucket: LockedBucket, repository: str, count: int) -> None:
     """Records a base and a few changes, and adds the names of `count` earlier segments."""
     rig.repository = [f"--repo={bucket.url(repository)}", f"--cluster={repository}"]
-    first = rig.read_live_revision() - count + 1
+    # They end before the base, because a restore reads the segments that touch it.
+    first = rig.read_live_revision() - count
     command = [LIFEBOAT, "history", "capture", f"--endpoints={rig.endpoints[0]}", *rig.repository, f"--spool-dir={rig.folder}"]
     capture = rig.start_process("capture", command)
     rig.wait_until("capture", capture, lambda: "created base" in (rig.folder / "capture.log").read_text())
