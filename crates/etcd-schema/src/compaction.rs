@@ -189,9 +189,9 @@ mod tests {
     use hashbrown::HashTable;
 
     #[test]
-    fn a_full_table_takes_less_than_half_of_the_memory_that_is_promised() {
+    fn a_full_table_takes_less_than_a_quarter_of_the_memory_that_is_promised() {
         let table = HashTable::<(&[u8], KeyState)>::with_capacity(KEYS_MAX);
-        assert!(table.allocation_size() < 32 << 20, "{}", table.allocation_size());
+        assert!(table.allocation_size() < 16 << 20, "{}", table.allocation_size());
     }
 
     #[test]

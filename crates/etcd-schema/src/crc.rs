@@ -1,19 +1,27 @@
+use crc_fast::{CrcAlgorithm, Digest};
+
 /// A running CRC-32C (Castagnoli), the sum under both of etcd's hashes.
 ///
 /// Uses the processor's instructions where it has them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Crc32c(u32);
+#[derive(Clone, Copy, Debug)]
+pub struct Crc32c(Digest);
+
+impl Default for Crc32c {
+    fn default() -> Self {
+        Self(Digest::new(CrcAlgorithm::Crc32Iscsi))
+    }
+}
 
 impl Crc32c {
     /// Takes `bytes` in.
     #[inline]
     pub fn update(&mut self, bytes: &[u8]) {
-        self.0 = crc32c::crc32c_append(self.0, bytes);
+        self.0.update(bytes);
     }
 
     /// The sum over all bytes so far.
     pub fn value(self) -> u32 {
-        self.0
+        u32::try_from(self.0.finalize()).expect("a CRC-32 has 32 bits")
     }
 }
 

@@ -10,9 +10,9 @@ use crate::ReadError;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher;
 
-/// Most keys in the table: seven eighths of 2^20 slots. With a slot of 24 bytes, which is a key's
-/// place and eight bytes of state, and one byte for the table's own use, these are 25 MiB.
-pub(crate) const KEYS_MAX: usize = 7 << 17;
+/// Most keys in the table: seven eighths of 2^19 slots. With a slot of 24 bytes, which is a key's
+/// place and eight bytes of state, and one byte for the table's own use, these are 12.5 MiB.
+pub(crate) const KEYS_MAX: usize = 7 << 16;
 
 pub(crate) struct Slice<'a, T> {
     table: HashTable<(&'a [u8], T)>,
