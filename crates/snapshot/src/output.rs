@@ -1,7 +1,7 @@
 //! A database on its way to the disk: the `db` of every member at once, or the file that a backup is unpacked to.
 //!
 //! ```text
-//!   builder, codec ──▶ blocks of 2 MiB ──┬──▶ thread: page cache ──▶ m1/member/snap/db
+//!   builder, codec ──▶ blocks ───────────┬──▶ thread: page cache ──▶ m1/member/snap/db
 //!                                        ├──▶ thread: O_DIRECT   ──▶ m2/member/snap/db
 //!                                        └──▶ …
 //!   tail and metas, by ordinary writes, when all blocks are there
@@ -19,6 +19,7 @@ use rustix::fs::{FallocateFlags, OFlags, fallocate, ioctl_ficlone};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Seek, SeekFrom, Write},
+    ops::Range,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
     sync::{
@@ -30,6 +31,9 @@ use std::{
 
 /// The size of a huge page.
 const BLOCK_BYTES: usize = 2 << 20;
+/// The block size if no file is written with O_DIRECT. Such blocks stay in the processor's cache,
+/// and the kernel took up to 2.5 times as long to fill the page cache from writes of 1 MiB or more.
+pub(crate) const CACHED_BLOCK_BYTES: usize = 256 << 10;
 /// Blocks being filled or on their way to a disk.
 const BLOCKS_MAX: usize = 8;
 
@@ -66,6 +70,7 @@ struct Stream {
     blocks: Vec<Arc<Block>>,
     /// Bytes in the block being filled.
     filled: usize,
+    block_bytes: usize,
 }
 
 impl Output {
@@ -104,7 +109,8 @@ impl Output {
 
     fn of_lanes(lanes: Vec<Lane>) -> Self {
         let files = lanes.iter().map(|lane| Arc::clone(&lane.file)).collect();
-        let stream = Stream { lanes, blocks: Vec::new(), filled: 0 };
+        let block_bytes = if lanes.len() > 1 { BLOCK_BYTES } else { CACHED_BLOCK_BYTES };
+        let stream = Stream { lanes, blocks: Vec::new(), filled: 0, block_bytes };
         Self { files, clones: Vec::new(), state: State::Streaming(stream), offset: 0 }
     }
 
@@ -144,13 +150,13 @@ impl Stream {
         if self.filled == 0 {
             self.next_block()?;
         }
-        let taken = bytes.len().min(BLOCK_BYTES - self.filled);
+        let taken = bytes.len().min(self.block_bytes - self.filled);
         let block =
             Arc::get_mut(&mut self.blocks[0]).expect("the block being filled is ours alone");
         block.bytes_mut()[self.filled..self.filled + taken].copy_from_slice(&bytes[..taken]);
         self.filled += taken;
-        if self.filled == BLOCK_BYTES {
-            let at = offset + taken as u64 - BLOCK_BYTES as u64;
+        if self.filled == self.block_bytes {
+            let at = offset + taken as u64 - self.block_bytes as u64;
             self.lanes.iter_mut().try_for_each(|lane| lane.send(at, &self.blocks[0]))?;
             self.filled = 0;
         }
@@ -161,7 +167,7 @@ impl Stream {
     fn next_block(&mut self) -> io::Result<()> {
         match self.blocks.iter_mut().position(|block| Arc::get_mut(block).is_some()) {
             Some(free) => self.blocks.swap(0, free),
-            None => self.blocks.insert(0, Arc::new(Block::new()?)),
+            None => self.blocks.insert(0, Arc::new(Block::new(self.block_bytes)?)),
         }
         Ok(())
     }
@@ -283,25 +289,25 @@ impl LaneWriter {
 struct Block {
     /// A block and the room to align it in.
     room: MmapMut,
-    start: usize,
+    range: Range<usize>,
 }
 
 impl Block {
-    fn new() -> io::Result<Self> {
-        let room = MmapMut::map_anon(2 * BLOCK_BYTES)?;
+    fn new(bytes: usize) -> io::Result<Self> {
+        let room = MmapMut::map_anon(2 * bytes)?;
         let address = room.as_ptr().addr();
-        let start = address.next_multiple_of(BLOCK_BYTES) - address;
-        // Ordinary pages work too.
-        let _ = room.advise_range(memmap2::Advice::HugePage, start, BLOCK_BYTES);
-        Ok(Self { room, start })
+        let start = address.next_multiple_of(bytes) - address;
+        // Ordinary pages work too, and are all that a smaller block gets.
+        let _ = room.advise_range(memmap2::Advice::HugePage, start, bytes);
+        Ok(Self { room, range: start..start + bytes })
     }
 
     fn bytes(&self) -> &[u8] {
-        &self.room[self.start..self.start + BLOCK_BYTES]
+        &self.room[self.range.clone()]
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut self.room[self.start..self.start + BLOCK_BYTES]
+        &mut self.room[self.range.clone()]
     }
 }
 

@@ -7,8 +7,9 @@ use super::node::Node;
 use crate::meta::Meta;
 use crate::page::{FLAG_FREELIST, Header, PAGE_HEADER_BYTES, PageSize, Pgid, Txid};
 
-/// How much is written at once: enough that the cost of a system call does not count.
-const BUFFER_BYTES: usize = 1 << 20;
+/// How much is written at once: enough that the cost of a system call does not count, and little
+/// enough to stay in the processor's cache.
+const BUFFER_BYTES: usize = 256 << 10;
 /// What pages are filled up with.
 static ZEROS: [u8; PageSize::MAX.bytes()] = [0; PageSize::MAX.bytes()];
 
