@@ -128,6 +128,9 @@ pub enum TargetError {
         proved_bytes = .proved.bytes, proved_hash = .proved.sha256,
     )]
     NotAsProved { proved: ContentDigest, found: ContentDigest },
+    /// The same, detected by the CRC of a snapshot that was streamed.
+    #[error("{}", crate::spool::TailError::Changed)]
+    SpoolChanged,
     /// A file for the upload could not be opened again.
     #[error("cannot read back the temporary file")]
     Reopen(#[source] std::io::Error),
@@ -166,7 +169,7 @@ impl TargetError {
 
     /// Whether to try the upload again.
     pub(crate) fn is_retryable(&self) -> bool {
-        matches!(self, Self::NotAsProved { .. })
+        matches!(self, Self::NotAsProved { .. } | Self::SpoolChanged)
             || self.store().is_some_and(StoreError::is_retryable)
     }
 }
@@ -176,7 +179,7 @@ impl Explain for TargetError {
         match (self, self.store()) {
             (_, Some(error)) => error.kind(),
             (Self::Lease(_), _) => FailureKind::Lease,
-            (Self::NotAsProved { .. }, _) => FailureKind::Damaged,
+            (Self::NotAsProved { .. } | Self::SpoolChanged, _) => FailureKind::Damaged,
             (Self::Reopen(_), _) => FailureKind::Spool,
             (Self::Exposed { .. }, _) => FailureKind::Refused,
             (Self::Interrupted | Self::Unconfirmed { .. }, _) => FailureKind::Interrupted,
@@ -190,7 +193,7 @@ impl Explain for TargetError {
             Self::Store(error) => error.advice(),
             Self::Repository(error) => error.advice(),
             Self::Codec(error) => error.advice(),
-            Self::NotAsProved { .. } | Self::Reopen(_) => {
+            Self::NotAsProved { .. } | Self::SpoolChanged | Self::Reopen(_) => {
                 advise!("check this machine's disk and memory, then run the backup again")
             }
             Self::Exposed { .. } => {

@@ -14,7 +14,9 @@
 //! * The file has no name, so nothing is left of it, however the process ends.
 
 use advice::{Advice, advise};
-use snapshot::DIGEST_BYTES;
+use codec::{ContentDigest, DigestedRead};
+use etcd_schema::Crc32c;
+use snapshot::{DIGEST_BYTES, FileSums};
 use std::{
     fs::File,
     io::{self, Read},
@@ -103,6 +105,22 @@ struct SpoolState {
     /// Bytes of it that can be read.
     written: u64,
     phase: SpoolPhase,
+    sums: WriterSums,
+}
+
+/// The checksums that were computed as the file was filled.
+#[derive(Clone, Copy, Debug)]
+enum WriterSums {
+    /// The file was not filled from a stream.
+    None,
+    Pending,
+    Known(FileSums),
+}
+
+impl SpoolState {
+    fn new(attempt: u64, total: u64) -> Self {
+        Self { attempt, total, written: total, phase: SpoolPhase::Filling, sums: WriterSums::None }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,16 +135,13 @@ impl Spool {
     pub fn create(dir: &Path) -> Result<Self, SpoolError> {
         let file = tempfile::tempfile_in(dir);
         let file = file.map_err(|source| SpoolError::Create { dir: dir.to_owned(), source })?;
-        let state = SpoolState { attempt: 0, total: 0, written: 0, phase: SpoolPhase::Filling };
-        Ok(Self::new(dir, file, None, state))
+        Ok(Self::new(dir, file, None, SpoolState::new(0, 0)))
     }
 
     /// One that is complete: the first `bytes` of a file, and a digest after them. It must be proved
     /// before anything is made of it.
     pub fn of_database(path: &Path, file: File, bytes: u64, digest: [u8; DIGEST_BYTES]) -> Self {
-        let total = bytes + DIGEST_BYTES as u64;
-        let state = SpoolState { attempt: 1, total, written: total, phase: SpoolPhase::Filling };
-        Self::new(path, file, Some(digest), state)
+        Self::new(path, file, Some(digest), SpoolState::new(1, bytes + DIGEST_BYTES as u64))
     }
 
     fn new(dir: &Path, file: File, trailer: Trailer, state: SpoolState) -> Self {
@@ -158,8 +173,9 @@ impl Spool {
 
     /// All of the file that is there is the stream, which ends with its digest.
     pub fn filled(&self, bytes: u64) {
-        snapshot::Progress::begins(&*self.shared, bytes);
-        snapshot::Progress::written(&*self.shared, bytes);
+        self.shared.turn(|state| {
+            *state = SpoolState { phase: state.phase, ..SpoolState::new(state.attempt + 1, bytes) };
+        });
     }
 
     /// What was written was found right.
@@ -195,9 +211,13 @@ impl SharedSpool {
 impl snapshot::Progress for SharedSpool {
     fn begins(&self, total: u64) {
         self.turn(|state| {
-            *state =
-                SpoolState { attempt: state.attempt + 1, total, written: 0, phase: state.phase };
+            let (attempt, sums) = (state.attempt + 1, WriterSums::Pending);
+            *state = SpoolState { attempt, total, written: 0, phase: state.phase, sums };
         });
+    }
+
+    fn summed(&self, sums: FileSums) {
+        self.state().sums = WriterSums::Known(sums);
     }
 
     fn written(&self, bytes: u64) {
@@ -271,9 +291,48 @@ pub enum TailError {
     /// There will be nothing more.
     #[error("the snapshot download was aborted")]
     GivenUp,
+    /// What was read is not what was written.
+    #[error("checksum mismatch: the snapshot changed in its temporary file")]
+    Changed,
+}
+
+/// A tail that checks its bytes against the writer's CRC, so that SHA-256 is computed only once.
+struct SummedTail {
+    tail: SpoolTail,
+    crc: Crc32c,
+}
+
+impl Read for SummedTail {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.tail.read(buffer)?;
+        self.crc.update(&buffer[..bytes]);
+        Ok(bytes)
+    }
+}
+
+impl DigestedRead for SummedTail {
+    fn digest(&self) -> io::Result<ContentDigest> {
+        let state = *self.tail.shared.state();
+        self.tail.check(&state).map_err(io::Error::other)?;
+        match state.sums {
+            WriterSums::Known(FileSums { sha256, crc32c }) if crc32c == self.crc.value() => {
+                Ok(ContentDigest { bytes: self.tail.offset, sha256: sha256.to_string() })
+            }
+            _ => Err(io::Error::other(TailError::Changed)),
+        }
+    }
 }
 
 impl SpoolTail {
+    /// Turns it into the input of an upload.
+    pub(crate) fn digested(self) -> Box<dyn DigestedRead> {
+        let sums = self.shared.state().sums;
+        match sums {
+            WriterSums::None => codec::digesting(self),
+            _ => Box::new(SummedTail { tail: self, crc: Crc32c::default() }),
+        }
+    }
+
     /// The attempt that it reads.
     pub fn attempt(&self) -> u64 {
         self.attempt
@@ -376,6 +435,24 @@ mod tests {
     fn why(result: io::Result<usize>) -> TailError {
         let error = result.unwrap_err();
         *error.get_ref().and_then(|e| e.downcast_ref()).expect("a tail's own error")
+    }
+
+    #[test]
+    fn the_writers_digest_is_used_only_for_the_bytes_that_it_wrote() {
+        let (spool, mut crc) = (spool(), Crc32c::default());
+        crc.update(b"snapshot");
+        let sha256 = snapshot::Sha256Digest::of(b"snapshot");
+        spool.progress().begins(8);
+        spool.progress().summed(FileSums { sha256, crc32c: crc.value() });
+        write(&spool, b"snapshot");
+        spool.progress().written(8);
+        let digest = || {
+            let mut input = tail(&spool).digested();
+            io::copy(&mut input, &mut io::sink()).and_then(|_| input.digest())
+        };
+        assert_eq!(digest().unwrap(), ContentDigest { bytes: 8, sha256: sha256.to_string() });
+        spool.file().write_all_at(b"S", 0).unwrap();
+        assert_eq!(why(digest().map(|_| 0)), TailError::Changed);
     }
 
     #[test]

@@ -26,7 +26,8 @@ const PIECES_MAX: usize = 4;
 
 /// A channel into a thread.
 pub(crate) fn open_inlet() -> (InletFeeder, InletReader) {
-    let (sender, receiver) = mpsc::channel(PIECES_MAX);
+    // A store's pieces have several MiB, and the store reads ahead by itself.
+    let (sender, receiver) = mpsc::channel(1);
     (InletFeeder { sender }, InletReader { receiver, piece: Bytes::new(), is_over: false })
 }
 

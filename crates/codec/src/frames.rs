@@ -22,8 +22,8 @@ pub const FRAME_BYTES: usize = 4 << 20;
 /// The largest window, as a power of two: `zstd` up to level 19 needs no larger one.
 const WINDOW_LOG_MAX: u32 = 23;
 
-/// How much content the decoder hands on at a time.
-const CHUNK_BYTES: usize = 1 << 20;
+/// How much is read or handed on at a time: it stays in the processor's cache for the next step.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// How far the decoder may run ahead of the writer.
 const CHUNKS_WAITING_MAX: usize = 4;
@@ -82,17 +82,21 @@ pub(super) fn compress(
     workers: usize,
     progress: &dyn Fn(u64),
 ) -> Result<(), PassError> {
-    struct Compressed {
-        frame: Result<Vec<u8>, ErrorCode>,
-        content_bytes: u64,
+    /// These are reused, as new ones cost a page fault for every 4 KiB.
+    #[derive(Default)]
+    struct Buffers {
+        block: Vec<u8>,
+        frame: Vec<u8>,
     }
-    let produce = |feed: &mut dyn OrderedFeed<Vec<u8>>| {
+    let (recycle, used) = mpsc::channel::<Buffers>();
+    let produce = move |feed: &mut dyn OrderedFeed<Buffers>| {
         let mut first = true;
         loop {
-            let block = read_block(input).map_err(PassError::Read)?;
-            let last = block.len() < FRAME_BYTES;
-            if first || !block.is_empty() {
-                feed.push(block)?;
+            let mut buffers = used.try_recv().unwrap_or_default();
+            read_block(input, &mut buffers.block).map_err(PassError::Read)?;
+            let last = buffers.block.len() < FRAME_BYTES;
+            if first || !buffers.block.is_empty() {
+                feed.push(buffers)?;
             }
             if last {
                 return Ok(());
@@ -102,31 +106,42 @@ pub(super) fn compress(
     };
     let worker = || {
         let mut context = create_compressor(level);
-        move |block: Vec<u8>| Compressed {
-            frame: match &mut context {
-                Ok(context) => compress_block(context, &block),
-                Err(code) => Err(*code),
-            },
-            content_bytes: block.len() as u64,
+        move |Buffers { block, mut frame }| -> Result<Buffers, ErrorCode> {
+            frame.clear();
+            frame.reserve_exact(zstd_safe::compress_bound(block.len()));
+            context.as_mut().map_err(|code| *code)?.compress2(&mut frame, &block)?;
+            Ok(Buffers { block, frame })
         }
     };
     let mut done = 0;
     ordered::map_in_order(workers, produce, worker, |compressed| {
-        let frame = compressed
-            .frame
-            .map_err(|code| PassError::Compress(zstd_safe::get_error_name(code)))?;
-        output.write_all(&frame).map_err(PassError::Write)?;
-        done += compressed.content_bytes;
+        let buffers =
+            compressed.map_err(|code| PassError::Compress(zstd_safe::get_error_name(code)))?;
+        output.write_all(&buffers.frame).map_err(PassError::Write)?;
+        done += buffers.block.len() as u64;
         progress(done);
+        // This fails once the input has ended, which frees them.
+        let _ = recycle.send(buffers);
         Ok(())
     })
 }
 
-/// [`FRAME_BYTES`], or what is left.
-fn read_block(input: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut block = Vec::with_capacity(FRAME_BYTES);
-    input.take(FRAME_BYTES as u64).read_to_end(&mut block)?;
-    Ok(block)
+/// Overwrites `block` with [`FRAME_BYTES`] of input, or with what is left.
+fn read_block(input: &mut impl Read, block: &mut Vec<u8>) -> io::Result<()> {
+    block.reserve_exact(FRAME_BYTES - block.len());
+    let mut filled = 0;
+    while filled < FRAME_BYTES {
+        let end = FRAME_BYTES.min(filled + CHUNK_BYTES);
+        block.resize(block.len().max(end), 0);
+        match input.read(&mut block[filled..end]) {
+            Ok(0) => break,
+            Ok(bytes) => filled += bytes,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    block.truncate(filled);
+    Ok(())
 }
 
 fn create_compressor(level: i32) -> Result<CCtx<'static>, ErrorCode> {
@@ -135,14 +150,6 @@ fn create_compressor(level: i32) -> Result<CCtx<'static>, ErrorCode> {
     context.set_parameter(CParameter::ChecksumFlag(true))?;
     context.set_parameter(CParameter::ContentSizeFlag(true))?;
     Ok(context)
-}
-
-fn compress_block(context: &mut CCtx<'_>, block: &[u8]) -> Result<Vec<u8>, ErrorCode> {
-    let mut frame = Vec::with_capacity(zstd_safe::compress_bound(block.len()));
-    context.compress2(&mut frame, block)?;
-    // Some may wait for a slow store: they need not hold what they could have grown to.
-    frame.shrink_to_fit();
-    Ok(frame)
 }
 
 /// Decompresses all of `input`. `progress` is called with the bytes of content that were written so far.

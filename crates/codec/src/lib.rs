@@ -49,6 +49,9 @@ use stores::{ObjectWriter, Store, StoreError};
 /// The level of compression unless another is asked for.
 pub const LEVEL_DEFAULT: i32 = 1;
 
+/// At the default level, two threads compress faster than etcd sends. More would only use memory.
+const DEFAULT_LEVEL_WORKERS_MAX: usize = 2;
+
 /// How an object is to be stored.
 #[derive(Clone, Debug)]
 pub struct Encoding {
@@ -80,6 +83,17 @@ pub struct ContentDigest {
     pub bytes: u64,
     /// SHA-256 of all of them, hexadecimal.
     pub sha256: String,
+}
+
+/// An input that knows the digest of what was read from it.
+pub trait DigestedRead: Read + Send {
+    /// Returns the size and digest of all input. Called once the input has ended.
+    fn digest(&self) -> io::Result<ContentDigest>;
+}
+
+/// Computes the digest of `input` as it is read.
+pub fn digesting(input: impl Read + Send + 'static) -> Box<dyn DigestedRead> {
+    Box::new(DigestingStream::new(input))
 }
 
 /// What an object must turn out to be, and for whom it is encrypted.
@@ -295,6 +309,17 @@ pub async fn upload(
     encoding: &Encoding,
     progress: impl Fn(u64) + Send + 'static,
 ) -> Result<PendingUpload, CodecError> {
+    upload_digested(store, path, digesting(input), encoding, progress).await
+}
+
+/// Like [`upload`], for an input that provides its own digest.
+pub async fn upload_digested(
+    store: &Store,
+    path: &str,
+    input: Box<dyn DigestedRead>,
+    encoding: &Encoding,
+    progress: impl Fn(u64) + Send + 'static,
+) -> Result<PendingUpload, CodecError> {
     let mut writer = store.writer(path).await?;
     let encoded = encode_and_send(&mut *writer, path, input, encoding, progress).await;
     match encoded {
@@ -310,7 +335,7 @@ pub async fn upload(
 async fn encode_and_send(
     writer: &mut dyn ObjectWriter,
     path: &str,
-    input: impl Read + Send + 'static,
+    mut input: Box<dyn DigestedRead>,
     encoding: &Encoding,
     progress: impl Fn(u64) + Send + 'static,
 ) -> Result<ObjectEnds, CodecError> {
@@ -318,7 +343,7 @@ async fn encode_and_send(
     let (object, encoding) = (path.to_owned(), encoding.clone());
     let bandwidth = encoding.bandwidth.clone();
     let job = CodecThread::spawn(move || {
-        let ends = encode(&object, input, &mut outlet, &encoding, &progress)?;
+        let ends = encode_digested(&object, &mut *input, &mut outlet, &encoding, &progress)?;
         outlet.finish().map_err(|source| CodecError::Write { object, source })?;
         Ok(ends)
     });
@@ -380,23 +405,37 @@ pub async fn download<W: Write + Send + 'static>(
 pub fn encode(
     object: &str,
     input: impl Read + Send,
-    output: impl Write,
+    mut output: impl Write,
     encoding: &Encoding,
     progress: &dyn Fn(u64),
 ) -> Result<ObjectEnds, CodecError> {
-    let mut content = DigestingStream::new(input);
+    encode_digested(object, &mut DigestingStream::new(input), &mut output, encoding, progress)
+}
+
+fn encode_digested(
+    object: &str,
+    mut content: &mut dyn DigestedRead,
+    output: &mut dyn Write,
+    encoding: &Encoding,
+    progress: &dyn Fn(u64),
+) -> Result<ObjectEnds, CodecError> {
+    // The input is anyone's: its errors mean nothing to us.
+    let unread = |source| CodecError::Read { object: object.to_owned(), source };
+    let workers = match encoding.level {
+        ..=LEVEL_DEFAULT => workers().min(DEFAULT_LEVEL_WORKERS_MAX),
+        _ => workers(),
+    };
     let stored = DigestingStream::new(output);
     let mut sealer = Sealer::new(&encoding.recipients, stored)
         .map_err(|error| CodecError::sealed(object, error))?;
-    frames::compress(&mut content, &mut sealer, encoding.level, workers(), progress).map_err(
+    frames::compress(&mut content, &mut sealer, encoding.level, workers, progress).map_err(
         |error| match error {
-            // The input is anyone's: its errors mean nothing to us.
-            PassError::Read(source) => CodecError::Read { object: object.to_owned(), source },
+            PassError::Read(source) => unread(source),
             error => CodecError::of(object, error),
         },
     )?;
     let stored = sealer.finish().map_err(|error| CodecError::sealed(object, error))?;
-    Ok(ObjectEnds { content: content.finish_digest(), stored: stored.finish_digest() })
+    Ok(ObjectEnds { content: content.digest().map_err(unread)?, stored: stored.finish_digest() })
 }
 
 /// How [`decode`] is to read.
@@ -515,9 +554,9 @@ impl<T> DigestingStream<T> {
         Self { bytes_max, ..self }
     }
 
-    /// Ends the digest, and returns it with the number of bytes.
-    fn finish_digest(self) -> ContentDigest {
-        let digest = self.sha256.finish();
+    /// Returns the digest so far, with the number of bytes.
+    fn finish_digest(&self) -> ContentDigest {
+        let digest = self.sha256.clone().finish();
         let sha256 = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         ContentDigest { bytes: self.bytes, sha256 }
     }
@@ -544,6 +583,12 @@ impl<R: Read> Read for DigestingStream<R> {
         let bytes = self.inner.read(buffer)?;
         self.take_note(buffer.get(..bytes).unwrap_or_default())?;
         Ok(bytes)
+    }
+}
+
+impl<R: Read + Send> DigestedRead for DigestingStream<R> {
+    fn digest(&self) -> io::Result<ContentDigest> {
+        Ok(self.finish_digest())
     }
 }
 

@@ -23,9 +23,10 @@ pub fn workers() -> usize {
     thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX)
 }
 
-/// How many items may lie between producer and consumer: one for each worker, and one that waits.
+/// How many items may lie between producer and consumer. The consumer waits for one more, which
+/// makes one for each worker, and the producer holds the next.
 fn slots_of(workers: usize) -> usize {
-    workers + 1
+    workers - 1
 }
 
 /// The consumer has failed: nothing more is needed.

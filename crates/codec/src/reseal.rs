@@ -122,7 +122,7 @@ impl ResealThread {
             &self.expected.stored,
             &found.finish_digest(),
         )?;
-        sealer.finish().map_err(sealed).map(DigestingStream::finish_digest)
+        sealer.finish().map_err(sealed).map(|stored| stored.finish_digest())
     }
 }
 

@@ -24,6 +24,8 @@ pub use file::{DigestRule, Fetched, Snapshot, SnapshotError, Surveyed, Verified,
 pub use finding::Finding;
 pub use output::Output;
 pub use part_file::{Existing, PartFile, PartFileError};
-pub use save::{Progress, SaveError, SaveEvent, Saved, save, save_to_file, save_to_writer};
+pub use save::{
+    FileSums, Progress, SaveError, SaveEvent, Saved, save, save_to_file, save_to_writer,
+};
 pub use status::Status;
 pub use survey::{BucketCount, Depth, Survey, survey};

@@ -18,11 +18,13 @@ use crate::{
     digest::{DIGEST_BYTES, DigestHasher, Digests, SECTOR_BYTES, Sha256Digest},
     file::{Snapshot, SnapshotError, Verified},
     finding::Finding,
+    output::CACHED_BLOCK_BYTES,
     part_file::{Existing, PartFile, PartFileError},
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use durable::BackgroundSync;
 use etcd_live::{Candidate, Endpoint, LiveError, SnapshotPart, SnapshotStream};
+use etcd_schema::Crc32c;
 use std::{
     fs::File,
     io::{self, IoSlice, Seek, SeekFrom, Write},
@@ -32,7 +34,7 @@ use std::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// How many bytes are written at once. etcd sends blobs of 32 KiB, and to wake the writer for each costs more than to write it.
-const BATCH_BYTES: usize = 512 << 10;
+const BATCH_BYTES: usize = CACHED_BLOCK_BYTES;
 
 /// The most blobs in a batch, however small they are.
 const BATCH_BLOBS_MAX: usize = 64;
@@ -41,7 +43,7 @@ const BATCH_BLOBS_MAX: usize = 64;
 const QUEUE_BATCHES: usize = 16;
 
 /// Bytes of those batches, as a server may send blobs of any size.
-const QUEUE_BYTES: u32 = 8 << 20;
+const QUEUE_BYTES: u32 = 4 << 20;
 
 /// Findings between the walk and those who watch.
 const QUEUE_FINDINGS: usize = 64;
@@ -218,6 +220,18 @@ pub trait Progress: Send + Sync {
     fn begins(&self, total: u64);
     /// So many bytes are in the file.
     fn written(&self, bytes: u64);
+    /// Reports the checksums of the complete file, just before its last bytes are written.
+    fn summed(&self, sums: FileSums);
+}
+
+/// Two checksums that were computed together over the bytes written to a file. A reader that finds
+/// the same CRC can take the SHA-256, which costs ten times as much to compute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileSums {
+    /// SHA-256 of the file, if the digest at its end is correct. Otherwise the save fails.
+    pub sha256: Sha256Digest,
+    /// CRC-32C of the file.
+    pub crc32c: u32,
 }
 
 /// Saves one in `file`, which others may read meanwhile as `progress` tells them; `path` is what
@@ -428,11 +442,17 @@ fn share_of(batch: &[SnapshotPart]) -> u32 {
 /// Writes what comes through the queue. Returns the digest of the database, and of the file if what
 /// follows the database is its digest.
 fn write_all(mut queue: mpsc::Receiver<Queued>, mut out: Watched) -> io::Result<Digests> {
-    let mut hasher = DigestHasher::default();
+    let (mut hasher, mut crc) = (DigestHasher::default(), Crc32c::default());
     while let Some((batch, _share)) = queue.blocking_recv() {
         for part in &batch {
             if let SnapshotPart::Data(blob) = part {
                 hasher.update(blob);
+            }
+            let Some(progress) = &out.progress else { continue };
+            crc.update(bytes_of(part));
+            if let SnapshotPart::Digest(_) = part {
+                let sha256 = Digests::with_trailer(hasher.clone()).file;
+                progress.summed(FileSums { sha256, crc32c: crc.value() });
             }
         }
         let mut pieces: Vec<_> = batch.iter().map(bytes_of).map(IoSlice::new).collect();

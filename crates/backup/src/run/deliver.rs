@@ -5,9 +5,9 @@ use crate::{
     error::TargetError,
     event::{Event, Watcher, describe_error},
     facts::Facts,
-    spool::{AttemptFate, SpoolReader},
+    spool::{AttemptFate, SpoolReader, TailError},
 };
-use codec::{ObjectEnds, PendingUpload};
+use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
 use jiff::Timestamp;
 use repository::{
     Manifest,
@@ -95,7 +95,7 @@ impl Delivery<'_, '_> {
         loop {
             let Some(tail) = self.reader.tail().await else { return Err(TargetError::NoSnapshot) };
             let attempt = tail.attempt();
-            let uploaded = self.upload(ObjectKind::Db, tail).await;
+            let uploaded = self.upload(ObjectKind::Db, tail.digested()).await;
             let error = match (uploaded, self.reader.fate_so_far(attempt)) {
                 (Ok(uploaded), _) => match self.reader.wait_for_fate(attempt).await {
                     AttemptFate::Proved => match self.complete(ObjectKind::Db, uploaded).await {
@@ -127,7 +127,8 @@ impl Delivery<'_, '_> {
         loop {
             let file = packed.file.try_clone().map_err(TargetError::Reopen)?;
             let stored = async {
-                let uploaded = self.upload(ObjectKind::Include, FromStart { file, offset: 0 });
+                let input = codec::digesting(FromStart { file, offset: 0 });
+                let uploaded = self.upload(ObjectKind::Include, input);
                 self.complete(ObjectKind::Include, uploaded.await?).await
             };
             match stored.await {
@@ -161,7 +162,7 @@ impl Delivery<'_, '_> {
     async fn upload(
         &self,
         kind: ObjectKind,
-        input: impl Read + Send + 'static,
+        input: Box<dyn DigestedRead>,
     ) -> Result<PendingUpload, TargetError> {
         let target = self.writer.target;
         let (repository, watcher) = (self.writer.index, self.watcher.clone());
@@ -171,7 +172,16 @@ impl Delivery<'_, '_> {
             }
         };
         let path = self.path(kind);
-        Ok(codec::upload(&target.store, &path, input, &target.encoding, progress).await?)
+        match codec::upload_digested(&target.store, &path, input, &target.encoding, progress).await
+        {
+            Err(CodecError::Read { source, .. })
+                if source.get_ref().and_then(|it| it.downcast_ref())
+                    == Some(&TailError::Changed) =>
+            {
+                Err(TargetError::SpoolChanged)
+            }
+            uploaded => Ok(uploaded?),
+        }
     }
 
     /// Completes an object, if what was read for it is what was proved.
