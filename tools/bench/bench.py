@@ -208,7 +208,7 @@ def local_cases(data, work):
             "restore", "restore one member",
             [[etcdutl, "snapshot", "restore", file, f"--data-dir={work}/theirs/m1", *one]],
             [[LIFEBOAT, "snapshot", "restore", file, f"--data-dir={work}/ours/m1", *one]],
-            target=0.6, limit=write,
+            target=0.45, limit=write,
         ),
         Case(
             "restore-three", "restore three members",
@@ -269,9 +269,9 @@ def store_cases(data, work, options):
         Case(
             f"backup{suffix}", f"back up to S3{tell}",
             their_backup(*threads), [[LIFEBOAT, *live]],
-            target=target, heap=128, around=[etcd, lambda: store], before=store.empty, limit=limits.compressing(data.snapshot),
+            target=target, heap=64, around=[etcd, lambda: store], before=store.empty, limit=limits.compressing(data.snapshot),
         )
-        for suffix, threads, tell, target in [("", [], "", 0.6), ("-threads", ["-T0"], " (baseline zstd on all cores)", None)]
+        for suffix, threads, tell, target in [("", [], "", 0.55), ("-threads", ["-T0"], " (baseline zstd on all cores)", None)]
     ]  # fmt: skip
     found.append(
         Case(
@@ -282,7 +282,7 @@ def store_cases(data, work, options):
                 [str(ETCD / "etcdutl"), "snapshot", "restore", f"{theirs}/saved.db", f"--data-dir={theirs}/m1", *one],
             ],
             [[LIFEBOAT, "restore", *repository, f"--data-dir={ours}/m1", "--bump-revision=0", *one]],
-            target=0.5, around=[stored], limit=limits.writing(data.snapshot, theirs),
+            target=0.5, heap=64, around=[stored], limit=limits.writing(data.snapshot, theirs),
         )
     )  # fmt: skip
     if data.size == options.sizes[0]:
@@ -321,6 +321,7 @@ def recover_cases(data, work):
     dead = hosts.Hosts(f"{work}/hosts", ETCD)
     repository = f"{work}/repository"
     snapshot = str(data.snapshot)
+    is_small = parse_size(data.size) < UNITS["G"]
 
     @contextlib.contextmanager
     def stored():
@@ -343,7 +344,7 @@ def recover_cases(data, work):
         )
         for name, how, tell, target in [
             ("recover", "one", "", 0.5),
-            ("recover-all", "all", " (baseline on all hosts in parallel)", 0.8),
+            ("recover-all", "all", " (baseline on all hosts in parallel)", 0.8 if is_small else 0.5),
         ]
     ]  # fmt: skip
 
@@ -544,8 +545,8 @@ The 10 GB rows need `--sizes 10G` and 25 GB of disk space.
 - **Repair**: `lifeboat repair` rebuilds the database from a WAL of 1 KiB Kubernetes-style updates
   to 20,000 keys, with compactions. The baseline is the time etcd takes to become healthy when
   started without its database; etcd's memory is not reported.
-- **List**: a new process lists {BACKUPS:,} backups of one cluster with a cold page cache. `prune` writes
-  the [index](../internals/repository-format.md#the-index); without it, every manifest is read.
+- **List**: a new process lists {BACKUPS:,} backups of one cluster with a cold page cache. Writers keep
+  the [index](../internals/repository-format.md#the-index) current; without it, every manifest is read.
 """
 
 
