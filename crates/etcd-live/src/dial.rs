@@ -4,10 +4,11 @@
 //! matter here: they come back as [`DialError`], a value, where the library would only have a text.
 
 use advice::{Advice, advise};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -18,8 +19,9 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream, lookup_host};
-use tokio::task::JoinSet;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Uri};
@@ -296,10 +298,32 @@ async fn connect_unix(path: &Path) -> Result<UnixStream, DialError> {
         .map_err(|source| DialError::Connect { to: path.display().to_string(), source })
 }
 
+/// Looks up a host. A lookup keeps its thread after the dial timeout, so only one runs for each
+/// name, and a hung name server cannot occupy the whole blocking pool.
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    static LOOKUPS: Semaphore = Semaphore::const_new(16);
+    static NAMES: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::const_new(BTreeMap::new());
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    let host = host.to_owned();
+    let name = {
+        let mut names = NAMES.lock().await;
+        names.retain(|_, name| Arc::strong_count(name) > 1);
+        names.entry(host.clone()).or_default().clone()
+    };
+    let turn = (name.lock_owned().await, LOOKUPS.acquire().await);
+    let lookup = spawn_blocking(move || {
+        let _turn = turn;
+        (host, port).to_socket_addrs().map(Vec::from_iter)
+    });
+    lookup.await?
+}
+
 /// Connects to the first address of a host that answers; a slow one does not hold up the next.
 async fn connect_tcp(host: &str, port: u16) -> Result<TcpStream, DialError> {
     let unknown = |source| DialError::Name { host: host.to_owned(), source };
-    let addresses = lookup_host((host, port)).await.map_err(unknown)?;
+    let addresses = resolve(host, port).await.map_err(unknown)?;
     let mut attempts = JoinSet::new();
     for (before, address) in (0..).zip(addresses) {
         attempts.spawn(async move {

@@ -31,6 +31,10 @@ impl HistoryAccess {
     }
 
     pub(crate) async fn replay_next_base(&self) -> Result<Option<Source>, HistoryError> {
+        // A decoder in the blocking pool waits for file reads in the same pool. Too many at once
+        // would fill a bounded pool and deadlock.
+        static REPLAYS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
+        let _turn = REPLAYS.acquire().await;
         let report = self.verify(ProofOptions { again: false, record: true }).await?;
         let (catalog, listing) = self.list().await?;
         let stretch = catalog

@@ -20,6 +20,7 @@
 mod aside;
 mod mounts;
 mod owner;
+mod queue;
 
 use super::{
     ObjectLock, ObjectWriter, StoreBackend, StoreError, StoreOperation, StoreRequest, StoredObject,
@@ -33,6 +34,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream, StreamExt},
 };
+use queue::FileQueue;
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read, Write},
@@ -66,8 +68,8 @@ impl FolderStore {
         let path = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let url = url::Url::from_file_path(&path)
             .map_or_else(|()| path.display().to_string(), String::from);
-        let (needs_claims, required) = Default::default();
-        Self { root: Arc::new(FolderRoot { path, url, needs_claims, required }) }
+        let (needs_claims, required, queue) = Default::default();
+        Self { root: Arc::new(FolderRoot { path, url, needs_claims, required, queue }) }
     }
 
     /// Does `work` where it may block.
@@ -80,7 +82,8 @@ impl FolderStore {
         let (root, path) = (self.root.clone(), path.to_owned());
         async move {
             let at = root.at(operation, &path);
-            let done = run_on_thread(at.clone(), move || work(&root, &path));
+            let queue = root.queue.clone();
+            let done = queue.run(at.clone(), move || work(&root, &path));
             if !matches!(operation, StoreOperation::Read | StoreOperation::Size) {
                 return done.await;
             }
@@ -185,7 +188,7 @@ impl StoreBackend for FolderStore {
                 })
                 .await?;
             let at = self.root.at(StoreOperation::Read, path);
-            Ok(stream_file(file, at))
+            Ok(stream_file(file, at, self.root.queue.clone()))
         }
         .boxed()
     }
@@ -250,29 +253,25 @@ impl StoreBackend for FolderStore {
     }
 }
 
-/// Runs `work` on a thread that may block.
-async fn run_on_thread<T: Send + 'static>(
-    at: StoreRequest,
-    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, StoreError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|e| Err(StoreError::Io { at, source: e.into() }))
-}
-
 /// The rest of `file`, piece by piece; an error ends it.
-fn stream_file(file: File, at: StoreRequest) -> BoxStream<'static, Result<Bytes, StoreError>> {
-    stream::try_unfold((file, at), |(mut file, at)| async move {
-        let during = at.clone();
-        run_on_thread(during, move || {
-            let mut piece = Vec::with_capacity(PIECE_BYTES);
-            let limit = u64::try_from(PIECE_BYTES).expect("a constant");
-            match (&mut file).take(limit).read_to_end(&mut piece) {
-                Ok(0) => Ok(None),
-                Ok(_) => Ok(Some((Bytes::from(piece), (file, at)))),
-                Err(e) => Err(failed(at, e)),
-            }
-        })
-        .await
+fn stream_file(
+    file: File,
+    at: StoreRequest,
+    queue: FileQueue,
+) -> BoxStream<'static, Result<Bytes, StoreError>> {
+    stream::try_unfold((file, at, queue), |(mut file, at, queue)| async move {
+        let (during, threads) = (at.clone(), queue.clone());
+        threads
+            .run(during, move || {
+                let mut piece = Vec::with_capacity(PIECE_BYTES);
+                let limit = u64::try_from(PIECE_BYTES).expect("a constant");
+                match (&mut file).take(limit).read_to_end(&mut piece) {
+                    Ok(0) => Ok(None),
+                    Ok(_) => Ok(Some((Bytes::from(piece), (file, at, queue)))),
+                    Err(e) => Err(failed(at, e)),
+                }
+            })
+            .await
     })
     .boxed()
 }
@@ -287,6 +286,7 @@ struct FolderRoot {
     /// See [`StoreBackend::require_object`]. Unlike a device or inode number, it survives a
     /// remount.
     required: Arc<Mutex<Option<&'static str>>>,
+    queue: FileQueue,
 }
 
 /// What lies in a folder.
@@ -408,10 +408,10 @@ impl ObjectWriter for FolderWriter {
             let at = self.root.at(StoreOperation::Write, &self.path);
             let aside = self.aside.clone();
             let during = at.clone();
-            run_on_thread(during, move || {
-                (&aside.file).write_all(&bytes).map_err(|e| failed(at, e))
-            })
-            .await?;
+            self.root
+                .queue
+                .run(during, move || (&aside.file).write_all(&bytes).map_err(|e| failed(at, e)))
+                .await?;
             self.is_broken = false;
             Ok(())
         }
@@ -422,7 +422,8 @@ impl ObjectWriter for FolderWriter {
         async move {
             self.check(StoreOperation::Finish)?;
             let at = self.root.at(StoreOperation::Finish, &self.path);
-            run_on_thread(at, move || self.aside.complete(&self.root, &self.path)).await
+            let queue = self.root.queue.clone();
+            queue.run(at, move || self.aside.complete(&self.root, &self.path)).await
         }
         .boxed()
     }

@@ -2,7 +2,8 @@
 
 use advice::{Advice, advise};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -117,10 +118,10 @@ struct TrustedServer {
 impl TrustedServer {
     fn new(ca: Option<&Path>, provider: Arc<CryptoProvider>) -> Result<Self, TlsSetupError> {
         let (roots, given) = match ca {
-            Some(path) => authorities_in(path)?,
+            Some(path) => authorities_in(path).map(|(roots, given)| (Arc::new(roots), given))?,
             None => (system_roots()?, Vec::new()),
         };
-        let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+        let chain = WebPkiServerVerifier::builder_with_provider(roots, provider)
             .build()
             .expect("there is at least one root, and no revocation list to be wrong");
         Ok(Self { chain, given })
@@ -209,11 +210,20 @@ fn authorities_in(path: &Path) -> Result<(RootCertStore, Chain), TlsSetupError> 
     Ok((roots, given))
 }
 
-fn system_roots() -> Result<RootCertStore, TlsSetupError> {
+/// Connections that are opened within a minute share one copy.
+fn system_roots() -> Result<Arc<RootCertStore>, TlsSetupError> {
+    static LOADED: Mutex<Option<(Instant, Arc<RootCertStore>)>> = Mutex::new(None);
+    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, roots)) = loaded.as_ref().filter(|it| it.0.elapsed() < Duration::from_mins(1)) {
+        return Ok(roots.clone());
+    }
     let mut roots = RootCertStore::empty();
     let (usable, _) =
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if usable == 0 { Err(TlsSetupError::NoSystemRoots) } else { Ok(roots) }
+    if usable == 0 {
+        return Err(TlsSetupError::NoSystemRoots);
+    }
+    Ok(loaded.insert((Instant::now(), Arc::new(roots))).1.clone())
 }
 
 /// Accepts any certificate. The handshake is still checked to be signed with that certificate's key.

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::sign::CertifiedKey;
 
@@ -96,7 +97,10 @@ impl TlsRenewal {
             let last = files.identities.entry(identity.clone()).or_default();
             last.update(read_identity(identity), &*self.warn)
         });
-        Ok(build_config(verifier, identity.transpose()?))
+        let mut config = build_config(verifier, identity.transpose()?);
+        // It serves one connection, so a session cache would only take memory.
+        config.resumption = Resumption::disabled();
+        Ok(config)
     }
 }
 
