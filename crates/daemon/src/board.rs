@@ -3,6 +3,7 @@
 mod drills;
 mod errors;
 mod requests;
+mod stalls;
 
 use crate::{
     capture::CaptureSummary,
@@ -17,6 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{ClusterName, listing::FallenRevision};
 use requests::Requests;
 use serde::Serialize;
+use stalls::Stalls;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -30,7 +32,9 @@ pub struct StatusBoard {
     /// The metrics that Prometheus scrapes.
     pub metrics: Metrics,
     places: Mutex<BTreeMap<PlaceLabels, PlaceStatus>>,
-    requested: watch::Sender<()>,
+    /// By cluster, so that a request wakes only its runner.
+    requested: Mutex<BTreeMap<String, watch::Sender<()>>>,
+    stalls: Mutex<Stalls>,
 }
 
 /// One cluster in one repository, as `/status` shows it.
@@ -202,6 +206,9 @@ impl StatusBoard {
 
     /// Records that an attempt at a backup has failed.
     pub fn record_failure(&self, cluster: &ClusterName, repository: &str, failure: &Failure) {
+        if failure.reason == FailureReason::StoreUnreachable {
+            self.record_outage(repository);
+        }
         let place = metric_labels(cluster, repository);
         self.update(&place, |state| {
             match failure.reason {
@@ -443,7 +450,7 @@ impl StatusBoard {
             let bases = |summary: &Option<CaptureSummary>| summary.as_ref().map(|it| it.bases_made);
             if bases(&summary).unwrap_or(0) > bases(&state.history).unwrap_or(0) {
                 state.requests.is_survey_due = true;
-                self.requested.send_replace(());
+                self.wake_runner(cluster);
             }
             state.history = summary;
             self.show_store_up(&place, state);

@@ -3,11 +3,14 @@
 //! * A capture that cannot begin is tried again, for as long as it is wanted.
 //! * It begins anew when its certificates, passwords or endpoints have changed.
 //! * What can be restored is known even while it cannot begin.
+//! * All captures share a few threads, and their starts are staggered.
 
 mod state;
+mod threads;
 
 pub use state::{CaptureSummary, RecordedHistory};
 
+use crate::{jobs::Failure, limits::explain_limit};
 use advice::{Advice, Explain};
 use etcd_live::one_line;
 use futures::{FutureExt, future::select};
@@ -19,17 +22,27 @@ use repository::{ClusterName, Repository, history::HistoryStatus};
 use state::CaptureState;
 use std::{cell::RefCell, convert::Infallible, panic::AssertUnwindSafe, pin::pin, time::Duration};
 use tokio::{
-    sync::{oneshot, watch},
-    time::sleep,
+    sync::{Notify, Semaphore, oneshot, watch},
+    time::{sleep, timeout},
 };
 
 /// How long a backup waits for the writer's lease where a capture may be making a base, which takes as long as any backup.
 pub const BASE_PATIENCE: Duration = Duration::from_hours(1);
 
+const CANNOT_START: &str = "cannot start history capture; retrying";
+
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// This is well below the five minutes after which Kubernetes has etcd forget its changes.
 const LONGEST_PAUSE: Duration = Duration::from_mins(1);
+
+/// The longest pause between listings that succeed. Each lists the cluster's entire history.
+const LONGEST_SURVEY_PAUSE: Duration = Duration::from_hours(1);
+
+/// This many captures start at once, and the next ones after [`START_PAUSE`]. A thousand take 25 s,
+/// so they resume before etcd compacts what they have missed.
+pub(crate) const START_BATCH: u32 = 16;
+pub(crate) const START_PAUSE: Duration = Duration::from_millis(400);
 
 /// Whoever wants a capture. Failures are texts in the owner's own words, with what to do about them.
 pub trait CaptureOwner: Send + 'static {
@@ -58,18 +71,42 @@ pub async fn keep_capturing(
     segment_age: Duration,
     stop: impl Future<Output = ()>,
 ) {
+    let mut stop = pin!(stop);
+    let thread = loop {
+        match threads::next_thread() {
+            Ok(thread) => break thread,
+            Err(error) => {
+                let why = explain(&owner, &error.to_string(), &Advice::NONE);
+                owner.report_event(&format!("{CANNOT_START}: {why}"), true);
+            }
+        }
+        if timeout(LONGEST_PAUSE, &mut stop).await.is_ok() {
+            return;
+        }
+    };
     let (wanted, unwanted) = watch::channel(());
     let (running, ended) = oneshot::channel::<()>();
-    let runtime = tokio::runtime::Handle::current();
-    // The future is not `Send`. It gets no thread of the runtime's pool, which hundreds of captures would use up for good.
-    std::thread::spawn(move || {
+    let _ = thread.send(Box::new(move || {
         let state = RefCell::new(CaptureState::new(segment_age));
-        runtime.block_on(CaptureSupervisor { owner, state, unwanted }.run());
-        drop(running);
-    });
+        let supervisor = CaptureSupervisor { owner, state, unwanted, survey_due: Notify::new() };
+        supervisor.run().map(|()| drop(running)).boxed_local()
+    }));
     stop.await;
     drop(wanted);
     let _ = ended.await;
+}
+
+fn explain(owner: &impl CaptureOwner, error: &str, advice: &Advice) -> String {
+    match explain_limit(error) {
+        Some((error, advice)) => owner.explain_failure(&error, &advice),
+        None => owner.explain_failure(error, advice),
+    }
+}
+
+async fn wait_for_turn() {
+    static STARTS: Semaphore = Semaphore::const_new(START_BATCH as usize);
+    let turn = STARTS.acquire().await;
+    tokio::spawn(sleep(START_PAUSE).map(|()| drop(turn)));
 }
 
 struct CaptureSupervisor<O> {
@@ -77,11 +114,15 @@ struct CaptureSupervisor<O> {
     state: RefCell<CaptureState>,
     /// Its sender is dropped when the capture is to stop.
     unwanted: watch::Receiver<()>,
+    /// Notified when a new listing may show more than the last one.
+    survey_due: Notify,
 }
 
 impl<O: CaptureOwner> CaptureSupervisor<O> {
     async fn run(self) {
-        select(pin!(self.repeat_attempts()), pin!(self.keep_surveying())).await;
+        if self.unless_stopped(wait_for_turn()).await.is_some() {
+            select(pin!(self.repeat_attempts()), pin!(self.keep_surveying())).await;
+        }
     }
 
     async fn repeat_attempts(&self) {
@@ -94,10 +135,9 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
                     continue;
                 }
                 Ok(Err(why)) => why,
-                Err(_) => "internal error in Lifeboat; report it with the stack trace from stderr"
-                    .to_owned(),
+                Err(panic) => Failure::of_caught(panic).with_hint(),
             };
-            let text = format!("cannot start history capture; retrying: {why}");
+            let text = format!("{CANNOT_START}: {why}");
             if self.update_state(|state| state.record_failed_start(&text)) {
                 self.owner.report_event(&text, true);
             }
@@ -116,7 +156,7 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
             self.owner.report_event(&one_line(error), true);
             return Ok(());
         }
-        outcome.map_err(|error| self.owner.explain_failure(&one_line(&error), &error.advice()))
+        outcome.map_err(|error| explain(&self.owner, &one_line(&error), &error.advice()))
     }
 
     async fn wait_for_other_inputs(&self, inputs: Option<u64>) {
@@ -133,15 +173,17 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
 
     fn handle_event(&self, event: CaptureEvent) {
         let text = match &event {
-            CaptureEvent::Failed { advice, .. } => {
-                self.owner.explain_failure(&event.to_string(), advice)
-            }
+            CaptureEvent::Failed { advice, .. } => explain(&self.owner, &event.to_string(), advice),
             _ => event.to_string(),
         };
         if !event.is_routine() {
             self.owner.report_event(&text, event.is_warning());
         }
+        let before = self.state.borrow().describe_progress();
         self.update_state(|state| state.record_event(event, text));
+        if self.state.borrow().describe_progress() != before {
+            self.survey_due.notify_one();
+        }
     }
 
     /// Lists the repository while the capture's own events do not tell what can be restored.
@@ -149,13 +191,17 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
         let mut pause = Duration::ZERO;
         loop {
             if self.state.borrow().is_extending_history() {
-                pause = FIRST_PAUSE;
+                pause = LONGEST_SURVEY_PAUSE;
             } else {
                 let status = self.read_status().await;
+                let longest = if status.is_some() { LONGEST_SURVEY_PAUSE } else { LONGEST_PAUSE };
                 self.update_state(|state| state.record_survey(status));
-                pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                pause = (pause * 4).clamp(FIRST_PAUSE, longest);
             }
-            sleep(pause).await;
+            sleep(FIRST_PAUSE).await;
+            if timeout(pause - FIRST_PAUSE, self.survey_due.notified()).await.is_ok() {
+                pause = Duration::ZERO;
+            }
         }
     }
 

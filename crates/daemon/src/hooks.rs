@@ -18,8 +18,8 @@ use tokio::{io::AsyncWriteExt, sync::mpsc};
 use units::Revision;
 use userfile::Secret;
 
-/// Events that may wait for a slow hook. A daemon has a few per cluster and hour.
-const QUEUE_EVENTS: usize = 256;
+/// Events that may wait for a slow hook. An outage causes several for every cluster at once.
+const QUEUE_EVENTS: usize = 8192;
 
 /// What a command has of the daemon's variables. Others may hold keys of stores, which are none of its business.
 const INHERITED: [&str; 3] = ["PATH", "HOME", "LANG"];
@@ -244,6 +244,7 @@ pub(crate) fn plain_command(program: &str, arguments: &[String]) -> tokio::proce
     let inherited = INHERITED.iter().filter_map(|name| Some((*name, std::env::var_os(name)?)));
     let mut command = tokio::process::Command::new(program);
     command.args(arguments).env_clear().envs(inherited).stdout(Stdio::null());
+    crate::limits::restore_file_limit(&mut command);
     command
 }
 

@@ -25,6 +25,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
+use tokio::sync::Semaphore;
 use units::Revision;
 
 /// Why [`DaemonJobs`] cannot be made of the settings.
@@ -117,6 +118,7 @@ pub trait DaemonJobs: Send + Sync + 'static {
         _cluster: &'a ClusterName,
         _listener: CaptureListener,
         _is_backup_pending: Arc<AtomicBool>,
+        _backup_slots: Arc<Semaphore>,
         _stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async {})

@@ -20,6 +20,7 @@ pub mod hooks;
 pub mod http;
 pub mod jobs;
 pub mod known;
+pub mod limits;
 mod logs;
 pub mod metrics;
 pub mod runner;

@@ -107,8 +107,8 @@ pub struct RunnerContext {
     pub board: Arc<StatusBoard>,
     /// The hooks that are told of events.
     pub hooks: Hooks,
-    /// Backups that may run at once.
-    pub backups: Semaphore,
+    /// Backups that may run at once, including the bases of captures.
+    pub backups: Arc<Semaphore>,
     /// Verifications that may run at once.
     pub verifications: Semaphore,
     /// Drills that may run at once.
@@ -154,6 +154,14 @@ impl ClusterRunner {
         Self { capture, ..self }
     }
 
+    /// Like [`run`](Self::run), after a delay that a directive cuts short.
+    pub async fn run_after(self, delay: Duration) {
+        if !delay.is_zero() {
+            self.sleep_whole(delay).await;
+        }
+        self.run().await;
+    }
+
     /// Runs until it is told to stop.
     pub async fn run(self) {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
@@ -181,7 +189,7 @@ impl ClusterRunner {
         };
         let (board, clock) = (&self.shared.board, &self.shared.clock);
         join(self.wait_for_capture(), self.release_leftover_volume()).await;
-        let (mut requests, mut probes) = (board.watch_requests(), BTreeSet::new());
+        let (mut requests, mut probes) = (board.watch_requests(cluster), BTreeSet::new());
         let mut turns = RepositoryTurns::new(
             cluster.as_str(),
             schedule,
@@ -295,17 +303,25 @@ impl ClusterRunner {
     /// Makes one attempt at a backup into several repositories.
     async fn attempt(
         &self,
-        repositories: Vec<String>,
+        mut repositories: Vec<String>,
         scheduled_for: Option<Timestamp>,
         progress: Arc<BackupProgress>,
     ) -> RunnerStep {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         // Who still waits for its turn when the daemon stops has begun nothing.
-        let turn =
-            async { (self.cluster_access.read().await, self.shared.backups.acquire().await) };
-        let Some((_access, permit)) = self.unless_stopped(turn).await else {
+        let turn = async {
+            let access = self.cluster_access.read().await;
+            (access, self.wait_for_slot(&repositories, &progress).await)
+        };
+        let Some((_access, Some(permit))) = self.unless_stopped(turn).await else {
             return RunnerStep::NotBegun;
         };
+        repositories.retain(|name| {
+            board.check_stalls(name).map_err(|failure| progress.ended(name, Err(failure))).is_ok()
+        });
+        if repositories.is_empty() {
+            return RunnerStep::Over;
+        }
         tracing::info!(%cluster, ?repositories, slot = scheduled_for.map(tracing::field::display), "backup started");
         board.record_start(cluster, &repositories, clock.now());
         let order = BackupOrder { cluster, repositories: &repositories, scheduled_for };
@@ -317,6 +333,7 @@ impl ClusterRunner {
             Either::Right(((), work)) => {
                 let awaited = progress.list_awaited();
                 tracing::warn!(%cluster, repositories = ?awaited, "waiting for unresponsive stores; backups to other stores continue");
+                board.record_stall(&progress);
                 drop(permit);
                 self.unless_giving_way(work).await.unwrap_or(Ok(Err(Failure::of_new_settings())))
             }
@@ -326,7 +343,8 @@ impl ClusterRunner {
         }
         let failure = match result {
             Ok(Err(failure)) => failure,
-            Ok(Ok(())) | Err(_) => Failure::of_panic(),
+            Ok(Ok(())) => Failure::of_panic(),
+            Err(panic) => Failure::of_caught(panic),
         };
         for repository in progress.list_awaited() {
             progress.ended(&repository, Err(failure.clone()));
@@ -541,7 +559,7 @@ impl ClusterRunner {
         self.sleep_whole(wait.min(WAKE)).await;
     }
 
-    /// Sleeps, but wakes when work is requested of any cluster.
+    /// Sleeps, but wakes when work is requested of the cluster.
     async fn sleep_until_request(&self, wait: Duration, requests: &mut watch::Receiver<()>) {
         select(pin!(self.sleep_whole(wait)), pin!(requests.changed())).await;
     }
@@ -588,7 +606,7 @@ enum RunnerStep {
     Failed(usize, Failure),
     /// A dependency that may have caused a failure is available, or the runner is stopping.
     Probed { index: usize, dependency: Dependency, has_recovered: bool },
-    /// The daemon was stopped before.
+    /// The daemon was stopped before, or no store is reachable.
     NotBegun,
     /// An attempt is over everywhere.
     Over,
@@ -618,7 +636,7 @@ impl Failure {
 async fn catch_panic<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(result) => result,
-        Err(_) => Err(Failure::of_panic()),
+        Err(panic) => Err(Failure::of_caught(panic)),
     }
 }
 

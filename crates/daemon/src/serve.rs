@@ -1,13 +1,16 @@
 //! The daemon as a whole: read settings, start everything, read them again when told, stop when told.
 
 mod captures;
+mod slots;
 
 use crate::{
     board::StatusBoard,
+    capture::{START_BATCH, START_PAUSE},
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
     jobs::{DaemonJobs, JobsError, LiveJobs, VerifyScope, is_keyless},
+    limits::warn_if_file_limit_is_low,
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -26,6 +29,7 @@ use settings::{
     ClusterSettings, LogFilterError, Problem, RequiredFiles, ScheduleError, Settings,
     SettingsError, VerifySettings, in_settings,
 };
+use slots::BackupSlots;
 use std::{
     collections::BTreeMap,
     io::Write,
@@ -205,6 +209,7 @@ struct Daemon {
     clock: Arc<dyn Clock>,
     runners: BTreeMap<ClusterName, RunningCluster>,
     captures: Captures,
+    slots: BackupSlots,
     /// Runners of settings that were replaced, for clusters that are named no more.
     leaving: Vec<JoinHandle<()>>,
     aborts: Vec<AbortHandle>,
@@ -251,6 +256,7 @@ impl Daemon {
             clock,
             runners: BTreeMap::new(),
             captures: Captures::default(),
+            slots: BackupSlots::empty(),
             leaving: Vec::new(),
             aborts: Vec::new(),
             hooks: Vec::new(),
@@ -278,22 +284,26 @@ impl Daemon {
         self.jobs.push(jobs.clone());
         let volumes = self.settings.clusters.iter().filter_map(|it| it.volume_snapshot.as_ref());
         self.release_timeout = volumes.map(|it| it.timeout.0).fold(self.release_timeout, Ord::max);
+        warn_if_file_limit_is_low(&self.settings);
+        self.slots.resize(self.settings.parallel_backups);
         let shared = Arc::new(RunnerContext {
             jobs,
             clock: self.clock.clone(),
             board: self.board.clone(),
             hooks,
-            backups: Semaphore::new(self.settings.parallel_backups),
+            backups: self.slots.semaphore.clone(),
             verifications: Semaphore::new(1),
             drills: Semaphore::new(1),
         });
         self.show_places(&plans);
-        self.captures.apply(&self.settings, &shared.jobs, &self.board);
+        self.captures.apply(&self.settings, &shared);
         let mut before = std::mem::take(&mut self.runners);
         for running in before.values() {
             running.directive.send_replace(RunnerDirective::GiveWay);
         }
-        for plan in plans {
+        for (number, plan) in (0..).zip(plans) {
+            // Captures start at this pace too, and a first backup should follow its capture.
+            let delay = START_PAUSE * (number / START_BATCH);
             let cluster = plan.cluster.clone();
             let earlier = before.remove(&cluster);
             let (directive, told) = watch::channel(RunnerDirective::Run);
@@ -303,7 +313,7 @@ impl Daemon {
                 if let Some(earlier) = earlier {
                     let _ = earlier.task.await;
                 }
-                runner.run().await;
+                runner.run_after(delay).await;
             });
             self.aborts.push(task.abort_handle());
             self.runners.insert(cluster, RunningCluster { directive, task });

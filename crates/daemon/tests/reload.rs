@@ -7,8 +7,8 @@ use daemon::{
     board::StatusBoard,
     hooks::Hooks,
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, NewestBackup, PruneResult,
-        StoreSurvey, VerificationResult, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason,
+        NewestBackup, PruneResult, StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -49,11 +49,22 @@ impl Clock for Wall {
 /// The name of a repository whose store never answers.
 const SILENT: &str = "silent";
 
+/// The name of a repository whose store times out after a minute.
+const DOWN: &str = "down";
+
+async fn time_out<T>() -> Result<T, Failure> {
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let (error, advice) = ("timed out".to_owned(), advice::Advice::NONE);
+    Err(Failure { reason: FailureReason::StoreUnreachable, error, advice, retryable: true })
+}
+
 /// Counts verifications, each of which takes a minute.
 #[derive(Default)]
 struct Counting {
     begun: AtomicUsize,
     ended: AtomicUsize,
+    /// The repositories of the backups that were started.
+    backups: Mutex<Vec<String>>,
     /// What every repository has.
     survey: Mutex<StoreSurvey>,
     /// Drills that were started. Each takes a minute, and passes.
@@ -66,8 +77,11 @@ impl DaemonJobs for Counting {
     fn survey<'a>(
         &'a self,
         _: &'a ClusterName,
-        _: &'a str,
+        repository: &'a str,
     ) -> BoxFuture<'a, Result<StoreSurvey, Failure>> {
+        if repository == DOWN {
+            return time_out().boxed();
+        }
         async { Ok(self.survey.lock().unwrap().clone()) }.boxed()
     }
 
@@ -76,6 +90,10 @@ impl DaemonJobs for Counting {
         order: BackupOrder<'a>,
         progress: Arc<BackupProgress>,
     ) -> BoxFuture<'a, Result<(), Failure>> {
+        self.backups.lock().unwrap().extend_from_slice(order.repositories);
+        if order.repositories == [DOWN] {
+            return time_out().boxed();
+        }
         for name in order.repositories.iter().filter(|name| *name != SILENT) {
             progress.ended(name, Ok(BackupOutcome::AlreadyDone));
         }
@@ -150,12 +168,11 @@ struct World {
 }
 
 impl World {
-    /// Runs with new settings for that long, and stops.
-    async fn run_for(&self, how_long: Duration, repositories: &[&str]) {
+    fn add_cluster(&self, cluster: &str, repositories: &[&str]) -> ClusterPlan {
         let mut hourly = Schedule::new("0 * * * *", "UTC").unwrap();
         hourly.catch_up = false;
         let plan = ClusterPlan {
-            cluster: "prod".parse().unwrap(),
+            cluster: cluster.parse().unwrap(),
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
             schedule: Schedule::new("@daily", "UTC").unwrap(),
             verify: Some((hourly, VerifyScope::Share(7))),
@@ -168,15 +185,24 @@ impl World {
             longest_wait: Duration::from_secs(1),
         };
         repositories.iter().for_each(|name| self.board.add_place(&plan.cluster, name));
-        let shared = RunnerContext {
+        plan
+    }
+
+    fn make_context(&self) -> RunnerContext {
+        RunnerContext {
             jobs: self.jobs.clone(),
             clock: self.clock.clone(),
             board: self.board.clone(),
             hooks: Hooks::none(),
-            backups: Semaphore::new(1),
+            backups: Arc::new(Semaphore::new(1)),
             verifications: Semaphore::new(1),
             drills: Semaphore::new(1),
-        };
+        }
+    }
+
+    /// Runs with new settings for that long, and stops.
+    async fn run_for(&self, how_long: Duration, repositories: &[&str]) {
+        let (plan, shared) = (self.add_cluster("prod", repositories), self.make_context());
         let (directive, told) = watch::channel(RunnerDirective::Run);
         let running = tokio::spawn(ClusterRunner::new(plan, Arc::new(shared), told).run());
         tokio::time::sleep(how_long).await;
@@ -251,4 +277,23 @@ async fn drills_run_one_at_a_time_and_not_again_after_one_has_passed() {
     world.jobs.passed.lock().unwrap().push(("c".to_owned(), finished));
     assert_eq!(drills_within(200, &["c"]).await, 0);
     assert_eq!(drills_within(24 * 3600, &["c"]).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_clusters_on_a_failed_store_do_not_hold_up_the_others() {
+    let clock = Arc::new(Wall(Instant::now()));
+    let world = World { jobs: Arc::default(), board: Arc::default(), clock };
+    let (shared, (_directive, told)) =
+        (Arc::new(world.make_context()), watch::channel(RunnerDirective::Run));
+    let repositories = [SILENT, DOWN].repeat(50).into_iter().chain(["disk"]);
+    for (number, repository) in repositories.enumerate() {
+        let plan = world.add_cluster(&format!("c{number}"), &[repository]);
+        let runner = ClusterRunner::new(plan, shared.clone(), told.clone());
+        let delay = Duration::from_secs(if repository == "disk" { 10 } else { 0 });
+        tokio::spawn(runner.run_after(delay));
+    }
+    tokio::time::sleep(Duration::from_mins(5)).await;
+    let started = world.jobs.backups.lock().unwrap();
+    let count = |name| started.iter().filter(|it| *it == name).count();
+    assert_eq!((count("disk"), count(SILENT)), (1, 4), "{started:?}");
 }

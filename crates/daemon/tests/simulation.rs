@@ -262,7 +262,7 @@ fn start(
         clock,
         board: Arc::new(StatusBoard::default()),
         hooks: Hooks::none(),
-        backups: Semaphore::new(1),
+        backups: Arc::new(Semaphore::new(1)),
         verifications: Semaphore::new(1),
         drills: Semaphore::new(1),
     };

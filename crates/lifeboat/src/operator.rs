@@ -100,7 +100,7 @@ impl OperatorArgs {
         let listen = self.listen_address()?;
         let format = if self.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
         start_logging(format, &self.log_level)?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let runtime = daemon::limits::prepare_runtime()?;
         let ended = runtime.block_on(self.run_operator(listen));
         runtime.shutdown_background();
         ended

@@ -2,6 +2,10 @@
 
 use super::{StatusBoard, metric_labels};
 use repository::{BackupId, ClusterName};
+use std::{
+    collections::BTreeMap,
+    sync::{MutexGuard, PoisonError},
+};
 use tokio::sync::watch;
 
 /// What is wanted of one cluster in one repository.
@@ -16,9 +20,19 @@ pub(super) struct Requests {
 }
 
 impl StatusBoard {
-    /// Changes whenever something is requested.
-    pub(crate) fn watch_requests(&self) -> watch::Receiver<()> {
-        self.requested.subscribe()
+    /// Changes whenever something is requested of the cluster.
+    pub(crate) fn watch_requests(&self, cluster: &ClusterName) -> watch::Receiver<()> {
+        self.runners().entry(cluster.to_string()).or_default().subscribe()
+    }
+
+    pub(super) fn wake_runner(&self, cluster: &ClusterName) {
+        if let Some(runner) = self.runners().get(cluster.as_str()) {
+            runner.send_replace(());
+        }
+    }
+
+    fn runners(&self) -> MutexGuard<'_, BTreeMap<String, watch::Sender<()>>> {
+        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Requests a backup of every cluster in every repository, and its verification.
@@ -27,7 +41,7 @@ impl StatusBoard {
             state.requests.backups += 1;
             state.requests.is_backup_open = true;
         }
-        self.requested.send_replace(());
+        self.runners().values().for_each(|runner| runner.send_replace(()));
     }
 
     /// The number of the latest request for a backup, unless it was served.
@@ -47,7 +61,7 @@ impl StatusBoard {
         id: BackupId,
     ) {
         self.with_requests(cluster, repository, |it| it.verification = Some(id));
-        self.requested.send_replace(());
+        self.wake_runner(cluster);
     }
 
     pub(crate) fn verification_request(
@@ -70,7 +84,7 @@ impl StatusBoard {
 
     pub(crate) fn request_survey(&self, cluster: &ClusterName, repository: &str) {
         self.with_requests(cluster, repository, |it| it.is_survey_due = true);
-        self.requested.send_replace(());
+        self.wake_runner(cluster);
     }
 
     pub(crate) fn take_survey_request(&self, cluster: &ClusterName, repository: &str) -> bool {

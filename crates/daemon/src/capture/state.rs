@@ -195,6 +195,12 @@ impl CaptureState {
         })
     }
 
+    /// Changes with each new base or run of segments, and when history stops being extended.
+    pub(super) fn describe_progress(&self) -> (u64, Option<(TimelineId, Revision)>, bool) {
+        let run = self.stored.map(|run| (run.timeline, run.revisions.after));
+        (self.bases_made, run, self.is_extending_history())
+    }
+
     pub(super) fn summarize(&self) -> Option<CaptureSummary> {
         self.has_asked_store.then(|| CaptureSummary {
             recorded: self.listed.as_ref().map(|listed| self.count_history(listed)),

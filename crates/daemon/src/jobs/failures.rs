@@ -1,18 +1,21 @@
 //! What an error of the libraries is to metrics, to the log and to the next attempt.
 
 use super::{Failure, FailureReason};
+use crate::limits::explain_limit;
 use advice::{Advice, Explain, FailureKind};
 use backup::TargetError;
 use etcd_live::one_line;
 use settings::in_settings;
+use std::any::Any;
 
 impl<E: Explain + 'static> From<&E> for Failure {
     fn from(error: &E) -> Self {
         let kind = error.kind();
+        let (error, advice) = describe(error, error.advice());
         Self {
             reason: kind.into(),
-            error: one_line(error),
-            advice: error.advice(),
+            error,
+            advice,
             // Certificates and passwords may be renewed meanwhile; only what this process has refused stays refused.
             retryable: kind != FailureKind::Refused,
         }
@@ -35,8 +38,22 @@ impl Failure {
 
     /// A setting that cannot be used.
     pub(super) fn of_setting(error: &(dyn std::error::Error + 'static), advice: Advice) -> Self {
-        Self { reason: FailureReason::Settings, error: one_line(error), advice, retryable: true }
+        let (error, advice) = describe(error, advice);
+        Self { reason: FailureReason::Settings, error, advice, retryable: true }
     }
+
+    /// A panic that was caught. It is a bug, unless a thread could not be started.
+    pub(crate) fn of_caught(panic: Box<dyn Any + Send>) -> Self {
+        match panic.downcast::<String>().ok().and_then(|text| explain_limit(&text)) {
+            Some((error, advice)) => Self { error, advice, ..Self::of_panic() },
+            None => Self::of_panic(),
+        }
+    }
+}
+
+fn describe(error: &(dyn std::error::Error + 'static), advice: Advice) -> (String, Advice) {
+    let text = one_line(error);
+    explain_limit(&text).unwrap_or((text, advice))
 }
 
 pub(super) fn join_hint(error: &str, advice: &Advice) -> String {

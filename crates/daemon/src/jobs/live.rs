@@ -37,13 +37,14 @@ use std::{
     collections::BTreeMap,
     num::NonZeroU32,
     ops::Deref,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::PathBuf,
     pin::pin,
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 use stores::WhileWaiting;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, oneshot, watch};
 
 /// How long to wait for another daemon's backup of the same cluster, before that counts as a failed attempt.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -51,7 +52,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// The work, as the settings say.
 pub struct LiveJobs {
     clusters: BTreeMap<ClusterName, ClusterSettings>,
-    places: BTreeMap<String, OpenedRepository>,
+    places: BTreeMap<String, Arc<OpenedRepository>>,
     spool: PathBuf,
     pub(super) known: Arc<KnownRepositories>,
     holder: Holder,
@@ -108,7 +109,7 @@ impl LiveJobs {
             let is_keyless = is_keyless(settings, repository);
             places.insert(
                 repository.name.clone(),
-                OpenedRepository { access, address, is_keyless, overwrite_warning },
+                Arc::new(OpenedRepository { access, address, is_keyless, overwrite_warning }),
             );
         }
         let jobs = Self {
@@ -149,7 +150,7 @@ impl LiveJobs {
     }
 
     pub(super) fn place(&self, repository: &str) -> Result<&OpenedRepository, Failure> {
-        self.places.get(repository).ok_or_else(|| unknown_name(repository))
+        self.places.get(repository).map(Arc::as_ref).ok_or_else(|| unknown_name(repository))
     }
 
     /// The repository; none if there is none yet. One that was there before and is gone is a failure.
@@ -469,9 +470,10 @@ impl DaemonJobs for LiveJobs {
         cluster: &'a ClusterName,
         listener: CaptureListener,
         is_backup_pending: Arc<AtomicBool>,
+        backup_slots: Arc<Semaphore>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {
-        self.capture_history(cluster, listener, is_backup_pending, stop).boxed()
+        self.capture_history(cluster, listener, is_backup_pending, backup_slots, stop).boxed()
     }
 
     fn interrupt(&self) {
@@ -502,7 +504,8 @@ pub async fn on_a_thread(
 }
 
 /// Does work on a thread of its own: proving a snapshot is work for a processor, and must not hold up anything else.
-/// None if the runtime ends before.
+/// The thread is not from the blocking pool, because the work waits for tasks of that pool.
+/// None if the thread ends without a result.
 ///
 /// Dropped, the work is told as if it was interrupted.
 pub async fn apart<T: Send + 'static>(
@@ -516,15 +519,11 @@ pub async fn apart<T: Send + 'static>(
     };
     let runtime = tokio::runtime::Handle::current();
     let work = move || runtime.block_on(work(interrupted.boxed()));
-    let done = match tokio::task::spawn_blocking(work).await {
-        Ok(done) => Some(done),
-        Err(stopped) => match stopped.try_into_panic() {
-            Ok(fault) => std::panic::resume_unwind(fault),
-            Err(_) => None,
-        },
-    };
+    let (result, done) = oneshot::channel();
+    std::thread::spawn(move || _ = result.send(catch_unwind(AssertUnwindSafe(work))));
+    let done = done.await.ok()?.unwrap_or_else(|panic| resume_unwind(panic));
     drop(alive);
-    done
+    Some(done)
 }
 
 impl OpenedRepository {

@@ -28,7 +28,7 @@ impl ClusterRunner {
     async fn run_drills_in(&self, repository: &str, schedule: &Schedule) {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         let (seed, mut requests, mut done) =
-            (self.started.to_string(), board.watch_requests(), None);
+            (self.started.to_string(), board.watch_requests(cluster), None);
         while !self.is_stopped() {
             let now = self.shared.clock.now();
             let wait = match schedule.due(&seed, done, now) {

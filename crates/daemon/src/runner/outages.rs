@@ -2,9 +2,11 @@
 //!
 //! Probes are not attempts: they take no snapshot, use up no retries and trigger no hooks.
 
-use super::{ClusterRunner, RunnerStep};
-use crate::jobs::{Failure, FailureReason};
+use super::{ClusterRunner, RunnerContext, RunnerStep, catch_panic};
+use crate::jobs::{BackupProgress, Failure, FailureReason};
+use futures::future::join_all;
 use std::time::Duration;
+use tokio::sync::SemaphorePermit;
 
 /// The time between two probes is the first wait between attempts, within these limits.
 const PROBE_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -30,6 +32,33 @@ impl Dependency {
 }
 
 impl ClusterRunner {
+    /// Waits for a backup slot. If other backups find all its stores unreachable meanwhile, it
+    /// probes them without a slot, and ends the attempt if they are. Otherwise each queued backup
+    /// would hold a slot until its timeout, and delay those to other stores.
+    pub(super) async fn wait_for_slot(
+        &self,
+        repositories: &[String],
+        progress: &BackupProgress,
+    ) -> Option<SemaphorePermit<'_>> {
+        let RunnerContext { board, backups, jobs, .. } = &*self.shared;
+        let before: Vec<_> = repositories.iter().map(|it| board.count_outages(it)).collect();
+        let slot = backups.acquire().await.ok();
+        if repositories.iter().zip(before).any(|(it, before)| board.count_outages(it) == before) {
+            return slot;
+        }
+        drop(slot);
+        let cluster = &self.plan.cluster;
+        let probes =
+            join_all(repositories.iter().map(|it| catch_panic(jobs.survey(cluster, it)))).await;
+        if probes.iter().any(Result::is_ok) {
+            return backups.acquire().await.ok();
+        }
+        for (name, failure) in repositories.iter().zip(probes.into_iter().filter_map(Result::err)) {
+            progress.ended(name, Err(failure));
+        }
+        None
+    }
+
     /// Probes until the dependency is available. If it is so at once, the failure had another
     /// cause.
     pub(super) async fn await_recovery(&self, index: usize, dependency: Dependency) -> RunnerStep {

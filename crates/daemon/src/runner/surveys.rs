@@ -8,6 +8,9 @@ use std::time::Duration;
 /// The time between two surveys of a store: a survey is a listing.
 const SURVEY_EVERY: Duration = Duration::from_secs(900);
 
+/// The same where history is captured. Its uploads show within seconds if the store fails.
+const SURVEY_WITH_HISTORY_EVERY: Duration = Duration::from_hours(1);
+
 /// The same while the store is unreachable, so that its alert ends soon after the outage.
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 
@@ -15,11 +18,18 @@ impl ClusterRunner {
     /// Asks a store what it has: now and then, and after each backup.
     pub(super) async fn run_surveys(&self, repository: &str) {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
-        let (mut requests, mut last) = (board.watch_requests(), clock.monotonic());
+        let (mut requests, mut last) = (board.watch_requests(cluster), clock.monotonic());
         let mut has_requested_verification = false;
+        let has_history = self.capture.as_ref().is_some_and(|it| it.repository == repository);
         while !self.is_stopped() {
             let is_unreachable = board.is_store_unreachable(cluster, repository);
-            let every = if is_unreachable { RETRY_EVERY } else { SURVEY_EVERY };
+            let every = match is_unreachable {
+                true => RETRY_EVERY,
+                false if has_history && !self.lacks_verification(repository) => {
+                    SURVEY_WITH_HISTORY_EVERY
+                }
+                false => SURVEY_EVERY,
+            };
             let left = (last + every).saturating_sub(clock.monotonic());
             if !board.take_survey_request(cluster, repository) && !left.is_zero() {
                 self.sleep_until_request(left.min(RETRY_EVERY), &mut requests).await;

@@ -9,7 +9,7 @@ impl ClusterRunner {
     /// Verifies on request and by its schedule until it is told to stop.
     pub(super) async fn run_verifications(&self) {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
-        let mut requests = board.watch_requests();
+        let mut requests = board.watch_requests(cluster);
         while !self.is_stopped() {
             for repository in &self.plan.repositories {
                 let Some(id) = board.verification_request(cluster, repository) else { continue };
@@ -70,7 +70,8 @@ impl ClusterRunner {
         if self.is_stopped() {
             return;
         }
-        let _permit = self.shared.verifications.acquire().await;
+        let turn = self.unless_stopped(self.shared.verifications.acquire());
+        let Some(_permit) = turn.await else { return };
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         // It changes nothing but its own record, so it need not be waited for when the daemon stops.
         let work = catch_panic(self.shared.jobs.verify(cluster, repository, scope));

@@ -2,9 +2,8 @@
 //! a new capture cannot start while the store or etcd is away.
 
 use crate::{
-    board::StatusBoard,
-    jobs::{CaptureUpdate, DaemonJobs},
-    runner::CaptureLink,
+    jobs::CaptureUpdate,
+    runner::{CaptureLink, RunnerContext},
 };
 use futures::FutureExt;
 use repository::{ClusterName, retention::Policy};
@@ -80,19 +79,14 @@ pub(super) struct Captures {
 
 impl Captures {
     /// Starts, restarts and stops captures so that they match the settings.
-    pub(super) fn apply(
-        &mut self,
-        settings: &Settings,
-        jobs: &Arc<dyn DaemonJobs>,
-        board: &Arc<StatusBoard>,
-    ) {
+    pub(super) fn apply(&mut self, settings: &Settings, shared: &RunnerContext) {
         self.tasks.retain(|_, task| !task.is_finished());
         let mut before = std::mem::take(&mut self.running);
         for cluster in &settings.clusters {
             let Some(wanted) = CaptureSettings::of(settings, cluster) else { continue };
             let capture = match before.remove(&cluster.name) {
                 Some(capture) if capture.settings == wanted => capture,
-                _ => self.start(cluster.name.clone(), wanted, jobs.clone(), board.clone()),
+                _ => self.start(cluster.name.clone(), wanted, shared),
             };
             self.running.insert(cluster.name.clone(), capture);
         }
@@ -102,9 +96,10 @@ impl Captures {
         &mut self,
         cluster: ClusterName,
         settings: CaptureSettings,
-        jobs: Arc<dyn DaemonJobs>,
-        board: Arc<StatusBoard>,
+        shared: &RunnerContext,
     ) -> RunningCapture {
+        let (jobs, board, slots) =
+            (shared.jobs.clone(), shared.board.clone(), shared.backups.clone());
         let (tried, has_tried) = watch::channel(false);
         let name = cluster.clone();
         let listener = move |repository: &str, update| match update {
@@ -125,7 +120,8 @@ impl Captures {
             if let Some(earlier) = earlier {
                 let _ = earlier.await;
             }
-            jobs.capture(&name, Arc::new(listener), pending, unwanted.map(drop).boxed()).await;
+            jobs.capture(&name, Arc::new(listener), pending, slots, unwanted.map(drop).boxed())
+                .await;
         });
         self.tasks.insert(cluster, task);
         let repository = settings.repository.name.clone();

@@ -9,6 +9,7 @@ mod access;
 mod check;
 mod defragment;
 mod drills;
+mod fleet;
 mod history;
 mod life;
 mod pair;
@@ -97,9 +98,14 @@ impl Daemon {
     /// With what is said going to a file of that name.
     #[track_caller]
     fn start_as(settings: &Settings, scheme: &str, log: &str) -> Self {
+        Self::start_by(lifeboat().command(["serve", "--config"]), settings, scheme, log)
+    }
+
+    /// `command` lacks only the path of the config file.
+    #[track_caller]
+    fn start_by(mut command: Command, settings: &Settings, scheme: &str, log: &str) -> Self {
         let log = settings.path(log);
         let output = File::create(&log).unwrap();
-        let mut command = lifeboat().command(["serve", "--config"]);
         command.arg(settings.file()).env("AWS_EC2_METADATA_DISABLED", "true");
         command.env("LIFEBOAT_STATE_DIR", settings.path("state"));
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);

@@ -322,6 +322,10 @@ repositories: [{{name: disk, url: /var/lib/lifeboat/backups}}]",
     };
     host.ssh("useradd --system --user-group lifeboat");
     restart_until("cannot create the volume snapshot");
+    // The system call filter lets the daemon raise its limit on open files.
+    host.ssh(
+        "grep -E 'open files +([0-9]+) +\\1 ' /proc/$(systemctl show -P MainPID lifeboat)/limits",
+    );
 
     let page = include_str!("../../../../docs/backup/volume-snapshots.md");
     let drop_in = page.split_once("```ini\n").unwrap().1.split_once("```").unwrap().0;

@@ -19,6 +19,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::AtomicBool},
 };
+use tokio::sync::Semaphore;
 
 impl LiveJobs {
     pub(super) async fn capture_history(
@@ -26,24 +27,43 @@ impl LiveJobs {
         cluster: &ClusterName,
         listener: CaptureListener,
         is_backup_pending: Arc<AtomicBool>,
+        backup_slots: Arc<Semaphore>,
         stop: impl Future<Output = ()>,
     ) {
-        let Some(cluster) = self.clusters.get(cluster) else { return };
+        let Some(cluster) = self.clusters.get(cluster).cloned() else { return };
         let Some((history, repository)) =
             cluster.history.as_ref().zip(cluster.history_repository())
         else {
             return;
         };
         let owner = ConfiguredCapture {
-            jobs: self.clone(),
+            jobs: self.narrow_to(repository),
             cluster: cluster.clone(),
             repository: repository.to_owned(),
             options: history.to_capture_options(),
             listener: listener.clone(),
             is_backup_pending,
+            backup_slots,
         };
+        drop(self);
         keep_capturing(owner, history.segment_age.0, stop).await;
         listener(repository, CaptureUpdate::Ended);
+    }
+
+    /// Keeps only what a capture needs. It outlives reloads, and would otherwise retain the
+    /// settings of all clusters once for each reload that adds one.
+    fn narrow_to(&self, repository: &str) -> Self {
+        let place = self.places.get(repository).map(|it| (repository.to_owned(), it.clone()));
+        Self {
+            clusters: Default::default(),
+            places: place.into_iter().collect(),
+            spool: self.spool.clone(),
+            known: self.known.clone(),
+            holder: self.holder.clone(),
+            clock: self.clock.clone(),
+            interrupt: self.interrupt.clone(),
+            certificates: self.certificates.clone(),
+        }
     }
 
     /// Proves the history that is new, whoever has captured it, and describes what is damaged.
@@ -88,12 +108,13 @@ impl LiveJobs {
 
 /// The capture of one cluster of the settings.
 struct ConfiguredCapture {
-    jobs: Arc<LiveJobs>,
+    jobs: LiveJobs,
     cluster: ClusterSettings,
     repository: String,
     options: CaptureOptions,
     listener: CaptureListener,
     is_backup_pending: Arc<AtomicBool>,
+    backup_slots: Arc<Semaphore>,
 }
 
 impl ConfiguredCapture {
@@ -138,7 +159,7 @@ impl ConfiguredCapture {
             },
             options: self.options.clone(),
             is_backup_pending: self.is_backup_pending.clone(),
-            backup_slots: None,
+            backup_slots: Some(self.backup_slots.clone()),
         })
     }
 }
