@@ -41,6 +41,7 @@ class Rig:
         self.processes: list[Process] = []
         self.members: list[Process] = []
         self.endpoints: list[str] = []
+        self.tls_endpoints: list[str] = []
 
     def start_process(self, name: str, command: list[str]) -> Process:
         with (self.folder / f"{name}.out").open("wb") as out, (self.folder / f"{name}.log").open("wb") as log:
@@ -57,17 +58,31 @@ class Rig:
                 raise self.describe_failure(name)
             time.sleep(0.1)
 
-    def start_members(self, count: int) -> None:
+    def create_certificates(self) -> list[str]:
+        """Writes ca.crt, and tls.crt and tls.key for servers and clients. Returns etcd's flags for them."""
+        request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes"]
+        signed = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:false"]
+        for name, more in (("ca", []), ("tls", signed)):
+            command = [*request, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt", *more]
+            subprocess.run(command, cwd=self.folder, check=True, capture_output=True)
+        files = {"trusted-ca": "ca.crt", "cert": "tls.crt", "key": "tls.key"}
+        return ["--client-cert-auth", *(f"--{flag}-file={self.folder / file}" for flag, file in files.items())]
+
+    def start_members(self, count: int, has_tls: bool) -> None:
+        """With TLS, each member has a second client port that requires it."""
+        tls_flags = self.create_certificates() if has_tls else []
         peers = {f"m{number}": take_url() for number in range(count)}
         for name, peer in peers.items():
             client = take_url()
+            secure = [take_url().replace("http:", "https:")] if has_tls else []
             command = [
                 str(ETCD / "etcd"), f"--name={name}", f"--data-dir={self.folder / name}", f"--quota-backend-bytes={8 << 30}",
-                f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
+                "--listen-client-urls=" + ",".join([client, *secure]), f"--advertise-client-urls={client}", *tls_flags,
                 f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
                 "--initial-cluster=" + ",".join(map("=".join, peers.items())),
             ]  # fmt: skip
             self.endpoints.append(client)
+            self.tls_endpoints += secure
             self.members.append(self.start_process(name, command))
         self.wait_until("m0", self.members[0], lambda: all(map(is_healthy, self.endpoints)))
 
@@ -121,12 +136,12 @@ class Rig:
 
 
 @contextlib.contextmanager
-def start_rig(members: int = 1) -> Generator[Rig, None, None]:
+def start_rig(members: int = 1, has_tls: bool = False) -> Generator[Rig, None, None]:
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as folder:
         rig = Rig(Path(folder))
         try:
-            rig.start_members(members)
+            rig.start_members(members, has_tls)
             yield rig
         finally:
             kill_all(rig.processes)

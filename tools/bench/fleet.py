@@ -1,0 +1,203 @@
+"""The bench of one daemon with many clusters; `./bench fleet` starts it. `make_section` has the method."""
+
+import argparse
+import contextlib
+import itertools
+import json
+import os
+import re
+import resource
+import signal
+import subprocess
+import time
+import urllib.request
+from collections.abc import Callable, Generator
+from datetime import datetime
+from pathlib import Path
+
+import report
+import s3
+from bench import LIFEBOAT, etcd_version, lifeboat_version, machine, say
+from history_rig import Rig, kill_all, read_cpu_seconds, start_rig, take_url
+
+SECTION = "Many clusters in one daemon"
+UNIT_FILE = Path(__file__).resolve().parents[2] / "deploy/systemd/lifeboat.service"
+UNIT = dict(re.findall(r"^(\w+)=(.*)$", UNIT_FILE.read_text(), re.MULTILINE))
+CGROUPS = Path("/sys/fs/cgroup")
+KEYS, PUTS_PER_SECOND, PARALLEL_BACKUPS = 500, 1, 2
+PATIENCE_SECONDS = 600
+
+
+def plan_cgroups() -> dict[Path, dict[str, str]]:
+    """The unit's limits and one core, as cgroup files. Version 1 has no MemoryHigh."""
+    name, tasks = f"lifeboat-bench-{os.getpid()}", {"pids.max": UNIT["TasksMax"]}
+    if (CGROUPS / "cgroup.controllers").exists():
+        return {CGROUPS / name: tasks | {"memory.high": UNIT["MemoryHigh"], "memory.max": UNIT["MemoryMax"], "cpu.max": "100000"}}
+    own = dict(re.findall(r"[:,](pids|memory|cpu)(?:,\w+)*:/(.*)", Path("/proc/self/cgroup").read_text()))
+    limits = {"pids": tasks, "memory": {"memory.limit_in_bytes": UNIT["MemoryMax"]}, "cpu": {"cpu.cfs_quota_us": "100000"}}
+    return {CGROUPS / controller / own[controller] / name: files for controller, files in limits.items()}
+
+
+@contextlib.contextmanager
+def enforce_limits(has_cgroups: bool) -> Generator[list[str], None, None]:
+    """Yields the words that run a command under the unit's limits."""
+    soft, hard = map(int, UNIT["LimitNOFILE"].split(":"))
+    steps = [f"ulimit -Sn {soft}", f"ulimit -Hn {min(hard, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
+    with contextlib.ExitStack() as cleanup:
+        for group, files in plan_cgroups().items() if has_cgroups else ():
+            group.mkdir()
+            cleanup.callback(group.rmdir)
+            for file, value in files.items():
+                (group / file).write_text(value)
+            steps.append(f"echo $$ >'{group}/cgroup.procs'")
+        yield ["sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh"]
+
+
+class Daemon:
+    """A running `lifeboat serve`, and the peaks of what it has used."""
+
+    def __init__(self, rig: Rig, clusters: int, url: str, limited: list[str]) -> None:
+        self.rig, self.origin, config = rig, take_url(), rig.folder / "lifeboat.yaml"
+        tls = {"ca": f"{rig.folder}/ca.crt", "cert": f"{rig.folder}/tls.crt", "key": f"{rig.folder}/tls.key"}
+        # The last scheduled backup was twelve hours ago.
+        cron = f"0 {(time.gmtime().tm_hour + 12) % 24} * * *"
+        settings = {
+            "defaults": {"tls": tls, "repositories": ["store"], "history": True},
+            "clusters": [
+                {"name": f"c{n}", "endpoints": rig.tls_endpoints, "schedule": {"cron": cron, "catch-up": n % 2 == 0}}
+                for n in range(clusters)
+            ],
+            "repositories": [{"name": "store", "url": url}],
+            "parallel-backups": PARALLEL_BACKUPS,
+            "spool": str(rig.folder),
+            "http": {"listen": self.origin.removeprefix("http://")},
+        }
+        config.write_text(json.dumps(settings, indent=1))
+        command = ["env", f"LIFEBOAT_STATE_DIR={rig.folder}/state", LIFEBOAT, "serve", f"--config={config}"]
+        self.process = rig.start_process("serve", [*limited, *command])
+        self.peaks = {"Threads": 0, "VmHWM": 0, "files": 0}
+
+    def sample(self, seconds: float) -> None:
+        """Records peaks for that long, or until the daemon exits."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end and self.process.poll() is None:
+            with contextlib.suppress(OSError):
+                status = Path(f"/proc/{self.process.pid}/status").read_text()
+                files = ("files", len(os.listdir(f"/proc/{self.process.pid}/fd")))
+                for name, value in [*re.findall(r"(Threads|VmHWM):\s*(\d+)", status), files]:
+                    self.peaks[name] = max(self.peaks[name], int(value))
+            time.sleep(0.1)
+
+    def time_until(self, is_done: Callable[[], bool], pause: float = 0.2) -> float:
+        began = time.monotonic()
+        while not is_done():
+            if self.process.poll() is not None or time.monotonic() > began + PATIENCE_SECONDS:
+                raise self.rig.describe_failure("serve")
+            self.sample(pause)
+        return time.monotonic() - began
+
+    def count_restorable(self) -> int:
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"{self.origin}/metrics", timeout=30) as response:
+            return len(re.findall(rb"\nlifeboat_history_revision\{.*\} [1-9]", response.read()))
+        return 0
+
+    def read_log(self) -> str:
+        return (self.rig.folder / "serve.log").read_text()
+
+
+def count_most_at_once(backups: list[dict[str, dict[str, str]]]) -> int:
+    edges = ((datetime.fromisoformat(backup["manifest"][key]), step) for backup in backups for key, step in (("started", 1), ("finished", -1)))
+    return max(itertools.accumulate(step for _, step in sorted(edges)))
+
+
+def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dict[str, str]:
+    writer = rig.start_writer(PUTS_PER_SECOND, 2 * PATIENCE_SECONDS)
+    ready = daemon.time_until(lambda: daemon.count_restorable() == clusters, pause=3)
+    say(f"fleet: {clusters} clusters have a base and history after {ready:.0f} s")
+    before = read_cpu_seconds([daemon.process])
+    daemon.sample(seconds)
+    cpu = (read_cpu_seconds([daemon.process]) - before) / seconds
+    daemon.process.send_signal(signal.SIGHUP)
+    reloaded = daemon.time_until(lambda: "settings reloaded" in daemon.read_log())
+    kill_all([writer])
+    rig.ask_etcd("put", "last", "write")
+    daemon.process.terminate()
+    stopped = daemon.time_until(lambda: daemon.process.poll() == 0)
+    failures = re.findall(r".*(?:cannot |failed|abandoned|not stored).*", daemon.read_log())
+    for line in failures[:5]:
+        say(line)
+    return {
+        "threads, peak": f"{daemon.peaks['Threads']}",
+        "open files, peak": f"{daemon.peaks['files']:,}",
+        "memory (RSS), peak": f"{daemon.peaks['VmHWM'] / 1024:.0f} MiB",
+        "CPU in steady state, share of one core": f"{cpu:.0%}",
+        "time until every cluster has a base and history": f"{ready:.0f} s",
+        "reload": f"{reloaded:.1f} s",
+        "shutdown": f"{stopped:.1f} s",
+        "failures in the log": f"{len(failures)}",
+    }
+
+
+def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
+    with start_rig(members=3, has_tls=True) as rig, contextlib.ExitStack() as cleanup:
+        subprocess.run(rig.make_puts_command(KEYS), check=True)
+        url = f"{rig.folder}/repository"
+        if not options.directory:
+            url = cleanup.enter_context(s3.Store(rig.folder / "s3")).url("fleet")
+        daemon = Daemon(rig, clusters, url, cleanup.enter_context(enforce_limits(not options.smoke)))
+        cleanup.callback(kill_all, [daemon.process])
+        figures = measure_daemon(rig, daemon, clusters, 1 if options.smoke else 60)
+        rig.repository = [f"--repo={url}", f"--cluster=c{clusters - 1}"]
+        if rig.restore_point("latest")[1] != rig.read_live_revision():
+            raise SystemExit("the restored cluster lacks its last write")
+        backups = json.loads(subprocess.check_output([LIFEBOAT, "list", "--json", "--quiet", f"--repo={url}"]))["backups"]
+        return figures | {"backups and bases": f"{len(backups):,}", "most of them at once": f"{count_most_at_once(backups)}"}
+
+
+def make_table(columns: dict[int, dict[str, str]]) -> str:
+    rows = [["clusters", *(f"{clusters:,}" for clusters in columns)], ["---"] * (len(columns) + 1)]
+    rows += [[name, *(column[name] for column in columns.values())] for name in next(iter(columns.values()))]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
+def make_section(table: str, store: str) -> str:
+    return f"""One `lifeboat serve` records history for every cluster, starting with an empty repository.
+`./bench fleet` measures this.
+
+{table}
+
+### Environment and method for many clusters
+
+- **Machine**: {machine()}. etcd {etcd_version()},
+  lifeboat {lifeboat_version()} (release build) and the repository ({store}) share its cores and disk.
+- **Clusters**: one real three-member etcd cluster stands behind all names. Each name has its own
+  mTLS connections to it, and its own backups and history. It starts with {KEYS} values of 1,000 bytes
+  and gets {PUTS_PER_SECOND} put per second. Half of the names start with a catch-up backup, and the others with
+  a base taken by their capture. Settings are the defaults (`parallel-backups: {PARALLEL_BACKUPS}`), without encryption.
+- **Limits** are read from the shipped unit and enforced without systemd, by cgroups (which requires
+  root) and rlimits: `TasksMax={UNIT["TasksMax"]}`, `MemoryMax={UNIT["MemoryMax"]}`, `LimitNOFILE={UNIT["LimitNOFILE"]}`, and on cgroup v2
+  `MemoryHigh={UNIT["MemoryHigh"]}`. CPU is limited to one core.
+- **Steady state** is the minute after the last base. After the shutdown, one cluster is restored,
+  and must have the last write.
+"""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="./bench fleet")
+    parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 1000], metavar="100,1000")
+    parser.add_argument("--directory", action="store_true", help="store in a directory instead of a local S3 server")
+    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
+    parser.add_argument("--smoke", action="store_true", help="one small run without cgroups that writes nothing")
+    options = parser.parse_args()
+    if not options.smoke and os.geteuid() != 0:
+        parser.error("creating cgroups requires root")
+    os.environ.update(s3.ENVIRONMENT)
+    table = make_table({clusters: run_fleet(clusters, options) for clusters in ([4] if options.smoke else options.clusters)})
+    print(table)
+    if not (options.no_write or options.smoke):
+        store = "a directory" if options.directory else f"S3, on SeaweedFS {s3.version()}"
+        report.write_section(SECTION, make_section(table, store))
+
+
+if __name__ == "__main__":
+    main()
