@@ -16,6 +16,7 @@ mod flips;
 mod full_disk;
 mod guards;
 mod imports;
+mod index;
 mod keys;
 mod killed;
 mod newest;
