@@ -21,7 +21,7 @@ use opendal::{ErrorKind, Operator, options::WriteOptions};
 use std::{collections::HashMap, sync::atomic::Ordering};
 
 /// Parts on their way at once. Two more are held: the one being filled, and the one OpenDAL keeps back.
-const PARTS_AT_ONCE: usize = 4;
+const PARTS_AT_ONCE: usize = 3;
 
 /// The name of our mark in an object's metadata: letters alone, as Azure takes no hyphen there, and OSS no underscore.
 const MARK: &str = "lifeboatwriter";

@@ -16,10 +16,10 @@ use futures::{FutureExt, future::BoxFuture};
 use opendal::{Buffer, ErrorKind};
 use std::sync::Arc;
 
-/// Bytes of the first parts of an upload: the least that S3 accepts, as six are held in memory.
-const PART_BYTES_MIN: u64 = 5 << 20;
+/// Bytes of the first parts of an upload.
+const PART_BYTES_MIN: u64 = 8 << 20;
 
-/// So many parts have that size, 43 GiB in all: Cloudflare's R2 takes only uploads whose parts are equal.
+/// So many parts have that size, 70 GiB in all: Cloudflare's R2 takes only uploads whose parts are equal.
 const EQUAL_PARTS: u32 = 9_000;
 
 /// Beyond those, the size doubles after so many parts, so that the 10,000 which S3 takes hold more than a TiB.
@@ -179,19 +179,19 @@ impl Drop for BucketWriter {
 /// Bytes of the part after so many others.
 fn part_bytes(parts: u32) -> u64 {
     let doublings = parts.checked_sub(EQUAL_PARTS).map_or(0, |beyond| beyond / PARTS_PER_SIZE + 1);
-    PART_BYTES_MIN << doublings.min(10)
+    PART_BYTES_MIN << doublings.min(9)
 }
 
-const _: () = assert!(PART_BYTES_MIN << 10 <= 5 << 30, "S3's largest part");
+const _: () = assert!(PART_BYTES_MIN << 9 <= 5 << 30, "S3's largest part");
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_equal_up_to_43_gib_and_ten_thousand_hold_a_tib() {
+    fn parts_are_equal_up_to_70_gib_and_ten_thousand_hold_a_tib() {
         let sizes = || (0..10_000).map(part_bytes);
-        assert!(sizes().take_while(|bytes| *bytes == part_bytes(0)).sum::<u64>() >= 43 << 30);
+        assert!(sizes().take_while(|bytes| *bytes == part_bytes(0)).sum::<u64>() >= 70 << 30);
         assert!(sizes().sum::<u64>() > 1 << 40);
     }
 }
