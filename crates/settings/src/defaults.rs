@@ -16,8 +16,8 @@ use std::{
     fmt,
 };
 
-/// These identify a cluster. With inherited endpoints, it would silently get another's backups.
-const NOT_INHERITED: [&str; 2] = ["name", "endpoints"];
+/// These identify a cluster and its data. A cluster that inherited them would get another's backups.
+const NOT_INHERITED: [&str; 3] = ["name", "endpoints", "volume-snapshot"];
 
 /// Every cluster needs these, from itself or from `defaults`.
 const REQUIRED: [&str; 2] = ["repositories", "schedule"];
@@ -82,15 +82,15 @@ fn copy_settings(
     macro_rules! copy {
         ($($field:ident),*) => {
             // Without `..`, so that a new setting cannot be forgotten here.
-            let ClusterSettings { name: _, endpoints: _, $($field),* } = from;
+            let ClusterSettings { name: _, endpoints: _, volume_snapshot: _, $($field),* } = from;
             $(if is_inherited(&stringify!($field).replace('_', "-")) {
                 to.$field.clone_from($field);
             })*
         };
     }
     copy! {
-        tls, user, password_file, repositories, schedule, volume_snapshot, history, verify, drill,
-        defragment, retention, prune, include, include_unencrypted, hash_mismatch, stale_after
+        tls, user, password_file, repositories, schedule, history, verify, drill, defragment,
+        retention, prune, include, include_unencrypted, hash_mismatch, stale_after
     }
 }
 

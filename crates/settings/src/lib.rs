@@ -68,8 +68,9 @@ pub struct Settings {
     /// Clusters to back up. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub clusters: Vec<ClusterSettings>,
-    /// Settings for every cluster that does not have its own: any except `name` and `endpoints`. A
-    /// cluster's own setting replaces the default as a whole; sections are not merged.
+    /// Settings for every cluster that does not have its own: any except `name`, `endpoints` and
+    /// `volume-snapshot`. A cluster's own setting replaces the default as a whole; sections are not
+    /// merged.
     #[serde(default, deserialize_with = "defaults::deserialize")]
     pub defaults: Option<ClusterSettings>,
     /// Storage locations. At least one.

@@ -32,8 +32,7 @@ fn an_inherited_setting_equals_the_same_setting_in_the_cluster() {
     let all = "repositories: [s], schedule: {cron: '@daily', jitter: 1h}, tls: {ca: /ca}, user: 7, \
         password-file: /p, history: yes, verify: '@daily', drill: '@weekly', prune: false, \
         defragment: {schedule: '@daily'}, retention: {keep-last: 3}, include: [/etc/a], \
-        include-unencrypted: true, hash-mismatch: fail, stale-after: 3d, \
-        volume-snapshot: {create: [a], release: [b], data-dir: /d}";
+        include-unencrypted: true, hash-mismatch: fail, stale-after: 3d";
     assert_eq!(
         describe_clusters(&file(&format!("{{{all}}}"), &["", ""])),
         describe_clusters(&file("", &[all, all]))
@@ -56,6 +55,7 @@ fn an_error_in_the_defaults_is_reported_once_with_its_line() {
         ("repositories: [x], schedule: '@daily'", "defaults.repositories: unknown repository"),
         ("name: a", "defaults.name: must be set in each cluster"),
         (ENDPOINTS, "defaults.endpoints: must be set in each cluster"),
+        ("volume-snapshot: {}", "defaults.volume-snapshot: must be set in each cluster"),
         ("histroy: true", "unknown setting \"histroy\""),
         ("stale-after: soon", "not a valid duration"),
     ] {
