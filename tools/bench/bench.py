@@ -262,7 +262,8 @@ def store_cases(data, work, options):
 
     @contextlib.contextmanager
     def indexed() -> Generator[None, None, None]:
-        run([LIFEBOAT, "prune", *repository, f"--keep-last={BACKUPS + 1}"])
+        """One more backup, whose writer adds all of them to the index."""
+        run([LIFEBOAT, *from_file])
         yield
 
     found = [
@@ -289,10 +290,7 @@ def store_cases(data, work, options):
         count = BACKUPS_SMOKE if SMOKE else BACKUPS
         names = limits.Limit("list", [store.rclone("size", "--fast-list", store.there("lifeboat"))])
         title, listing = f"list {count:,} backups in S3", [[LIFEBOAT, "list", *repository]]
-        found += [
-            Case("list", title, None, listing, seconds=1, cold=True, around=[many, indexed], limit=names),
-            Case("list-unpruned", f"{title}, without an index", None, listing, cold=True, around=[many], limit=names),
-        ]
+        found.append(Case("list", title, None, listing, seconds=1, cold=True, around=[many, indexed], limit=names))
     return found
 
 

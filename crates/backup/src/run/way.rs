@@ -63,7 +63,8 @@ impl<'j> TargetRun<'_, 'j> {
             Ok(manifest) => {
                 futures::join!(
                     self.warn_if_revision_fell(),
-                    self.warn_if_name_is_doubtful(manifest)
+                    self.warn_if_name_is_doubtful(manifest),
+                    self.refresh_index()
                 );
             }
             // The whole run has failed, and says why.
@@ -74,6 +75,16 @@ impl<'j> TargetRun<'_, 'j> {
             }
         }
         made
+    }
+
+    /// The index is only a cache, so a failure is ignored.
+    async fn refresh_index(&self) {
+        let store = &self.target.store;
+        if !store.is_directory()
+            && let Ok(repository) = Repository::open(store.clone()).await
+        {
+            repository.refresh_index(&self.job.cluster, self.job.options.clock.now()).await;
+        }
     }
 
     /// An etcd's revision only rises. If it fell, the cluster began anew, or this is an old copy of its data. That this
@@ -135,9 +146,6 @@ impl<'j> TargetRun<'_, 'j> {
         let given_up = scheduled_for.filter(|_| delivered.is_err() && last_try);
         // What cannot be given back now ends by itself.
         let _ = writer.lease.release(given_up).await;
-        if delivered.is_ok() {
-            writer.repository.refresh_index(&self.job.cluster, self.job.options.clock.now()).await;
-        }
         delivered
     }
 

@@ -9,7 +9,7 @@
 //! * An index that is missing, damaged or cannot be written costs time and nothing else, so no error leaves this module.
 //! * Whatever restores, verifies, copies or deletes backups reads their own manifests.
 
-use super::{KnownManifest, ListedBackup, object_name_of};
+use super::{KnownManifest, ListedBackup, into_folders, object_name_of};
 use crate::{
     ClusterName,
     layout::{backups_folder, object_path},
@@ -37,17 +37,19 @@ impl Repository {
     /// Replaces the index of a cluster if it lacks many backups. Every writer calls this after it
     /// has added some. While the index is current, no manifest is read.
     pub async fn refresh_index(&self, cluster: &ClusterName, now: Timestamp) {
-        if self.store().url().starts_with("file:") {
+        if self.store().is_directory() {
             return;
         }
         let indexed = self.read_index(cluster).await;
         let (folder, page_ends) = (backups_folder(cluster), guess_page_ends(cluster, &indexed));
         let Ok(objects) = self.store().list_by_pages(&folder, &page_ends).await else { return };
         let etags: HashSet<_> = indexed.iter().filter_map(|known| known.etag.as_ref()).collect();
-        let unindexed = objects
-            .iter()
-            .filter(|object| manifest_generation(object_name_of(&object.path)).is_some())
-            .filter(|object| object.etag.as_ref().is_some_and(|etag| !etags.contains(etag)));
+        let unindexed = into_folders(&folder, objects).into_values().filter(|objects| {
+            let manifests = objects.iter().filter_map(|object| {
+                Some((manifest_generation(object_name_of(&object.path))?, object.etag.as_ref()?))
+            });
+            manifests.max().is_some_and(|(_, etag)| !etags.contains(etag))
+        });
         if unindexed.count() >= CHANGES_MIN
             && let Ok(listing) = self.list_backups(cluster, indexed, &page_ends, None).await
         {
