@@ -16,8 +16,10 @@
 
 mod error;
 mod sweep;
+mod unattended;
 
 pub use error::PruneError;
+pub use unattended::UnattendedPruner;
 
 use crate::{
     BackupId, ClusterName,
@@ -32,6 +34,9 @@ use jiff::{SignedDuration, Timestamp};
 use std::{collections::BTreeSet, fmt};
 use stores::{StoreError, StoredObject};
 use sweep::{CLOSED_DOOR_KEPT, Sweep, SweepTask, superseded_objects};
+
+/// How many consecutive segments must be locked before an unattended prune skips later ones.
+const LOCK_SAMPLE: usize = 16;
 
 /// What is too young to be pruned, and how much is deleted at once.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +78,7 @@ pub struct PrunePlan {
     now: Timestamp,
     listing: Listing,
     history: HistoryCatalog,
+    samples_locked: bool,
 }
 
 /// What happens to a backup.
@@ -123,6 +129,8 @@ pub struct PruneReport {
     pub bytes_hidden: u64,
     /// Objects that the store keeps for now.
     pub locked: Vec<StoreError>,
+    /// Segments that an unattended prune did not try, because those before them are locked.
+    pub presumed_locked: usize,
     /// What else could not be done.
     pub failed: Vec<RepositoryError>,
     /// Folders that were not tried, because the store could not be reached any more.
@@ -141,9 +149,23 @@ pub struct PruneProgress {
 }
 
 impl PruneReport {
+    fn add(&mut self, part: Self) {
+        self.removed.extend(part.removed);
+        self.bytes_freed += part.bytes_freed;
+        self.bytes_hidden += part.bytes_hidden;
+        self.locked.extend(part.locked);
+        self.failed.extend(part.failed);
+        self.untried += part.untried;
+    }
+
     /// Whether everything that was to go is gone.
     pub fn is_complete(&self) -> bool {
         self.locked.is_empty() && self.failed.is_empty() && self.untried == 0
+    }
+
+    /// How many objects are known or presumed to be locked.
+    pub fn count_locked(&self) -> usize {
+        self.locked.len() + self.presumed_locked
     }
 }
 
@@ -226,6 +248,7 @@ impl PrunePlan {
             now,
             listing,
             history,
+            samples_locked: false,
         })
     }
 
@@ -277,6 +300,7 @@ impl PrunePlan {
         };
         let again = repository.backups_again(listing).await?;
         let mut again = Self::of(repository, again, &policy, now, options).await?;
+        again.samples_locked = self.samples_locked;
         let old_history: BTreeSet<_> = old_history.into_iter().map(|object| object.path).collect();
         again.old_history.retain(|object| old_history.contains(&object.path));
         if let Some((id, reason)) = again.find_missing_floor(&backups) {
@@ -341,19 +365,29 @@ impl PrunePlan {
         let jobs: Vec<_> = self.jobs(planned).into_iter().rev().collect();
         let of = jobs.len();
         let sweep = &Sweep::new(repository, &self.listing.cluster, self.now);
-        let swept: Vec<_> =
-            jobs.into_iter().map(|job| async move { sweep.run(job).await }).collect();
-        let mut swept = stream::iter(swept).buffer_unordered(self.options.parallel.max(1));
         let (mut report, mut done) = (PruneReport::default(), 0);
-        while let Some(part) = swept.next().await {
-            done += 1;
-            report.removed.extend(part.removed);
-            report.bytes_freed += part.bytes_freed;
-            report.bytes_hidden += part.bytes_hidden;
-            report.locked.extend(part.locked);
-            report.failed.extend(part.failed);
-            report.untried += part.untried;
-            progress(PruneProgress { done, of, bytes_freed: report.bytes_freed });
+        let is_sampled = |job: &SweepTask<'_>| self.samples_locked && job.is_segment();
+        let groups: Vec<_> = jobs.chunk_by(|a, b| is_sampled(a) == is_sampled(b)).collect();
+        for mut rest in groups {
+            let size = if is_sampled(&rest[0]) { LOCK_SAMPLE } else { usize::MAX };
+            let mut skip = 0;
+            while !rest.is_empty() {
+                let (batch, later) = rest.split_at(size.min(rest.len()));
+                let swept: Vec<_> = batch.iter().map(|job| sweep.run(*job)).collect();
+                let mut swept = stream::iter(swept).buffer_unordered(self.options.parallel.max(1));
+                let locked_before = report.locked.len();
+                while let Some(part) = swept.next().await {
+                    done += 1;
+                    report.add(part);
+                    progress(PruneProgress { done, of, bytes_freed: report.bytes_freed });
+                }
+                // Locks expire in the order of the segments. Ever rarer samples still find the end
+                // of a legal hold on the oldest ones.
+                let is_locked = report.locked.len() - locked_before == size;
+                skip = if is_locked { (2 * skip + size).min(later.len()) } else { 0 };
+                report.presumed_locked += skip;
+                rest = &later[skip..];
+            }
         }
         report.removed.sort();
         report

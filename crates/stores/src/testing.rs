@@ -69,6 +69,8 @@ enum Plan {
     Cut { at: u64, verdict: Verdict },
     /// There is no space until something was deleted.
     Full,
+    /// Deletions fail if the path is locked.
+    Locking(fn(&str) -> bool),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +86,8 @@ enum Verdict {
     WithholdAnswer,
     /// Nothing is done, as there is no space.
     NoSpace,
+    /// Nothing is done, as the object is locked.
+    Locked,
 }
 
 impl Faults {
@@ -137,6 +141,11 @@ impl Faults {
         self.state().plan = Plan::Full;
     }
 
+    /// From now on the matching paths cannot be deleted.
+    pub fn lock(&self, is_locked: fn(&str) -> bool) {
+        self.state().plan = Plan::Locking(is_locked);
+    }
+
     /// From now on all is well.
     pub fn heal(&self) {
         self.state().plan = Plan::Healthy;
@@ -157,6 +166,11 @@ impl Faults {
                 Verdict::Hang | Verdict::WithholdAnswer => Verdict::Hang,
                 _ => Verdict::Fail,
             },
+            Plan::Locking(is_locked)
+                if at.operation == StoreOperation::Delete && is_locked(&at.path) =>
+            {
+                Verdict::Locked
+            }
             Plan::Full => match at.operation {
                 StoreOperation::Create | StoreOperation::Write | StoreOperation::Finish => {
                     Verdict::NoSpace
@@ -181,6 +195,7 @@ impl Faults {
         match verdict {
             Verdict::Fail => return Err(injected(at)),
             Verdict::LoseAnswer => drop(work.await?),
+            Verdict::Locked => return Err(StoreError::Locked { at, until: None }),
             Verdict::Pass => return work.await,
             Verdict::Hang | Verdict::WithholdAnswer => {
                 if verdict == Verdict::WithholdAnswer {

@@ -29,7 +29,7 @@ use repository::{
     history::SegmentFindings,
     lease::{self, Clock, Holder, LeaseError, Terms},
     listing::ListedBackup,
-    prune::{PruneError, PruneOptions, PrunePlan},
+    prune::{PruneError, PruneOptions, PrunePlan, UnattendedPruner},
     retention::Policy,
 };
 use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
@@ -57,6 +57,7 @@ pub struct LiveJobs {
     pub(super) known: Arc<KnownRepositories>,
     holder: Holder,
     clock: Arc<dyn Clock>,
+    pruner: UnattendedPruner,
     interrupt: watch::Sender<bool>,
     certificates: TlsRenewal,
 }
@@ -119,6 +120,7 @@ impl LiveJobs {
             known: Arc::new(KnownRepositories::load()),
             holder: Holder::this_process(),
             clock,
+            pruner: UnattendedPruner::default(),
             interrupt: watch::channel(false).0,
             certificates,
         };
@@ -378,17 +380,22 @@ impl LiveJobs {
         let policy = self.cluster(cluster)?.retention.as_ref().unwrap_or(&place.retention);
         let opened = Repository::open(place.store.clone()).await;
         let repository = opened.map_err(|error| Failure::from(&error))?;
+        if let Some(locked) =
+            self.pruner.find_recent(&repository, cluster, policy, self.clock.now())
+        {
+            return Ok(PruneResult { removed: 0, freed_bytes: 0, locked: locked as u64 });
+        }
         let failed = |error: PruneError| Failure::from(&error);
         let options = PruneOptions::default();
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
-        let done = plan.map_err(failed)?.execute(&repository, |_| {}).await.map_err(failed)?;
+        let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;
         if let Some(error) = done.failed.first() {
             return Err(Failure::from(error));
         }
         Ok(PruneResult {
             removed: done.removed.len() as u64,
             freed_bytes: done.bytes_freed,
-            locked: done.locked.len() as u64,
+            locked: done.count_locked() as u64,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{Scene, at, time};
 use codec::Encoding;
+use futures::FutureExt;
 use history::HistoryAccess;
 use repository::{
     BackupId, Repository,
@@ -9,9 +10,14 @@ use repository::{
         AuthState, Block, BlockIndex, EMPTY_BLOCK_BYTES, Mark, RevisionRange, SegmentName,
         TimelineId, Verdict,
     },
+    prune::{PruneOptions, PrunePlan, UnattendedPruner},
+    retention::Policy,
 };
 use std::{ops::Range, sync::Mutex};
-use stores::{Store, testing::paged};
+use stores::{
+    Store,
+    testing::{faulty, paged},
+};
 use units::Revision;
 
 fn range(after: i64, last: i64) -> RevisionRange {
@@ -157,6 +163,38 @@ async fn a_long_idle_period_is_not_read() {
     let chosen = scene.access.choose_point(&"latest".parse().unwrap(), at(30_000), &drop).await;
     assert_eq!(chosen.unwrap().replay.unwrap().until, at(29_990));
     scene.expect(&time(5005), (1, 2), "").await;
+}
+
+#[tokio::test]
+async fn a_scheduled_prune_samples_locked_segments_and_waits_a_day() {
+    let (scene, id) = Scene::long().await;
+    (3000..=10_000).for_each(|after| _ = scene.put(id, after..after + 1, minute(after + 1)));
+    scene.back_up("a", minute(10_000), 10_000, 50);
+    let (store, faults) = faulty(Store::local(scene.folder.path()));
+    let (repository, cluster) = (&Repository::open(store).await.unwrap(), &scene.access.cluster);
+    let (policy, now) = (Policy { keep_last: 1, ..Policy::default() }, minute(10_001));
+    let plan = async || {
+        let options = PruneOptions::default();
+        PrunePlan::new(repository, cluster, &policy, at(now), options).await.unwrap()
+    };
+    let (pruner, old) = (UnattendedPruner::default(), plan().await.old_history.len());
+    faults.lock(|path| path.ends_with(".log"));
+    let report = pruner.execute(plan().await, repository).boxed().await.unwrap();
+    assert!(old > 9900 && report.count_locked() == old && !report.is_complete());
+    assert!(count(&faults.log(), ".log") <= 160, "{}", count(&faults.log(), ".log"));
+    let find = |policy, second| pruner.find_recent(repository, cluster, policy, at(second));
+    let other = Policy::default();
+    assert_eq!(find(&policy, now + 7200), Some(old));
+    assert_eq!([find(&policy, now + 86_400), find(&policy, 0), find(&other, now)], [None; 3]);
+    assert_eq!(plan().await.execute(repository, drop).await.unwrap().locked.len(), old);
+
+    // A hold on the oldest segments does not keep the rest.
+    faults.lock(|path| path.contains("Z/000000000000000000"));
+    let report = pruner.execute(plan().await, repository).await.unwrap();
+    assert!((98..250).contains(&report.count_locked()), "{}", report.count_locked());
+    faults.heal();
+    assert!(pruner.execute(plan().await, repository).await.unwrap().is_complete());
+    assert_eq!(find(&policy, now), None);
 }
 
 #[test]

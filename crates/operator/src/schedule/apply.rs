@@ -178,7 +178,14 @@ impl ScheduleActions<'_> {
         let generation = schedule.meta().generation;
         let was_unretained = has_retention_failed(status);
         let before = conditions::get(&status.conditions, RETAINED).map(|c| c.reason.clone());
-        let applied = retention::prune_store(context, schedule, policy, now).await;
+        let may_wait = before.is_some() && !was_unretained;
+        let applied = retention::prune_store(context, schedule, policy, may_wait, now).await;
+        let Some(applied) = applied.transpose() else {
+            if let Ok(fallen) = retention::find_fallen_revision(context, schedule, now).await {
+                self.report_fallen_revision(fallen.as_ref(), status, now).await;
+            }
+            return Vec::new();
+        };
         if let Ok(pruned) = &applied {
             self.report_fallen_revision(pruned.fallen.as_ref(), status, now).await;
         }

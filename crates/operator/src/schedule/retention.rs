@@ -15,7 +15,7 @@ use kube::{Api, Resource, ResourceExt, api::ListParams};
 use repository::{
     ClusterName, Repository,
     listing::FallenRevision,
-    prune::{PruneOptions, PrunePlan},
+    prune::{PruneOptions, PrunePlan, UnattendedPruner},
     retention::{Policy, Within},
 };
 use serde::{Deserialize, Serialize};
@@ -130,24 +130,32 @@ pub(super) struct LockedObjects {
     pub(super) until: Option<Timestamp>,
 }
 
-/// Deletes the backups that the policy does not keep.
+static PRUNER: std::sync::LazyLock<UnattendedPruner> =
+    std::sync::LazyLock::new(UnattendedPruner::default);
+
+/// Deletes the backups that the policy does not keep. With `may_wait`, returns `None` instead if a
+/// long history was pruned recently.
 pub(super) async fn prune_store(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
     retention: &RetentionSpec,
+    may_wait: bool,
     now: Timestamp,
-) -> Result<PruneSummary, Failure> {
+) -> Result<Option<PruneSummary>, Failure> {
     let policy = to_policy(retention, &schedule.spec.time_zone)?;
     let spec = &schedule.spec.template.spec;
     let namespace = schedule.namespace().unwrap_or_default();
     let failed = |error| Failure::caused_by(&error);
     let (repository, cluster) = open_repository(context, schedule).await?;
+    if may_wait && PRUNER.find_recent(&repository, &cluster, &policy, now).is_some() {
+        return Ok(None);
+    }
     let plan = PrunePlan::new(&repository, &cluster, &policy, now, PruneOptions::default()).await;
     let plan = plan.map_err(failed)?;
     let fallen = plan.fallen.clone();
     let mut backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
     let mut present: BTreeSet<_> = plan.unreadable.iter().map(|(id, _)| id.to_string()).collect();
-    let report = plan.execute(&repository, |_| {}).await.map_err(failed)?;
+    let report = PRUNER.execute(plan, &repository).await.map_err(failed)?;
     backups.retain(|id| !report.removed.contains(id));
     present.extend(backups.iter().map(ToString::to_string));
     let left = backups.len();
@@ -162,13 +170,13 @@ pub(super) async fn prune_store(
         return Err(Failure::caused_by(error));
     }
     let kept = (!report.locked.is_empty()).then(|| LockedObjects {
-        objects: report.locked.len(),
+        objects: report.count_locked(),
         until: earliest_unlock(&report.locked),
     });
     let keeps_all =
         !policy.has_rule() && policy.max_total_size.is_none() && policy.keep_history.is_none();
     let ambiguity = policy.keep_within.and_then(Within::ambiguity);
-    Ok(PruneSummary { removed, left, present, kept, keeps_all, fallen, ambiguity })
+    Ok(Some(PruneSummary { removed, left, present, kept, keeps_all, fallen, ambiguity }))
 }
 
 /// Finds out whether the newest backup has a lower revision than an earlier one, for a schedule without retention.

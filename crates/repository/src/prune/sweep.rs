@@ -27,12 +27,19 @@ pub(super) const CLOSED_DOOR_KEPT: SignedDuration = SignedDuration::from_hours(3
 const UNREACHABLE_MAX: u32 = 8;
 
 /// A folder to clear.
+#[derive(Clone, Copy)]
 pub(super) enum SweepTask<'a> {
     Backup(&'a ListedBackup),
     Orphan(&'a OrphanFolder),
     Superseded(&'a ListedBackup),
     /// An object of history that no point which is kept needs.
     History(&'a StoredObject),
+}
+
+impl SweepTask<'_> {
+    pub(super) fn is_segment(&self) -> bool {
+        matches!(self, Self::History(object) if object.path.ends_with(".log"))
+    }
 }
 
 /// Deletes the folders of backups, and of what never became one.
