@@ -4,7 +4,9 @@
 //! still alive at R. So it proves the revisions from C to R, and a row of answers proves a stretch.
 
 use crate::{
-    Checkpoint, HistoryAccess, HistoryError, run_blocking,
+    Checkpoint, HistoryAccess, HistoryError,
+    reader::SegmentSource,
+    run_blocking,
     same_past::BaseFit,
     state::{ReplayPurpose, ReplayedDatabase},
 };
@@ -130,8 +132,9 @@ impl HistoryAccess {
                 || revisions.subtract(&damaged) != [revisions];
             let is_newest = next.is_none() && newest == Some(last);
             if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
-                let findings =
-                    self.prove_interval(id, base, next, revisions, &mut report.warnings).await;
+                let findings = self
+                    .prove_interval(timeline, base, next, revisions, &mut report.warnings)
+                    .await;
                 let is_sound = findings.as_ref().is_ok_and(|findings| {
                     !findings.iter().any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
                 });
@@ -228,14 +231,15 @@ impl HistoryAccess {
 
     async fn prove_interval(
         &self,
-        timeline: TimelineId,
+        timeline: &TimelineHistory,
         base: &Manifest,
         next: Option<&Manifest>,
         revisions: RevisionRange,
         warnings: &mut Vec<String>,
     ) -> Result<Findings, HistoryError> {
+        let source = SegmentSource::All(timeline);
         let (database, mut summary) = match self
-            .replay(base, timeline, revisions.last, ReplayPurpose::Proof, &Watcher::none())
+            .replay(base, source, revisions.last, ReplayPurpose::Proof, &Watcher::none())
             .await
         {
             Ok(replayed) => replayed,
@@ -258,7 +262,7 @@ impl HistoryAccess {
             && summary.checkpoints.iter().all(|answer| answer.revision < compacted.0)
         {
             let later = RevisionRange { after: revisions.last, last: Revision::MAX };
-            let late = self.read_changes(timeline, later, move |reader| {
+            let late = self.read_changes_from(source, later, move |reader| {
                 Ok(reader.find_late_checkpoints(revisions))
             });
             summary.checkpoints.extend(late.await?);

@@ -31,6 +31,15 @@ const LISTINGS_MAX: usize = 10;
 /// How many segments are read at each end of an idle period, and on each side of a time in it.
 const IDLE_KEPT: usize = 32;
 
+/// Which segments a reader gets.
+#[derive(Clone, Copy)]
+pub(crate) enum SegmentSource<'a> {
+    /// Enough to replay the revisions. Idle and overlapping segments may be skipped.
+    Needed(TimelineId),
+    /// Every segment of a complete listing, for verification.
+    All(&'a TimelineHistory),
+}
+
 /// Which segments are fetched.
 #[derive(Clone, Copy)]
 struct Feed {
@@ -40,6 +49,7 @@ struct Feed {
     time: Option<Timestamp>,
     /// Whether only part of the timeline was listed.
     is_partial: bool,
+    skips_idle: bool,
 }
 
 impl Feed {
@@ -117,15 +127,33 @@ impl HistoryAccess {
         revisions: RevisionRange,
         consume: impl FnOnce(ChangeReader) -> Result<T, HistoryError> + Send + 'static,
     ) -> Result<T, HistoryError> {
+        self.read_changes_from(SegmentSource::Needed(timeline), revisions, consume).await
+    }
+
+    /// Like [`read_changes`](Self::read_changes), with a choice of the segments to read.
+    pub(crate) async fn read_changes_from<T: Send + 'static>(
+        &self,
+        source: SegmentSource<'_>,
+        revisions: RevisionRange,
+        consume: impl FnOnce(ChangeReader) -> Result<T, HistoryError> + Send + 'static,
+    ) -> Result<T, HistoryError> {
         let ((to_decoder, fetched), (to_reader, decoded)) = (mpsc::channel(1), mpsc::channel(2));
         let identities = self.identities.clone();
         let feeding = async {
-            let lister = self.repository.start_history_listing(&self.cluster).await?;
-            let (segments, is_partial) = match lister.list_along(timeline, revisions).await? {
-                Some(segments) => (segments, true),
-                None => (select_along(&lister.list_all().await?, timeline, revisions), false),
+            let (timeline, segments, is_partial) = match source {
+                SegmentSource::All(all) => {
+                    (all.start.id, all.segments_along(revisions).copied().collect(), false)
+                }
+                SegmentSource::Needed(id) => {
+                    let lister = self.repository.start_history_listing(&self.cluster).await?;
+                    match lister.list_along(id, revisions).await? {
+                        Some(segments) => (id, segments, true),
+                        None => (id, select_along(&lister.list_all().await?, id, revisions), false),
+                    }
+                }
             };
-            let feed = Feed { timeline, revisions, time: None, is_partial };
+            let skips_idle = matches!(source, SegmentSource::Needed(_));
+            let feed = Feed { timeline, revisions, time: None, is_partial, skips_idle };
             self.feed_segments(feed, segments, to_decoder).await
         };
         let (fed, _, consumed) = futures::join!(
@@ -154,7 +182,13 @@ impl HistoryAccess {
         time: Option<Timestamp>,
     ) -> Result<Vec<BlockIndex>, HistoryError> {
         let segments = timeline.segments_along(revisions).copied().collect();
-        let feed = Feed { timeline: timeline.start.id, revisions, time, is_partial: false };
+        let feed = Feed {
+            timeline: timeline.start.id,
+            revisions,
+            time,
+            is_partial: false,
+            skips_idle: true,
+        };
         let ((sender, mut fetched), mut indexes) = (mpsc::channel::<FetchedSegment>(1), Vec::new());
         let gathering = async {
             while let Some((_, blocks, _)) = fetched.recv().await {
@@ -184,7 +218,11 @@ impl HistoryAccess {
                 let catalog = self.repository.history(&self.cluster).await?;
                 segments = select_along(&catalog, feed.timeline, feed.revisions);
             }
-            let mut unsent = skip_idle(&segments, feed.time);
+            let mut unsent = if feed.skips_idle {
+                skip_idle(&segments, feed.time)
+            } else {
+                segments.iter().copied().collect()
+            };
             unsent.retain(|segment| !sent.contains(&segment.name));
             while !unsent.is_empty() {
                 let names = take_batch(&mut unsent);

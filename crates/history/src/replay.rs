@@ -4,7 +4,7 @@ use crate::{
     ChosenPoint, ClusterState, HistoryAccess, HistoryError, ReplayPlan,
     proof::check_newest_answers,
     quota::check_size,
-    reader::ReadSummary,
+    reader::{ReadSummary, SegmentSource},
     run_blocking,
     state::{ReplayPurpose, ReplayedDatabase},
 };
@@ -77,7 +77,8 @@ impl HistoryAccess {
         };
         // Who may only read the repository must be able to restore too, so a hold that fails stops nothing.
         let hold = self.hold_replay(base.id, plan).await;
-        let replayed = self.replay(base, plan.timeline, plan.revision, purpose, watcher).await;
+        let source = SegmentSource::Needed(plan.timeline);
+        let replayed = self.replay(base, source, plan.revision, purpose, watcher).await;
         if let Some(hold) = hold {
             // One that is left behind expires.
             let _ = self.repository.remove_mark(&self.cluster, &hold).await;
@@ -111,8 +112,9 @@ impl HistoryAccess {
         timeline: TimelineId,
         last: Revision,
     ) -> Result<Snapshot<Verified>, HistoryError> {
+        let source = SegmentSource::Needed(timeline);
         let (database, summary) =
-            self.replay(base, timeline, last, ReplayPurpose::Proof, &Watcher::none()).await?;
+            self.replay(base, source, last, ReplayPurpose::Proof, &Watcher::none()).await?;
         let (base, name) = (base.clone(), self.name_point(last));
         run_blocking(move || {
             let point = finish_point(database, summary, ReplayPurpose::Proof, &base, &name)?;
@@ -141,7 +143,7 @@ impl HistoryAccess {
     pub(crate) async fn replay(
         &self,
         base: &Manifest,
-        timeline: TimelineId,
+        source: SegmentSource<'_>,
         last: Revision,
         purpose: ReplayPurpose,
         watcher: &Watcher,
@@ -150,7 +152,7 @@ impl HistoryAccess {
         let (id, after, dir, watcher) =
             (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
         let status_hash = base.etcd.hash;
-        self.read_changes(timeline, RevisionRange { after, last }, move |reader| {
+        self.read_changes_from(source, RevisionRange { after, last }, move |reader| {
             let base = fetched
                 .verify(DigestRule::Required, &mut |finding| watcher.tell(Event::Found(finding)))?;
             if (base.survey().revision(), base.survey().status_hash) != (after, status_hash) {

@@ -1,6 +1,7 @@
 //! Missing segments, pruning beside a verification, bases in a retention policy, and cluster samples.
 
 use super::*;
+use futures::FutureExt;
 use history::{ClusterState, ProofOutcome};
 use std::{pin::pin, task::Poll};
 
@@ -58,6 +59,32 @@ async fn a_segment_that_was_never_verified_is_missed_wherever_it_was() {
         assert_eq!(archive.reach("latest").await, 500);
         assert_eq!(archive.find_damage().await, None);
     }
+}
+
+#[tokio::test]
+async fn verification_reads_the_middle_of_a_long_idle_period() {
+    let archive = Archive::new("3.6.14").await;
+    let HistoryAccess { repository, cluster, .. } = &archive.access;
+    let first = archive.store(360, 400).await;
+    let last = repository.read_segment(cluster, first).await.unwrap().0.remove(0).index;
+    let mut idle = Vec::new();
+    let mut index = BlockIndex { after: Revision(400), times: Vec::new(), ..last };
+    for _ in 0..80 {
+        index.until += jiff::SignedDuration::from_micros(1);
+        index.caught_up = index.until;
+        let block =
+            repository::history::Block::seal(&index, b"", &codec::Encoding::default()).unwrap();
+        idle.extend(repository.write_segment(cluster, &[block]).await.unwrap());
+    }
+    let file = archive.file_of(idle[40]);
+    let garbage = vec![0; std::fs::read(&file).unwrap().len()];
+    std::fs::remove_file(&file).unwrap();
+    std::fs::write(file, garbage).unwrap();
+    let report = archive.access.verify(CHECK_ALL).boxed().await.unwrap();
+    assert!(
+        matches!(&report.warnings[..], [it] if it.contains(&idle[40].to_string())),
+        "{report:?}"
+    );
 }
 
 #[tokio::test]
