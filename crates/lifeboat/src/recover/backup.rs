@@ -627,9 +627,13 @@ impl BackupArgs {
 
     /// Starts to download the backup to `folder`, unless a flag names another one. A point in
     /// history is fetched later: its replay prints notices, and sets a hold that it must remove.
+    ///
+    /// So is any point but the latest, because [`add_undone`](Self::add_undone) then reads the
+    /// store. Two runtimes would share its connections, and the first to end would cut them.
     pub(super) fn start_prefetch(&self, source: &mut BackupSource, folder: &Path) {
         if let SourceData::Point(point) = &source.data
             && point.chosen.replay.is_none()
+            && point.requested == RestorePoint::Latest
         {
             let spool = self.spool_dir.as_deref().unwrap_or(folder);
             source.prefetch = Some(Prefetch::start(point.with_spool_dir(spool)));

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 /// A download on its own thread, which does not keep the process alive.
 pub(super) struct Prefetch {
     fetched: oneshot::Receiver<Result<Snapshot<Fetched>, Failure>>,
-    /// Unset until somebody waits, because a progress bar would disturb the survey's output.
+    /// Set by `finish`, because an earlier progress bar would disturb the survey's output.
     progress: Arc<OnceLock<Watcher>>,
     bytes: u64,
 }
