@@ -43,6 +43,7 @@ use std::{
     pin::pin,
     time::Duration,
 };
+use stores::{StoreError, StoreOperation, StoreRequest};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -62,6 +63,10 @@ pub async fn capture(
     tell: &dyn Fn(CaptureEvent),
     stop: impl Future<Output = ()>,
 ) -> Result<(), HistoryError> {
+    if job.target.store.is_read_only() {
+        let at = StoreRequest::new(job.target.store.url(), StoreOperation::Create, "");
+        return Err(repository::RepositoryError::from(StoreError::ReadOnly { at }).into());
+    }
     let stopped_behind = Cell::new(None);
     let spool_dir = SegmentSpool::locate(job);
     let spool = run_blocking(move || SegmentSpool::open(spool_dir)).await?;

@@ -231,7 +231,7 @@ impl BucketLocation {
     /// some treat as a secret.
     #[cfg(feature = "buckets")]
     pub(super) fn url_showing_deleted(&self) -> String {
-        let is_kept = |name: &str| !["external-id", "show-deleted", "as-of"].contains(&name);
+        let is_kept = |name: &str| !["external-id", "show-deleted"].contains(&name);
         let mut query = url::form_urlencoded::Serializer::new(String::new());
         query.extend_pairs(self.settings.iter().filter(|(name, _)| is_kept(name)));
         let query = query.append_pair("show-deleted", "true").finish();
@@ -422,6 +422,13 @@ mod tests {
             remote("oss://bucket?endpoint=https://oss-x.aliyuncs.com").kind,
             BucketKind::Oss
         );
+    }
+
+    #[test]
+    #[cfg(feature = "buckets")]
+    fn the_suggested_view_keeps_the_chosen_time() {
+        let url = "s3://b/p?as-of=2027-01-31T14:00:00Z";
+        assert_eq!(remote(url).url_showing_deleted(), format!("{url}&show-deleted=true"));
     }
 
     #[test]

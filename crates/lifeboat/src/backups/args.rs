@@ -434,7 +434,7 @@ pub(crate) fn require_cluster_name(
 pub(super) async fn warn_if_hidden(repository: &Repository, cluster: Option<&ClusterName>) {
     if let Some(view) = repository.find_hidden(cluster).await {
         stderr_line!(
-            "warning: {} has deleted or overwritten objects whose earlier versions still exist; {}",
+            "warning: {} has deleted or overwritten objects whose earlier versions still exist (pruning also leaves such objects); if backups are missing, {}",
             repository.store().url(),
             repository::advise_view(&view).text(|_| None)
         );

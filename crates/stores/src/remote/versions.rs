@@ -86,6 +86,9 @@ impl VersionView {
         match path.rsplit('/').collect::<Vec<_>>()[..] {
             // A damage record may be about the version that overwrote the original.
             [name, ..] if name == "damaged.json" || name.ends_with(".damaged") => None,
+            // Without damage records, these would make damaged data look verified.
+            [name, ..] if name.ends_with(".proved") => None,
+            [_, "checks", _] => None,
             // Users remove pins and marks, and then reuse their names.
             [_, "keep" | "marks", ..] => changes.into_last_created(),
             // Lifeboat never overwrites an object, so the first version is its own.
@@ -251,6 +254,8 @@ mod tests {
             ("lifeboat.json", "-1", ""),
             ("p/snapshots/s/damaged.json", "a1", ""),
             ("p/history/t/1-2.damaged", "a1", ""),
+            ("p/history/t/1-2.proved", "a1", ""),
+            ("p/checks/c.json", "a1", ""),
             ("p/history/marks/m.json", "a1 -2 b2 c3 -3", "b"),
             ("p/history/marks/m.json", "a1 -2 b2 -2 c2", "c"),
             ("p/keep/k.json", "a1 -2 -3 b4 c5", "b"),
