@@ -384,12 +384,26 @@ impl Repository {
 
     /// All clusters in it but one, sorted, each with the id that its first backup told, if one is known. Folders that no
     /// backup was ever made in are left out.
+    ///
+    /// Only the clusters whose names sort nearest are examined; the rest are returned without an
+    /// ID. Otherwise the first backups of a thousand clusters would make a million requests.
     pub async fn list_other_clusters(
         &self,
         cluster: &ClusterName,
     ) -> Result<Vec<(ClusterName, Option<String>)>, RepositoryError> {
-        let others = self.clusters().await?.into_iter().filter(|name| name != cluster);
-        let looks = futures::stream::iter(others.map(|name| self.read_cluster_id(name)));
+        const EXAMINED_MAX: usize = 32;
+        let mut others = self.clusters().await?;
+        others.retain(|name| name != cluster);
+        let centred =
+            others.partition_point(|name| name < cluster).saturating_sub(EXAMINED_MAX / 2);
+        let first = centred.min(others.len().saturating_sub(EXAMINED_MAX));
+        let looks =
+            futures::stream::iter(others.into_iter().enumerate().map(|(at, name)| async move {
+                match (first..first + EXAMINED_MAX).contains(&at) {
+                    true => self.read_cluster_id(name).await,
+                    false => Ok(Some((name, None))),
+                }
+            }));
         let found: Vec<_> = looks.buffered(REQUESTS_PARALLEL).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
     }
