@@ -13,14 +13,23 @@ pub use state::{CaptureSummary, RecordedHistory};
 use crate::{jobs::Failure, limits::explain_limit};
 use advice::{Advice, Explain};
 use etcd_live::one_line;
-use futures::{FutureExt, future::select};
+use futures::{
+    FutureExt,
+    future::{join, select},
+};
 use history::{
     HistoryError,
     capture::{CaptureEvent, CaptureJob, capture},
 };
 use repository::{ClusterName, Repository, history::HistoryStatus};
 use state::CaptureState;
-use std::{cell::RefCell, convert::Infallible, panic::AssertUnwindSafe, pin::pin, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    convert::Infallible,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    time::Duration,
+};
 use tokio::{
     sync::{Notify, Semaphore, oneshot, watch},
     time::{sleep, timeout},
@@ -39,10 +48,14 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(1);
 /// The longest pause between listings that succeed. Each lists the cluster's entire history.
 const LONGEST_SURVEY_PAUSE: Duration = Duration::from_hours(1);
 
-/// This many captures start at once, and the next ones after [`START_PAUSE`]. A thousand take 25 s,
-/// so they resume before etcd compacts what they have missed.
+/// This many captures start at once. The next follows when one is watching or has failed, so that
+/// a busy host starts fewer instead of timing out on all.
 pub(crate) const START_BATCH: u32 = 16;
+
+/// The shortest and longest turn of a start. A thousand take 25 s to about three minutes, so they
+/// resume before etcd compacts what they have missed.
 pub(crate) const START_PAUSE: Duration = Duration::from_millis(400);
+const START_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Whoever wants a capture. Failures are texts in the owner's own words, with what to do about them.
 pub trait CaptureOwner: Send + 'static {
@@ -103,10 +116,13 @@ fn explain(owner: &impl CaptureOwner, error: &str, advice: &Advice) -> String {
     }
 }
 
-async fn wait_for_turn() {
+/// The turn ends when the result is dropped, within the limits on its length.
+async fn wait_for_turn(pause: Duration) -> oneshot::Sender<()> {
     static STARTS: Semaphore = Semaphore::const_new(START_BATCH as usize);
-    let turn = STARTS.acquire().await;
-    tokio::spawn(sleep(START_PAUSE).map(|()| drop(turn)));
+    sleep(pause).await;
+    let (permit, (turn, ended)) = (STARTS.acquire().await, oneshot::channel());
+    tokio::spawn(join(sleep(START_PAUSE), timeout(START_PAUSE_MAX, ended)).map(|_| drop(permit)));
+    turn
 }
 
 struct CaptureSupervisor<O> {
@@ -120,37 +136,43 @@ struct CaptureSupervisor<O> {
 
 impl<O: CaptureOwner> CaptureSupervisor<O> {
     async fn run(self) {
-        if self.unless_stopped(wait_for_turn()).await.is_some() {
-            select(pin!(self.repeat_attempts()), pin!(self.keep_surveying())).await;
+        if let Some(turn) = self.unless_stopped(wait_for_turn(Duration::ZERO)).await {
+            select(pin!(self.repeat_attempts(turn)), pin!(self.keep_surveying())).await;
         }
     }
 
-    async fn repeat_attempts(&self) {
+    async fn repeat_attempts(&self, mut turn: oneshot::Sender<()>) {
         let mut pause = Duration::ZERO;
-        while self.unless_stopped(sleep(pause)).await.is_some() {
-            let outcome = AssertUnwindSafe(self.attempt_capture()).catch_unwind().await;
-            let why = match outcome {
-                Ok(Ok(())) => {
-                    pause = Duration::ZERO;
-                    continue;
+        loop {
+            let outcome = AssertUnwindSafe(self.attempt_capture(turn)).catch_unwind().await;
+            match outcome.unwrap_or_else(|panic| Err(Failure::of_caught(panic).with_hint())) {
+                Ok(()) => pause = Duration::ZERO,
+                Err(why) => {
+                    let text = format!("{CANNOT_START}: {why}");
+                    if self.update_state(|state| state.record_failed_start(&text)) {
+                        self.owner.report_event(&text, true);
+                    }
+                    pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
                 }
-                Ok(Err(why)) => why,
-                Err(panic) => Failure::of_caught(panic).with_hint(),
-            };
-            let text = format!("{CANNOT_START}: {why}");
-            if self.update_state(|state| state.record_failed_start(&text)) {
-                self.owner.report_event(&text, true);
             }
-            pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+            let Some(next) = self.unless_stopped(wait_for_turn(pause)).await else { return };
+            turn = next;
         }
     }
 
-    async fn attempt_capture(&self) -> Result<(), String> {
+    async fn attempt_capture(&self, turn: oneshot::Sender<()>) -> Result<(), String> {
         let preparing =
             async { (self.owner.digest_inputs().await, self.owner.prepare_job().await) };
         let Some((inputs, job)) = self.unless_stopped(preparing).await else { return Ok(()) };
         let stop = self.unless_stopped(self.wait_for_other_inputs(inputs)).map(drop);
-        let outcome = capture(&job?, &|event| self.handle_event(event), stop).await;
+        let turn = Cell::new(Some(turn));
+        let handle_event = |event: CaptureEvent| {
+            if matches!(event, CaptureEvent::Watching { .. }) {
+                turn.set(None);
+            }
+            self.handle_event(event);
+        };
+        let outcome = capture(&job?, &handle_event, stop).await;
         self.update_state(CaptureState::forget_troubles);
         if let Err(error @ HistoryError::Unstored { .. }) = &outcome {
             self.owner.report_event(&one_line(error), true);
