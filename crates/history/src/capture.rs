@@ -32,7 +32,7 @@ use etcd_live::one_line;
 use jiff::Timestamp;
 use recording::{Recording, RecordingEnd};
 use repository::{
-    Repository,
+    Repository, RepositoryError,
     history::{RevisionRange, SegmentName, TimelineId},
 };
 use spool::SegmentSpool;
@@ -82,6 +82,8 @@ pub async fn capture(
         copies: UploadedCopies::new(&spool, job),
         spool,
         checked: RefCell::default(),
+        unchecked_uploads: RefCell::default(),
+        guarded_id: RefCell::default(),
         last_stored: Cell::default(),
         repository_id: job
             .backup_options
@@ -118,7 +120,11 @@ struct Capture<'j> {
     copies: UploadedCopies,
     /// The last successful check of a bucket, until it expires or a request fails.
     checked: RefCell<Option<CheckedBucket>>,
-    /// The latest segment in the repository, which shows whether new objects are locked.
+    /// The segments that were uploaded to a bucket since that check.
+    unchecked_uploads: RefCell<Vec<SegmentName>>,
+    /// The ID of the repository that has passed the check against exposing encrypted data.
+    guarded_id: RefCell<Option<String>>,
+    /// The latest uploaded segment, which shows whether new objects are locked.
     last_stored: Cell<Option<SegmentName>>,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,
@@ -185,21 +191,24 @@ impl Capture<'_> {
     async fn upload_spool(&self) -> Result<(), HistoryError> {
         let names = self.spool.list()?;
         for names in names.chunk_by(|first, second| first.timeline == second.timeline) {
-            // The spool may have segments for another repository that has had this URL.
-            let Some(repository) = self.open_for_upload(names[0].timeline).await? else {
-                for name in names {
-                    self.spool.remove_from_memory(name);
-                }
-                continue;
-            };
             // They go one after the other, so that the repository never shows a gap that is no hole.
             for name in names {
+                // The spool may have segments for another repository that has had this URL.
+                let Some(repository) = self.open_for_upload(name).await? else {
+                    for name in names {
+                        self.spool.remove_from_memory(name);
+                    }
+                    break;
+                };
                 let blocks = self.spool.read(name)?;
                 let stored = repository.write_segment(&self.job.cluster, &blocks).await;
                 let stored = stored.inspect_err(|_| drop(self.checked.take()))?;
                 self.spool.remove(name, self.copies.reserve(name, &blocks))?;
                 if let Some(segment) = stored {
                     self.last_stored.set(stored);
+                    if !repository.store().is_directory() {
+                        self.unchecked_uploads.borrow_mut().push(segment);
+                    }
                     (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
                 }
             }
@@ -207,19 +216,22 @@ impl Capture<'_> {
         Ok(())
     }
 
-    /// Returns the repository if it has the timeline. A directory is checked every time, because
-    /// its disk can be unmounted. For a bucket, the last survey usually counts.
+    /// Returns the repository if it has the segment's timeline. A directory is checked every time,
+    /// because its disk can be unmounted. For a bucket, the last survey counts for a recent segment.
+    /// An old one could make an emptied bucket pass for a repository that has lost its marker.
     async fn open_for_upload(
         &self,
-        timeline: TimelineId,
+        &SegmentName { timeline, until, .. }: &SegmentName,
     ) -> Result<Option<Repository>, HistoryError> {
         if let Some(checked) = &*self.checked.borrow()
             && checked.timeline == timeline
             && Instant::now() < checked.until
+            && Timestamp::now().duration_since(until).unsigned_abs() < upkeep::BUCKET_SURVEY_EVERY
         {
             return Ok(Some(checked.repository.clone()));
         }
-        let repository = self.open_history().await?.repository;
+        let opened = self.open_guarded_repository().await;
+        let repository = opened.inspect_err(|_| drop(self.checked.take()))?;
         if !repository.has_timeline(&self.job.cluster, timeline).await? {
             return Ok(None);
         }
@@ -232,27 +244,78 @@ impl Capture<'_> {
         if !repository.store().is_directory() {
             let (repository, until) = (repository.clone(), Instant::now() + VALID_FOR);
             self.checked.replace(Some(CheckedBucket { repository, timeline, until }));
+            self.unchecked_uploads.take();
         }
     }
 
-    /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool.
+    /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool, or
+    /// were uploaded to a repository that is gone.
     async fn drain_spool(&self) -> Result<(), HistoryError> {
-        let (kind, mut why) = match timeout(STOP_PATIENCE, self.upload_spool()).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => (error.kind(), one_line(&error)),
-            Err(_) => (FailureKind::StoreUnreachable, "the upload timed out".to_owned()),
+        self.checked.take();
+        let drain = async {
+            if !self.unchecked_uploads.borrow().is_empty() {
+                self.open_guarded_repository().await?;
+            }
+            self.upload_spool().await
         };
+        let (kind, mut why, is_gone) = match timeout(STOP_PATIENCE, drain).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => {
+                let is_gone =
+                    matches!(error, HistoryError::Repository(RepositoryError::Gone { .. }));
+                (error.kind(), one_line(&error), is_gone)
+            }
+            Err(_) => (FailureKind::StoreUnreachable, "the upload timed out".to_owned(), false),
+        };
+        let mut names = self.spool.list()?;
         if self.spool.uses_memory() {
             why.push_str("; the spool could not be written either");
-        } else {
+        } else if !names.is_empty() {
             (self.tell)(CaptureEvent::LeftInSpool { dir: self.spool.dir().to_owned() });
         }
-        let mut names = self.spool.list()?;
+        if is_gone {
+            names.extend(self.unchecked_uploads.take());
+            names.sort();
+        }
         names.retain(|name| !name.revisions.is_empty());
         let Some(latest) = names.last() else { return Ok(()) };
         let oldest = names.iter().find(|name| name.timeline == latest.timeline).unwrap_or(latest);
         let revisions = RevisionRange { after: oldest.revisions.after, ..latest.revisions };
         Err(HistoryError::Unstored { revisions, kind, why })
+    }
+
+    /// Fails if the repository was replaced. Only the next recording accepts the new one.
+    async fn open_guarded_repository(&self) -> Result<Repository, HistoryError> {
+        let repository = self.open_history().await?.repository;
+        if let Some(id) = self.find_replaced_id(&repository) {
+            let url = repository.store().url().to_owned();
+            return Err(RepositoryError::Gone { url, id, view: None }.into());
+        }
+        self.guard_once(&repository).await?;
+        Ok(repository)
+    }
+
+    /// Returns the ID of the capture's repository if this is another one.
+    fn find_replaced_id(&self, found: &Repository) -> Option<String> {
+        self.guarded_id.borrow().clone().filter(|id| id != found.id())
+    }
+
+    /// Uploads and recordings can start from the spool, before any repository was checked.
+    async fn guard_once(&self, repository: &Repository) -> Result<(), HistoryError> {
+        if self.guarded_id.borrow().is_none() {
+            self.guard(repository).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses to add unencrypted history to encrypted backups, or else accepts the repository.
+    async fn guard(&self, repository: &Repository) -> Result<(), HistoryError> {
+        backup::refuse_to_expose(&self.job.cluster, &self.job.target).await.map_err(Box::new)?;
+        // Without a marker or a known ID, the ID may differ each time.
+        if self.repository_id.get().is_some() || !repository.was_marker_missing() {
+            self.guarded_id.replace(Some(repository.id().to_owned()));
+        }
+        Ok(())
     }
 
     async fn open_history(&self) -> Result<HistoryAccess, HistoryError> {
@@ -296,6 +359,10 @@ impl Capture<'_> {
         outcome: Result<T, impl Explain + 'static>,
     ) -> Option<T> {
         const REMINDER: Duration = Duration::from_secs(600);
+        if outcome.as_ref().is_err_and(|error| error.kind() == FailureKind::Spool) {
+            // The next attempt may need their disk space.
+            self.copies.clear();
+        }
         let mut troubles = self.troubles.borrow_mut();
         match &outcome {
             Ok(_) if troubles.remove(&activity).is_some() => {

@@ -159,7 +159,7 @@ async fn an_hour_of_uploads_surveys_and_merges_takes_few_billed_requests() {
     }
     let log = faults.log();
     let billed = log[warm_up..].iter().filter(|line| !line.starts_with("delete")).count();
-    assert!(billed <= 450, "{billed} requests for 360 segments");
+    assert!(billed <= 465, "{billed} requests for 360 segments");
 
     let timeline = bucket.repository.history(cluster).await.unwrap().timelines.remove(0);
     assert!(timeline.segments.len() < 80, "{} segments", timeline.segments.len());

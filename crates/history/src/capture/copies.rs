@@ -32,7 +32,7 @@ impl UploadedCopies {
         Self { dir: spool.dir().join("uploaded"), bytes_max, bytes_left: Cell::new(bytes_max) }
     }
 
-    /// Returns the path for a segment's copy, if there is room for it.
+    /// Returns the path for a segment's copy, if there is disk space for it.
     pub(super) fn reserve(&self, name: &SegmentName, blocks: &[Block]) -> Option<PathBuf> {
         let bytes = blocks.iter().map(|block| block.bytes().len() as u64).sum::<u64>();
         self.bytes_left.set(self.bytes_left.get().checked_sub(bytes.max(1))?);
@@ -51,7 +51,7 @@ impl UploadedCopies {
         .await
     }
 
-    /// Removes old copies, and makes the free room available.
+    /// Removes old copies, and makes their disk space available for new ones.
     pub(super) fn trim(&self, now: Timestamp) {
         let mut bytes = 0;
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {

@@ -21,7 +21,8 @@ use units::Revision;
 /// How long a change is in memory alone.
 const JOURNAL_EVERY: Duration = Duration::from_millis(100);
 
-/// Captures that start together cut their segments up to half of this time apart.
+/// Staggers the uploads of captures that start together: each cuts its first segment early, by up
+/// to half of the segment age. This limits the age used for that.
 const SPREAD_MAX: Duration = Duration::from_secs(10);
 
 /// So many revisions may one watcher be ahead of the other, and they are still compared.

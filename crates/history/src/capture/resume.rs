@@ -108,9 +108,8 @@ impl Capture<'_> {
         spooled: Option<&BlockIndex>,
         ended: Option<&(TimelineId, String)>,
     ) -> Result<BlockIndex, HistoryError> {
-        let (cluster, target) = (&self.job.cluster, &self.job.target);
         let access = self.open_or_create_history(live.time).await?;
-        backup::refuse_to_expose(cluster, target).await.map_err(Box::new)?;
+        self.guard(&access.repository).await?;
         if ended.is_none()
             && let Some(index) = self.continue_long_timeline(&access, spooled, live).await?
         {
@@ -181,7 +180,6 @@ impl Capture<'_> {
         let id = timeline.start.id;
         let mut ends = Vec::from_iter(spooled.filter(|index| index.timeline == id).cloned());
         if let Some(last) = timeline.last_segment() {
-            self.last_stored.set(Some(last));
             // What a damaged segment has lost is asked for again.
             ends.push(live.index_at(id, last.revisions.after, id.began));
             ends.extend(

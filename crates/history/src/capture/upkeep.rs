@@ -17,7 +17,6 @@ use repository::{
         HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SurveyDetail,
         TimelineHistory, TimelineStart,
     },
-    layout::MARKER,
     listing::Listing,
 };
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
@@ -80,7 +79,7 @@ enum NextRound {
     Regular,
     /// After a short pause, because something has failed or a base is needed.
     Soon,
-    /// When a backup slot is free. The wait may be long, so the work is decided again after it.
+    /// When a backup slot is free, or at the regular time. Either way, the work is decided again.
     WithSlot,
     /// At once, with a full listing, because old history has changed.
     AfterFill,
@@ -91,13 +90,21 @@ impl<'c> Recording<'c> {
     pub(super) async fn keep_up(&self) -> Option<()> {
         let (mut surveyor, mut state) = (HistorySurveyor::default(), UpkeepState::default());
         let mut pause = Backoff::up_to(SURVEY_EVERY);
+        // The place in the queue for a backup slot, which is kept for as long as one is needed.
+        let mut queued = None;
         loop {
             // Boxed, so that an idle capture does not hold the memory of a backup's future.
-            match Box::pin(self.run_round(&mut surveyor, &mut state)).await? {
+            let next = Box::pin(self.run_round(&mut surveyor, &mut state)).await?;
+            queued.take_if(|_| !matches!(next, NextRound::WithSlot));
+            match next {
                 NextRound::Soon => self.unless_ended(pause.wait()).await?,
                 NextRound::WithSlot => {
                     let slots = self.capture.job.backup_slots.as_ref()?;
-                    state.slot = self.unless_ended(slots.acquire()).await?.ok();
+                    let turn = queued.get_or_insert_with(|| Box::pin(slots.acquire()));
+                    let turn = timeout(self.time_to_next_survey(), turn);
+                    if let Ok(slot) = self.unless_ended(turn).await? {
+                        (state.slot, queued) = (slot.ok(), None);
+                    }
                 }
                 NextRound::AfterFill => surveyor = HistorySurveyor::default(),
                 NextRound::Regular => {
@@ -143,6 +150,7 @@ impl<'c> Recording<'c> {
         if let Some(need) = self.find_base_need(timeline, survey.listing) {
             if !was_backup_pending && !is_backup_pending() {
                 if !self.try_take_slot(&mut slot) {
+                    self.merge_if_allowed(&access, &survey.catalog, state).await?;
                     return Some(NextRound::WithSlot);
                 }
                 Box::pin(self.make_base(&access, need)).await?;
@@ -153,6 +161,7 @@ impl<'c> Recording<'c> {
         gaps.retain(|gap| gap.last != Revision::MAX && !state.tried_gaps.contains(gap));
         if capture.job.options.member.is_some() && !gaps.is_empty() {
             if !self.try_take_slot(&mut slot) {
+                self.merge_if_allowed(&access, &survey.catalog, state).await?;
                 return Some(NextRound::WithSlot);
             }
             // Each hole is tried once: a log does not grow at its beginning.
@@ -165,14 +174,24 @@ impl<'c> Recording<'c> {
             return Some(NextRound::Soon);
         }
         drop(slot);
+        self.merge_if_allowed(&access, &survey.catalog, state).await?;
+        Some(NextRound::Regular)
+    }
+
+    async fn merge_if_allowed(
+        &self,
+        access: &HistoryAccess,
+        catalog: &HistoryCatalog,
+        state: &mut UpkeepState<'c>,
+    ) -> Option<()> {
         if state.merging.is_some_and(|(is_merging, _)| is_merging) {
-            let merged = self.unless_ended(self.merge_all(&access, &survey.catalog)).await?;
+            let merged = self.unless_ended(self.merge_all(access, catalog)).await?;
             // That happens without the permission to delete, for example.
-            if capture.report(CaptureActivity::Merge, merged).is_none() {
+            if self.capture.report(CaptureActivity::Merge, merged).is_none() {
                 state.merging = Some((false, Instant::now()));
             }
         }
-        Some(NextRound::Regular)
+        Some(())
     }
 
     /// Returns false if the limit of concurrent backups is reached.
@@ -190,12 +209,22 @@ impl<'c> Recording<'c> {
         let (capture, now) = (self.capture, Timestamp::now());
         let access = capture.open_history().await?;
         let HistoryAccess { repository, cluster, .. } = &access;
-        let detail = if self.decide_merging(&access, state).await? {
-            capture.copies.trim(now);
-            SurveyDetail::Names
-        } else {
-            capture.copies.clear();
-            SurveyDetail::Summary(Some(self.timeline))
+        if capture.find_replaced_id(repository).is_some() {
+            capture.checked.take();
+            self.end(RecordingEnd::Interrupted);
+            return std::future::pending().await;
+        }
+        capture.guard_once(repository).await?;
+        if state.merging.is_none_or(|(_, decided)| decided.elapsed() >= MERGE_DECISION_LASTS) {
+            state.merging = self.can_delete_segments(&access).await?.map(|it| (it, Instant::now()));
+        }
+        match state.merging {
+            Some((false, _)) => capture.copies.clear(),
+            _ => capture.copies.trim(now),
+        }
+        let detail = match state.merging {
+            Some((true, _)) => SurveyDetail::Names,
+            _ => SurveyDetail::Summary(Some(self.timeline)),
         };
         let mut survey = surveyor.survey(repository, cluster, detail, now).await?;
         if survey.has_listed_pins || !survey.catalog.undescribed.is_empty() {
@@ -211,25 +240,27 @@ impl<'c> Recording<'c> {
         Ok((access, survey))
     }
 
-    /// Returns false where nothing can be deleted, because a merge would only add copies.
-    async fn decide_merging(
+    /// Returns false under object lock, where a merge would only add copies, and `None` if that is
+    /// unknown. Only a new segment is evidence: other objects may be older than the lock rule.
+    async fn can_delete_segments(
         &self,
-        access: &HistoryAccess,
-        state: &mut UpkeepState<'c>,
-    ) -> Result<bool, RepositoryError> {
-        if let Some((is_merging, decided)) = state.merging
-            && decided.elapsed() < MERGE_DECISION_LASTS
-        {
-            return Ok(is_merging);
+        HistoryAccess { repository, cluster, .. }: &HistoryAccess,
+    ) -> Result<Option<bool>, RepositoryError> {
+        let store = repository.store();
+        if store.is_directory() {
+            return Ok(Some(true));
         }
-        let latest = self.capture.last_stored.get().map(|name| name.path(&access.cluster));
-        let path = latest.as_deref().unwrap_or(MARKER);
-        let is_merging = match access.repository.store().object_lock(Some(path)).await {
-            Err(error) if error.is_unreachable() => return Err(error.into()),
-            lock => !matches!(lock, Ok(ObjectLock::Locked(_))),
+        let Some(latest) = self.capture.last_stored.get() else { return Ok(None) };
+        let path = latest.path(cluster);
+        let is_open = match store.object_lock(Some(&path)).await {
+            // Either the store reports no locks, or the segment is gone.
+            Ok(ObjectLock::Untold) => store.size(&path).await.map(|_| true),
+            lock => lock.map(|lock| lock == ObjectLock::Open),
         };
-        state.merging = Some((is_merging, Instant::now()));
-        Ok(is_merging)
+        match is_open {
+            Err(error) if error.is_unreachable() => Err(error.into()),
+            is_open => Ok(is_open.ok()),
+        }
     }
 
     /// Recreates what a lifecycle rule has deleted. The recording knows its own timeline's cluster

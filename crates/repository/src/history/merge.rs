@@ -39,11 +39,12 @@ impl Repository {
     ) -> Result<(), RepositoryError> {
         let remaining = self.delete_merged_parts(cluster, &timeline.segments).await?;
         'groups: for group in group_segments(&remaining, now) {
-            let mut blocks = Vec::new();
+            let (mut blocks, mut first_copied) = (Vec::new(), None);
             for segment in &group {
                 let copy = find_copy(segment.name).await;
                 if SegmentName::of_blocks(&copy) == Some(segment.name) {
                     blocks.extend(copy);
+                    first_copied.get_or_insert(segment.name);
                 } else if let Some(stored) = self.read_if_sound(cluster, segment).await? {
                     blocks.extend(stored);
                 } else {
@@ -54,6 +55,13 @@ impl Repository {
                 (block.index.revisions(), block.index.until, block.bytes().clone())
             });
             blocks.dedup();
+            // A copy must not undo a rekey or prune since the listing. Both delete the oldest first.
+            if let Some(part) = first_copied {
+                match self.store().size(&part.path(cluster)).await {
+                    Err(error) if error.is_not_found() => continue,
+                    size => _ = size?,
+                }
+            }
             self.write_segment(cluster, &blocks).await?;
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! A summary of a history with too many segments to list or remember, kept page by page.
 //!
 //! Each refresh lists the pages that receive new names, and one or two older ones. If a page has
-//! changed, the listing continues until a page is unchanged, so the cost follows the changes.
+//! changed, the listing continues until a page is unchanged, so the cost follows the changes. If a
+//! page has lost its first segment, the page before it is listed too: it may have a prune's verdict.
 
 use super::{
     HistoryCatalog, ListedSegment, RevisionRange, SegmentName, TimelineId, Verdict,
@@ -21,6 +22,9 @@ const PAGE_OBJECTS: usize = 980;
 
 /// Sorts after every timeline's directory, and before `marks/` and `timelines/`.
 const METADATA_START: &str = "m";
+
+/// The one of every four refreshes that looks for new results of verifications.
+const VERDICTS_TURN: u64 = 1;
 
 /// The objects in a history directory, by kind.
 #[derive(Clone, Debug, Default)]
@@ -100,6 +104,13 @@ struct Page {
     refresh: u64,
 }
 
+impl Page {
+    fn first_segment(&self) -> Option<(TimelineId, Revision, Timestamp)> {
+        let name = self.names.segments.first()?.name;
+        Some((name.timeline, name.revisions.after, name.from))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct HistorySummary {
     pages: Vec<Page>,
@@ -123,17 +134,16 @@ impl HistorySummary {
         let mut starts = Vec::from_iter(ends.map(|end| self.find_page(&end)));
         starts.extend(self.find_page(&format!("{folder}{METADATA_START}"))..self.pages.len());
         starts.extend(self.choose_older_pages(&folder, listing, live));
-        // Listing splits pages, so they are addressed by path.
-        let starts: Vec<_> = starts.into_iter().map(|at| self.pages[at].after.clone()).collect();
-        for after in starts {
-            let mut at = self.pages.partition_point(|page| page.after < after);
-            while self.pages.get(at).is_some_and(|page| page.refresh < self.refreshes) {
-                let Some(pages) = self.list_again(store, listing, at).await? else {
-                    return Ok(None);
-                };
-                let (count, has_changed) = (pages.len(), pages[0].digest != self.pages[at].digest);
-                self.pages.splice(at..=at, pages);
-                at = if has_changed { at + count } else { self.pages.len() };
+        while !starts.is_empty() {
+            // Listing splits pages, so they are addressed by path.
+            let paths = starts.drain(..).rev().map(|at| self.pages[at].after.clone()).collect();
+            if !self.follow_changes(store, listing, paths).await? {
+                return Ok(None);
+            }
+            // A new verdict shows where the next one is.
+            if self.refreshes % 4 == VERDICTS_TURN {
+                starts = self.choose_older_pages(&folder, listing, live);
+                starts.retain(|at| self.pages[*at].refresh < self.refreshes);
             }
         }
         self.pages.retain(|page| page.digest != digest_objects(&[]));
@@ -141,6 +151,31 @@ impl HistorySummary {
             first.after.clear();
         }
         Ok(Some(self.collect_names()))
+    }
+
+    /// Lists the pages after these paths, and their neighbours as far as a change extends. Returns
+    /// false if the store cannot list a range.
+    async fn follow_changes(
+        &mut self,
+        store: &Store,
+        listing: &Listing,
+        mut paths: Vec<String>,
+    ) -> Result<bool, StoreError> {
+        while let Some(after) = paths.pop() {
+            let mut at = self.pages.partition_point(|page| page.after < after);
+            while self.pages.get(at).is_some_and(|page| page.refresh < self.refreshes) {
+                let Some(pages) = self.list_again(store, listing, at).await? else {
+                    return Ok(false);
+                };
+                if at > 0 && pages[0].first_segment() != self.pages[at].first_segment() {
+                    paths.push(self.pages[at - 1].after.clone());
+                }
+                let (count, has_changed) = (pages.len(), pages[0].digest != self.pages[at].digest);
+                self.pages.splice(at..=at, pages);
+                at = if has_changed { at + count } else { self.pages.len() };
+            }
+        }
+        Ok(true)
     }
 
     fn collect_names(&self) -> HistoryNames {
@@ -180,7 +215,7 @@ impl HistorySummary {
             // Pruning and lifecycle rules delete the oldest segments.
             0 => vec![0],
             // A verification continues after the last verdict, or from the backup before that.
-            1 => {
+            VERDICTS_TURN => {
                 let verdicts = self.pages.iter().flat_map(|page| &page.names.verdicts);
                 let ends = verdicts.filter(|(of, _)| *of == id).map(|(_, (_, range))| range.last);
                 let end = ends.max().or_else(|| backups().min()).unwrap_or_default();
