@@ -7,6 +7,7 @@ use futures::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::{Arc, Mutex},
 };
 use stores::{
@@ -57,7 +58,7 @@ impl World {
         let entry = |(path, bytes): (&String, &Bytes)| StoredObject {
             path: path.clone(),
             bytes: bytes.len() as u64,
-            etag: Some(crc32c::crc32c(bytes).to_string()),
+            etag: Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes).to_string()),
         };
         below.take(count).map(entry).collect()
     }
