@@ -158,7 +158,7 @@ def simulate_pod(api: KubeApi, loop: asyncio.AbstractEventLoop, deployment: Any)
         with contextlib.suppress(asyncio.IncompleteReadError), contextlib.closing(writer):
             await reader.readuntil(b"\r\n\r\n")
             latest = {"revision": 1, "time": datetime.datetime.now(datetime.UTC).isoformat()}
-            status = {"schedule_uid": owner["uid"], "has_started": True, "recorded": {"latest": latest}}
+            status = {"schedule_uid": owner["uid"], "has_started": True, "has_stored": True, "recorded": {"latest": latest}}
             writer.write(b"HTTP/1.1 200 OK\r\n\r\n" + json.dumps(status).encode())
 
     (owner,), pod = deployment["metadata"]["ownerReferences"], deployment["spec"]["template"]
@@ -181,6 +181,7 @@ def measure_captures(rig: Rig, api: KubeApi, count: int, idle_seconds: int) -> l
         simulate_pod(api, loop, deployment)
     operator.wait_for_series("history_revision")
     operator.wait_for_condition("Recording")
+    operator.wait_for_condition("CaptureDeployed")
     return operator.measure_idle("with history in Deployments", done, idle_seconds)
 
 

@@ -39,7 +39,7 @@ pub async fn resolve_cluster(
     namespace: &str,
     cluster: &ClusterAccess,
 ) -> Result<ResolvedCluster, Failure> {
-    let urls = member_urls(context, namespace, cluster).await?;
+    let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;
     let endpoints = urls.iter().map(|url| {
         url.parse::<Endpoint>().map_err(|error| {
             Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
@@ -60,17 +60,34 @@ pub async fn resolve_cluster(
     Ok(ResolvedCluster { connector, endpoints })
 }
 
+/// Which of a Service's addresses to use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum MemberChoice {
+    /// The ready ones, unless none is.
+    Ready,
+    /// All of them, sorted, so that the list does not change with a member's readiness.
+    All,
+}
+
 /// Finds the URLs of a cluster's members.
 pub async fn member_urls(
     context: &OperatorContext,
     namespace: &str,
     cluster: &ClusterAccess,
+    choice: MemberChoice,
 ) -> Result<Vec<String>, Failure> {
     match (&cluster.endpoints[..], &cluster.service, &cluster.stateful_set) {
         ([_, ..], None, None) => Ok(cluster.endpoints.clone()),
         ([], Some(service), None) => {
             let found = find_service_addresses(context, namespace, &service.name).await?;
-            let found = found.ok_or_else(|| missing_object("Service", &service.name, namespace))?;
+            let mut found =
+                found.ok_or_else(|| missing_object("Service", &service.name, namespace))?;
+            if choice == MemberChoice::All {
+                found.sort_by(|a, b| (&a.pod, &a.host).cmp(&(&b.pod, &b.host)));
+                for address in &mut found {
+                    address.is_ready = true;
+                }
+            }
             urls_of_service(namespace, service, &found)
         }
         ([], None, Some(set)) => {

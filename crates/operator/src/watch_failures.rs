@@ -63,6 +63,11 @@ impl WatchFailures {
     /// Logs a failed watch, unless the same failure was logged lately.
     pub(crate) fn log_failure(&self, error: watcher::Error, now: Instant) {
         let Some((failure, is_refusal)) = classify_error(error) else { return };
+        self.log_classified(failure, is_refusal, now);
+    }
+
+    /// The same for a result of [`classify_error`].
+    pub(crate) fn log_classified(&self, failure: Failure, is_refusal: bool, now: Instant) {
         if self.record_failure(&failure.message, is_refusal, now) {
             let (error, remedy) = (failure.message, failure.remedy);
             tracing::warn!(error, remedy, "cannot watch objects; retrying");

@@ -23,6 +23,9 @@ pub struct CaptureSummary {
     /// Whether the capture has found its timeline, so that a new backup can serve as a base.
     #[serde(skip)]
     pub has_started: bool,
+    /// Whether this capture has stored a segment. `recorded` may be the work of another one.
+    #[serde(skip)]
+    pub has_stored: bool,
     /// Whether the last upload or listing failed.
     #[serde(skip)]
     pub is_store_failing: bool,
@@ -207,6 +210,7 @@ impl CaptureState {
             spool_bytes: self.spool_bytes,
             error: self.find_error().cloned(),
             has_started: self.has_started,
+            has_stored: self.stored.is_some(),
             is_store_failing: [CaptureActivity::Upload, CaptureActivity::List]
                 .iter()
                 .any(|activity| self.troubles.contains_key(activity)),

@@ -14,7 +14,7 @@ use operator::{
 };
 use serde_json::{Value, json};
 use std::process::Command;
-use testbed::{Etcd, Tool};
+use testbed::{Etcd, Fault, FaultProxy, Tool};
 
 const FLAGS: [&str; 4] = ["--image", "lifeboat:1", "--listen", "127.0.0.1:0"];
 
@@ -60,10 +60,12 @@ async fn create_pod(world: &World, deployment: &Deployment, port: u16, mut conta
     patch_status::<Pod>(world, &name, &json!({ "status": status })).await;
 }
 
-async fn run_pod(world: &World, deployment: &Deployment) -> Operator {
+/// Runs the Deployment's pod, which reaches the store at `endpoint`.
+async fn run_pod(world: &World, deployment: &Deployment, endpoint: &str) -> Operator {
     let spec = deployment.spec.clone().unwrap().template.spec.unwrap();
     let args = mount_secrets(world, spec).await.into_iter();
-    let args = args.map(|arg| arg.replace("=0.0.0.0:8080", "=127.0.0.1:0"));
+    let args = args.map(|arg| arg.replace("=[::]:8080", "=127.0.0.1:0"));
+    let args = args.map(|arg| arg.replace(world.s3.endpoint(), endpoint));
     let mut command = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(args);
     command.env("TMPDIR", world.folder());
     let process = world.spawn("pod", command);
@@ -111,7 +113,24 @@ async fn a_capture_moves_to_a_pod_and_back_only_when_its_successor_records() {
     record_value(&cluster, &operator, "by the next operator, as the pod does not start").await;
 
     world.remove::<Pod>("pod-1").await;
-    let pod = run_pod(&world, &deployment).await;
+    let read_only =
+        FaultProxy::before(world.s3.endpoint(), |request| match request.is("PUT", "") {
+            true => Fault::Stall,
+            false => Fault::Pass,
+        });
+    let pod = run_pod(&world, &deployment, &read_only.url()).await;
+    let has_started = async || match pod.answers("/status").await {
+        status if status.contains(r#""has_started":true"#) => Ok(()),
+        status => Err(status),
+    };
+    world.poll("the pod reads the history", has_started).await;
+    wait_for_condition(&world, ["CaptureDeployed", "HandingOver", "has stored nothing"]).await;
+    record_value(&cluster, &operator, "by the operator, as the pod cannot write").await;
+    assert!(pod.answers("/readyz").await.contains("503 Service Unavailable"));
+    world.remove::<Pod>(&format!("pod-{}", pod.address().await.port())).await;
+    pod.kill();
+
+    let pod = run_pod(&world, &deployment, world.s3.endpoint()).await;
     wait_for_condition(&world, ["CaptureDeployed", "Running", ""]).await;
     assert!(pod.answers("/readyz").await.contains("200 OK"));
     record_value(&cluster, &operator, "by the pod").await;
@@ -144,7 +163,12 @@ async fn the_deployment_follows_schedule_and_store_and_its_problems_are_reported
 
     let image = json!({ "template": { "spec": { "job": { "image": "lifeboat:2" } } } });
     change_schedule(&world, image, "Starting").await;
-    wait_for_deployment(&world, "lifeboat:2").await;
+    let deployment = wait_for_deployment(&world, "lifeboat:2").await;
+    let ready = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } });
+    patch_status::<Pod>(&world, "pod-1", &ready).await;
+    create_pod(&world, &deployment, 2, json!({ "state": { "waiting": waiting } })).await;
+    wait_for_condition(&world, ["Recording", "RolloutStuck", "pod-1 still records"]).await;
+    world.remove::<Pod>("pod-2").await;
     change_schedule(&world, json!({ "suspend": true }), "Suspended").await;
     wait_for_no_deployment(&world).await;
     change_schedule(&world, json!({ "suspend": false }), "Starting").await;
@@ -157,6 +181,48 @@ async fn the_deployment_follows_schedule_and_store_and_its_problems_are_reported
         "-p",
         r#"{"spec": {"history": null}}"#,
     ]);
+    wait_for_no_deployment(&world).await;
+}
+
+#[tokio::test]
+async fn the_operator_captures_when_no_pod_starts_or_the_deployment_is_rejected() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_6);
+    world.store("s3", "capture-fallback", json!({})).await;
+    let operator = world.start_operator_with("a", &FLAGS);
+    let template = backup_of(&cluster.endpoints(), "s3", json!({ "runAs": "Job" }));
+    let history = json!({ "history": { "segmentAge": "1s" } });
+    world.make::<EtcdBackupSchedule>("prod", schedule(template, history)).await;
+    let deployment = wait_for_deployment(&world, "lifeboat:1").await;
+    let waiting = json!({ "reason": "ErrImagePull", "message": "no such image" });
+    create_pod(&world, &deployment, 1, json!({ "state": { "waiting": waiting } })).await;
+    wait_for_condition(&world, ["Recording", "PodNotRunning", ""]).await;
+
+    // Backdating the condition replaces the wait of two minutes.
+    operator.kill();
+    let mut status = json!(world.all::<EtcdBackupSchedule>().get("prod").await.unwrap().status);
+    for condition in status["conditions"].as_array_mut().unwrap() {
+        condition["lastTransitionTime"] = json!("2020-01-01T00:00:00Z");
+    }
+    patch_status::<EtcdBackupSchedule>(&world, "prod", &json!({ "status": status })).await;
+    let operator = world.start_operator_with("b", &FLAGS);
+    wait_for_condition(&world, ["CaptureDeployed", "HandingOver", ""]).await;
+    record_value(&cluster, &operator, "without a pod").await;
+
+    let invalid = json!({ "template": { "spec": { "job": { "nodeSelector": { "a b": "c" } } } } });
+    change_schedule(&world, invalid, "Current").await;
+    wait_for_condition(&world, ["CaptureDeployed", "Forbidden", "`job` options"]).await;
+    record_value(&cluster, &operator, "without a Deployment").await;
+    wait_for_no_deployment(&world).await;
+
+    // An operator that cannot record keeps the Deployment only while its store is unchanged.
+    change_schedule(&world, json!({ "template": { "spec": { "job": null } } }), "Current").await;
+    wait_for_deployment(&world, "lifeboat:1").await;
+    world.kubectl(&["delete", "secret", "s3"]);
+    change_schedule(&world, run_as("Operator"), "CannotBegin").await;
+    wait_for_deployment(&world, "lifeboat:1").await;
+    let patch = r#"{"spec": {"compressionLevel": 7}}"#;
+    world.kubectl(&["patch", "backupstore", "s3", "--type=merge", "-p", patch]);
     wait_for_no_deployment(&world).await;
 }
 

@@ -2,7 +2,7 @@
 //! `runAs: Job` in a Deployment.
 //!
 //! * Two captures at once are safe, so a capture that moves stops only when its successor records.
-//! * The operator also captures where no pod can, and the condition `CaptureDeployed` says why.
+//! * The operator also captures where no pod can, and the condition `CaptureDeployed` reports why.
 //! * That condition tells the next operator whether a handover to a pod is still in progress.
 
 mod deployed;
@@ -143,13 +143,18 @@ impl CaptureKeeper<'_> {
         let mut pod = (schedule.spec.template.spec.run_as == RunAs::Job)
             .then(|| DeployedCapture::new(self.capture, self.workloads));
         if was_captured_by_operator(schedule) {
-            self.own = Some(self.capture.start());
+            self.start_own();
         }
         loop {
             let (recording, deployed) = match &mut pod {
                 None => (self.take_over().await, None),
                 Some(pod) => match pod.observe().await {
-                    Ok((summary, recording)) => self.hand_over(summary, recording).await,
+                    Ok((summary, recording)) => {
+                        if pod.is_overdue() {
+                            self.start_own();
+                        }
+                        self.hand_over(summary, recording).await
+                    }
                     Err(failure) => {
                         let (reason, why) = (failure.reason.as_str(), failure.text());
                         let text = format!("history is captured in the operator: {why}");
@@ -162,14 +167,12 @@ impl CaptureKeeper<'_> {
         }
     }
 
-    /// Captures in the operator, and deletes the Deployment once that works.
+    /// Captures in the operator, and deletes the Deployment once that works or its store is obsolete.
     async fn take_over(&mut self) -> Verdict {
         let ScheduleCapture { context, schedule, summary, .. } = self.capture;
-        if self.own.is_none() {
-            summary.send_replace(None);
-            self.own = Some(self.capture.start());
-        }
-        if is_recording(summary.borrow().as_ref()) {
+        self.start_own();
+        let is_replaced = is_recording(summary.borrow().as_ref());
+        if is_replaced || self.workloads.has_obsolete_store(context, schedule).await {
             self.workloads.delete_deployment(context, schedule).await;
         }
         judge_capture(summary.borrow().as_ref(), Timestamp::now())
@@ -184,7 +187,11 @@ impl CaptureKeeper<'_> {
         let ScheduleCapture { schedule, summary, options, .. } = self.capture;
         let name = deployment_name(schedule);
         if self.own.is_some() && !is_recording(of_pod.as_ref()) {
-            let (_, _, why) = recording;
+            let why = match &of_pod {
+                Some(CaptureSummary { error: Some(error), .. }) => error.as_str(),
+                Some(CaptureSummary { has_stored: false, .. }) => "its pod has stored nothing yet",
+                _ => recording.2.as_str(),
+            };
             let text = format!(
                 "history is captured in the operator until Deployment {name} records: {why}"
             );
@@ -196,13 +203,20 @@ impl CaptureKeeper<'_> {
             Some(_) => (ConditionStatus::True, "Running", format!("Deployment {name} is running")),
             None => (ConditionStatus::Unknown, "Waiting", format!("waiting for Deployment {name}")),
         };
-        // Without a report the metrics stand still or are zero, so that the alert on them fires.
+        // Without a report the metrics stop updating or are zero, so that the alert on them fires.
         let segment_age = options.segment_age;
         summary.send_modify(|shown| {
             let unknown = CaptureSummary { segment_age, ..CaptureSummary::default() };
             *shown = of_pod.or(shown.take()).or(Some(unknown));
         });
         (recording, Some(deployed))
+    }
+
+    fn start_own(&mut self) {
+        if self.own.is_none() {
+            self.capture.summary.send_replace(None);
+            self.own = Some(self.capture.start());
+        }
     }
 
     async fn stop_own(&mut self) {
@@ -242,8 +256,9 @@ impl CaptureKeeper<'_> {
 
 /// Whether a capture can replace another. A current history alone may be the other's work.
 fn is_recording(summary: Option<&CaptureSummary>) -> bool {
-    summary
-        .is_some_and(|it| it.has_started && it.error.is_none() && it.is_current(Timestamp::now()))
+    summary.is_some_and(|it| {
+        it.has_started && it.has_stored && it.error.is_none() && it.is_current(Timestamp::now())
+    })
 }
 
 /// The options of a schedule's capture, unless none is to run.

@@ -21,6 +21,7 @@ const DEPLOYED: &str = "CaptureDeployed";
 const SUSPENDED: &str = "Suspended";
 pub(super) const HANDING_OVER: &str = "HandingOver";
 pub(super) const STARTING: &str = "Starting";
+pub(super) const POD_NOT_RUNNING: &str = "PodNotRunning";
 pub(super) const CANNOT_BEGIN: &str = "CannotBegin";
 
 /// The longest message of a condition. Part of it may come from a pod.
@@ -84,6 +85,12 @@ pub(super) fn was_captured_by_operator(schedule: &EtcdBackupSchedule) -> bool {
     let stopped = [SUSPENDED, ConditionReason::Invalid.as_str()];
     get(RECORDING).is_some_and(|recording| !stopped.contains(&&*recording.reason))
         && get(DEPLOYED).is_none_or(|deployed| deployed.status == ConditionStatus::False.as_str())
+}
+
+/// Since when the status has shown that the capture pod is not running, if it does.
+pub(super) fn pod_missing_since(schedule: &EtcdBackupSchedule) -> Option<Timestamp> {
+    let recording = conditions::get(&schedule.status.as_ref()?.conditions, RECORDING)?;
+    (recording.reason == POD_NOT_RUNNING).then_some(recording.last_transition_time.0)
 }
 
 fn describe_history(recorded: RecordedHistory) -> ScheduleHistoryStatus {

@@ -9,7 +9,7 @@ use crate::{
         cluster_name, manifest_tool,
         volume_snapshot::{MountedSnapshot, SnapshotMounts},
     },
-    cluster,
+    cluster::{self, MemberChoice},
     context::OperatorContext,
     failure::Failure,
     pods::CONTAINER,
@@ -89,7 +89,8 @@ pub(super) async fn build_request(
     let found = secrets::get_store(context, &namespace, &spec.store_name).await?;
     // A pod that reads a volume snapshot does not connect to etcd.
     let etcd = Some(&spec.cluster).filter(|_| spec.volume_snapshot.is_none());
-    let mut request = RequestWithSecrets::new(context, spec, &found, etcd).await?;
+    let mut request =
+        RequestWithSecrets::new(context, spec, &found, etcd, MemberChoice::Ready).await?;
     request.backup.cluster = cluster_name(backup)?.to_string();
     request.backup.volume_snapshot = snapshots.as_ref().map(|snapshots| snapshots.source.clone());
     request.backup.retention = RetentionRules::for_backup(context, backup).await?;
@@ -148,6 +149,7 @@ impl RequestWithSecrets {
         spec: &EtcdBackupSpec,
         found: &BackupStore,
         etcd: Option<&ClusterAccess>,
+        members: MemberChoice,
     ) -> Result<Self, Failure> {
         let (namespace, store) = (found.namespace().unwrap_or_default(), &found.spec);
         let tls = etcd.and_then(|etcd| etcd.tls.as_ref());
@@ -156,7 +158,7 @@ impl RequestWithSecrets {
         let backup = BackupRequest {
             cluster: spec.cluster.name.clone(),
             endpoints: match etcd {
-                Some(etcd) => cluster::member_urls(context, &namespace, etcd).await?,
+                Some(etcd) => cluster::member_urls(context, &namespace, etcd, members).await?,
                 None => Vec::new(),
             },
             volume_snapshot: None,

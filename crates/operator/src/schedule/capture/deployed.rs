@@ -9,8 +9,11 @@ use crate::{
     captures::Verdict,
     conditions::ConditionStatus,
     failure::{ConditionReason, Failure},
+    names::hash,
     pods::{CONTAINER, crash_reason, pending_reason},
-    schedule::recording::{CANNOT_BEGIN, STARTING, judge_capture},
+    schedule::recording::{
+        CANNOT_BEGIN, POD_NOT_RUNNING, STARTING, judge_capture, pod_missing_since,
+    },
     secrets,
     store::KnownRepository,
 };
@@ -18,7 +21,7 @@ use daemon::capture::CaptureSummary;
 use jiff::Timestamp;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::{Resource, ResourceExt};
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -31,10 +34,18 @@ const START_GRACE: Duration = Duration::from_mins(1);
 /// How often members and Secrets are read again while something fails.
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
 
+/// How long history may go without a working pod before the operator captures it.
+const FALLBACK_AFTER: Duration = Duration::from_mins(2);
+
+/// How long to wait for the first list of Deployments and pods before the state is unknown.
+const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The schedule's author chooses the image, so the response is not trusted.
 const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+
+const POD_UNREACHABLE: &str = "PodUnreachable";
 
 /// A pod's current state, if it has reported one, and what follows for the condition `Recording`.
 pub(super) type PodState = (Option<CaptureSummary>, Verdict);
@@ -57,6 +68,8 @@ pub(super) struct DeployedCapture<'a> {
     has_started: bool,
     /// When the pod last responded, or its Deployment changed.
     waiting_since: Instant,
+    /// Since when no pod has worked, for a reason that may not affect the operator.
+    unrecorded_since: Option<Timestamp>,
     /// The time of the latest warning that was published as an event.
     warned_until: Option<Timestamp>,
 }
@@ -73,6 +86,7 @@ impl<'a> DeployedCapture<'a> {
             is_failing: false,
             has_started: false,
             waiting_since: Instant::now(),
+            unrecorded_since: pod_missing_since(&capture.schedule),
             warned_until: history.and_then(|history| Some(history.recoverable_until.as_ref()?.0)),
         }
     }
@@ -81,7 +95,12 @@ impl<'a> DeployedCapture<'a> {
     /// that the operator has to.
     pub(super) async fn observe(&mut self) -> Result<PodState, Failure> {
         let mut access = self.workloads.access.subscribe();
-        let access = access.wait_for(Option::is_some).await.ok().and_then(|access| access.clone());
+        let unrecorded_since = self.unrecorded_since.take().or_else(|| Some(Timestamp::now()));
+        let known = async { access.wait_for(Option::is_some).await.ok()?.clone() };
+        let Ok(access) = timeout(LIST_TIMEOUT, known).await else {
+            let text = "cannot list the capture Deployments and pods; see the operator's log";
+            return Ok((None, (ConditionStatus::Unknown, POD_UNREACHABLE, text.to_owned())));
+        };
         access.transpose()?;
         self.sync_if_due().await;
         let deployment = self.workloads.find_deployment(&self.capture.schedule);
@@ -92,7 +111,12 @@ impl<'a> DeployedCapture<'a> {
                 | ConditionReason::FileStore => return Err(failure.clone()),
                 // A pod outlasts an API server that is down, and an etcd without members.
                 ConditionReason::Kubernetes | ConditionReason::Cluster if deployment.is_some() => {}
-                _ => return Ok((None, (ConditionStatus::False, CANNOT_BEGIN, failure.text()))),
+                reason => {
+                    // A missing store, Secret or etcd would stop the operator's capture too.
+                    self.unrecorded_since =
+                        unrecorded_since.filter(|_| reason == ConditionReason::Kubernetes);
+                    return Ok((None, (ConditionStatus::False, CANNOT_BEGIN, failure.text())));
+                }
             }
         }
         let pod = deployment.as_ref().and_then(|found| self.workloads.find_pod(found));
@@ -104,7 +128,25 @@ impl<'a> DeployedCapture<'a> {
             verdict.2 += &format!("; cannot update the Deployment: {}", failure.text());
         }
         self.is_failing = summary.as_ref().is_some_and(|summary| summary.error.is_some());
+        // A pod that has worked outlasts an outage of etcd or the store. Such an outage must not
+        // move a whole fleet into the operator.
+        let works = |it: &CaptureSummary| it.has_stored || (it.has_started && it.error.is_none());
+        if !summary.as_ref().is_some_and(works) && self.find_ready_pod().is_none() {
+            self.unrecorded_since = unrecorded_since;
+        }
         Ok((summary, verdict))
+    }
+
+    /// Whether the operator has to capture until a pod does. Each schedule has its own delay.
+    pub(super) fn is_overdue(&self) -> bool {
+        let ScheduleCapture { context, schedule, .. } = self.capture;
+        let spread = context.captures.refresh_interval().as_secs();
+        let delay = Duration::from_secs(hash(&schedule.uid().unwrap_or_default()) % spread);
+        self.unrecorded_since.is_some_and(|since| since < Timestamp::now() - FALLBACK_AFTER - delay)
+    }
+
+    fn find_ready_pod(&self) -> Option<Arc<Pod>> {
+        self.workloads.find_ready_pod(&self.capture.schedule)
     }
 
     async fn sync_if_due(&mut self) {
@@ -133,7 +175,6 @@ impl<'a> DeployedCapture<'a> {
         let (namespace, name) = (self.capture.namespace(), &schedule.spec.template.spec.store_name);
         let Some(history) = &schedule.spec.history else { return Ok(()) };
         let store = secrets::get_cached_store(context, &namespace, name).await;
-        let store = store.and_then(|it| context.settings.limits.check_store(&it.spec).map(|()| it));
         if store.as_ref().is_err_and(|failure| failure.reason != ConditionReason::Kubernetes) {
             self.workloads.delete_deployment(context, schedule).await;
         }
@@ -161,10 +202,16 @@ impl<'a> DeployedCapture<'a> {
     fn not_running(&self, why: &str) -> Verdict {
         let name = deployment_name(&self.capture.schedule);
         let (namespace, pods) = (self.capture.namespace(), format!("{CAPTURE_LABEL}={name}"));
+        let why = format!("{why}; see `kubectl -n {namespace} describe pods -l {pods}`");
+        let Some(previous) = self.find_ready_pod() else {
+            let text = format!("Deployment {name} has no running pod: {why}");
+            return (ConditionStatus::False, POD_NOT_RUNNING, text);
+        };
         let text = format!(
-            "Deployment {name} has no running pod: {why}; see `kubectl -n {namespace} describe pods -l {pods}`"
+            "pod {} still records with the previous settings, because the new pod of Deployment {name} is not running: {why}",
+            previous.name_any()
         );
-        (ConditionStatus::False, "PodNotRunning", text)
+        (ConditionStatus::Unknown, "RolloutStuck", text)
     }
 
     /// Reports a problem that every new pod has at first only once it persists.
@@ -199,7 +246,7 @@ impl<'a> DeployedCapture<'a> {
                     "cannot read the status of pod {}: {error}; check its node, and that NetworkPolicies allow the operator to reach its port {STATUS_PORT}",
                     pod.name_any()
                 );
-                (None, self.unless_starting((ConditionStatus::Unknown, "PodUnreachable", text)))
+                (None, self.unless_starting((ConditionStatus::Unknown, POD_UNREACHABLE, text)))
             }
         }
     }

@@ -5,11 +5,13 @@ use crate::{
     api::{BackupStore, EtcdBackupSchedule, HistorySpec},
     backup::job::{JOB_LABEL, RequestWithSecrets, is_owned_by},
     cache::IndexedCache,
+    cluster::MemberChoice,
     context::{OperatorContext, is_gone},
     controller::WatchScope,
     failure::{ConditionReason, Failure},
     names::{hash, short_hash},
     schedule::{SCHEDULE_LABEL, short_name},
+    secrets,
     watch_failures::classify_error,
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -23,7 +25,12 @@ use kube::{
     },
 };
 use serde_json::json;
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::{sync::watch, time::sleep};
 
 /// The pod label with the name of its Deployment.
@@ -32,6 +39,16 @@ pub(super) const CAPTURE_LABEL: &str = "lifeboat.dev/capture";
 /// The pod label with the hash of its spec. The API server adds defaults, so specs do not compare.
 const HASH_LABEL: &str = "lifeboat.dev/spec-hash";
 
+/// The pod annotation with the version of the BackupStore that it writes to.
+const STORE_ANNOTATION: &str = "lifeboat.dev/store-version";
+
+/// How long a watch that has worked may be refused, as when the API server restarts or the role is
+/// reapplied, before the operator takes over all captures.
+const REFUSAL_GRACE: Duration = Duration::from_mins(2);
+
+/// A watch without permission is refused sooner than this. A later refusal starts a new series.
+const REFUSED_WITHIN: Duration = Duration::from_secs(10);
+
 pub(super) const STATUS_PORT: u16 = 8080;
 
 /// How long a pod stays on a failed node. Kubernetes waits five minutes by default, and by then
@@ -39,6 +56,9 @@ pub(super) const STATUS_PORT: u16 = 8080;
 const EVICTION_SECONDS: i64 = 30;
 
 const GRANT_PERMISSIONS: &str = "grant the operator list, watch, create, update and delete on deployments, and list and watch on pods, as this release's role.yaml does";
+
+const CHECK_ADMISSION: &str =
+    "check the template's `job` options, and the namespace's quotas and admission policies";
 
 /// The Deployments and pods of all captures in a watch scope.
 pub(super) struct CaptureWorkloads {
@@ -64,8 +84,9 @@ impl CaptureWorkloads {
     /// Unlike the controllers' watches, these may be refused: an older role does not allow them.
     pub(super) async fn watch(&self, context: &OperatorContext, scope: &WatchScope) -> Infallible {
         let (client, ours) = (&context.client, Config::default().labels(CAPTURE_LABEL));
-        let mut pause = Duration::from_secs(1);
+        let mut refused_since = Instant::now();
         loop {
+            let started = Instant::now();
             let deployments = self.deployments.clone().watch(scope.api(client), ours.clone());
             let pods = self.pods.clone().watch(scope.api(client), ours.clone());
             let mut events = pin!(stream::select(
@@ -77,17 +98,35 @@ impl CaptureWorkloads {
                 match event.map_err(classify_error) {
                     Ok((kind, is_listed)) => are_listed[kind] |= is_listed,
                     Err(Some((refusal, true))) => {
-                        self.access.send_replace(Some(Err(not_granted(refusal))));
+                        if started.elapsed() > REFUSED_WITHIN {
+                            refused_since = Instant::now();
+                        }
+                        self.handle_refusal(context, refusal, refused_since);
                         break;
                     }
-                    Err(_) => sleep(Duration::from_secs(2)).await,
+                    Err(Some((failure, false))) => {
+                        context.watches.log_classified(failure, false, Instant::now());
+                        sleep(Duration::from_secs(2)).await;
+                    }
+                    Err(None) => sleep(Duration::from_secs(2)).await,
                 }
                 if are_listed == [true; 2] {
                     self.access.send_replace(Some(Ok(())));
                 }
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_mins(1));
+            // The pause doubles within a series of refusals.
+            let pause = refused_since.elapsed();
+            sleep(pause.clamp(Duration::from_secs(1), Duration::from_mins(1))).await;
+        }
+    }
+
+    fn handle_refusal(&self, context: &OperatorContext, refusal: Failure, since: Instant) {
+        let was_listed = matches!(*self.access.borrow(), Some(Ok(())));
+        if was_listed && since.elapsed() < REFUSAL_GRACE {
+            // Not recorded as a refusal, which would make the operator unready.
+            context.watches.log_classified(refusal, false, Instant::now());
+        } else {
+            self.access.send_replace(Some(Err(not_granted(refusal))));
         }
     }
 
@@ -102,6 +141,33 @@ impl CaptureWorkloads {
         let pods = self.pods.find(&format!("{namespace}/{name}/{}", spec_hash(deployment)?));
         let pods = pods.into_iter().filter(|pod| pod.meta().deletion_timestamp.is_none());
         pods.max_by_key(|pod| pod.creation_timestamp())
+    }
+
+    /// A pod of any of the Deployment's specs that records, according to its readiness probe.
+    pub(super) fn find_ready_pod(&self, schedule: &EtcdBackupSchedule) -> Option<Arc<Pod>> {
+        let key = format!("{}/{}/", schedule.namespace()?, deployment_name(schedule));
+        self.pods.find(&key).into_iter().find(|pod| {
+            let conditions = pod.status.iter().flat_map(|status| &status.conditions);
+            pod.meta().deletion_timestamp.is_none()
+                && conditions.flatten().any(|it| it.type_ == "Ready" && it.status == "True")
+        })
+    }
+
+    /// Whether the schedule has a Deployment whose BackupStore has been changed or deleted.
+    pub(super) async fn has_obsolete_store(
+        &self,
+        context: &OperatorContext,
+        schedule: &EtcdBackupSchedule,
+    ) -> bool {
+        let Some(found) = self.find_deployment(schedule) else { return false };
+        let pod = found.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
+        let used = pod.and_then(|pod| pod.annotations.as_ref()?.get(STORE_ANNOTATION));
+        let (namespace, spec) =
+            (found.namespace().unwrap_or_default(), &schedule.spec.template.spec);
+        match secrets::get_cached_store(context, &namespace, &spec.store_name).await {
+            Ok(store) => used != Some(&store_version(&store)),
+            Err(failure) => failure.reason == ConditionReason::StoreMissing,
+        }
     }
 
     /// Creates or updates the schedule's Deployment. Returns whether it had to.
@@ -128,9 +194,12 @@ impl CaptureWorkloads {
         };
         match written {
             Ok(_) => Ok(true),
-            // A quota or an admission policy responds with 403 too.
-            Err(kube::Error::Api(status)) if status.code == 403 => {
-                Err(not_granted(kube::Error::Api(status).into()))
+            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
+                // Quotas and admission policies respond with 403 too, but not in these words.
+                let is_rbac = status.code == 403 && status.message.contains(" in API group ");
+                let remedy = if is_rbac { GRANT_PERMISSIONS } else { CHECK_ADMISSION };
+                let message = Failure::from(kube::Error::Api(status)).message;
+                Err(Failure::new(ConditionReason::Forbidden, message, remedy))
             }
             Err(error) => Err(error.into()),
         }
@@ -159,6 +228,10 @@ fn not_granted(refusal: Failure) -> Failure {
     Failure::new(ConditionReason::Forbidden, refusal.message, GRANT_PERMISSIONS)
 }
 
+fn store_version(store: &BackupStore) -> String {
+    format!("{}/{}", store.uid().unwrap_or_default(), store.meta().generation.unwrap_or_default())
+}
+
 fn spec_hash(deployment: &Deployment) -> Option<&String> {
     deployment.spec.as_ref()?.template.metadata.as_ref()?.labels.as_ref()?.get(HASH_LABEL)
 }
@@ -179,7 +252,8 @@ pub(super) async fn build_deployment(
     let broken =
         |error: serde_json::Error| Failure::of_setting("cannot create the Deployment", &error, "");
     let (name, spec) = (deployment_name(schedule), &schedule.spec.template.spec);
-    let backup = RequestWithSecrets::new(context, spec, store, Some(&spec.cluster)).await?;
+    let etcd = Some(&spec.cluster);
+    let backup = RequestWithSecrets::new(context, spec, store, etcd, MemberChoice::All).await?;
     backup.check_secrets(context, &schedule.namespace().unwrap_or_default()).await?;
     let request = CaptureRequest {
         schedule_uid: schedule.uid().unwrap_or_default(),
@@ -187,7 +261,7 @@ pub(super) async fn build_deployment(
         backup: backup.backup.clone(),
     };
     let request = serde_json::to_string(&request).map_err(broken)?;
-    let args = ["capture-job", &format!("--listen=0.0.0.0:{STATUS_PORT}"), &request];
+    let args = ["capture-job", &format!("--listen=[::]:{STATUS_PORT}"), &request];
     let no_image = |failure| Failure { reason: ConditionReason::NoImage, ..failure };
     let mut pod = backup.pod_spec(context, spec, &args).map_err(no_image)?;
     let container = &mut pod["containers"][0];
@@ -209,7 +283,8 @@ pub(super) async fn build_deployment(
         CAPTURE_LABEL: name,
     });
     let mut pod_labels = labels.clone();
-    pod_labels[HASH_LABEL] = json!(format!("{:016x}", hash(&pod.to_string())));
+    let annotations = json!({ STORE_ANNOTATION: store_version(store) });
+    pod_labels[HASH_LABEL] = json!(format!("{:016x}", hash(&format!("{annotations}{pod}"))));
     serde_json::from_value(json!({
         "metadata": {
             "name": name,
@@ -221,7 +296,10 @@ pub(super) async fn build_deployment(
             "revisionHistoryLimit": 0,
             "selector": { "matchLabels": { CAPTURE_LABEL: name } },
             "strategy": { "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } },
-            "template": { "metadata": { "labels": pod_labels }, "spec": pod },
+            "template": {
+                "metadata": { "labels": pod_labels, "annotations": annotations },
+                "spec": pod,
+            },
         },
     }))
     .map_err(broken)

@@ -2,7 +2,7 @@
 
 use crate::{
     api::EtcdBackupSchedule,
-    cluster,
+    cluster::{self, MemberChoice},
     context::OperatorContext,
     failure::{ConditionReason, Failure},
     help::in_objects,
@@ -120,7 +120,9 @@ impl ScheduleCapture {
         for name in names.into_iter().flatten() {
             SecretContent::read(context, &namespace, name).await?.hash(digest);
         }
-        cluster::member_urls(context, &namespace, &spec.cluster).await?.hash(digest);
+        cluster::member_urls(context, &namespace, &spec.cluster, MemberChoice::Ready)
+            .await?
+            .hash(digest);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! What `lifeboat capture-job` does in the pod of a schedule's Deployment.
 //!
 //! The pod has no API server token. The operator fetches its state from `/status`, and `/readyz`
-//! keeps the previous pod of a rolling update running until this one captures.
+//! keeps the previous pod of a rolling update running until this one has stored a segment.
 
 use super::{in_operator::find_repository_id, parse_options};
 use crate::{
@@ -19,7 +19,7 @@ use repository::{ClusterName, Repository};
 use serde::{Deserialize, Serialize};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    net::SocketAddr,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -48,6 +48,7 @@ pub(super) struct PodReport {
     recorded: Option<RecordedHistory>,
     spool_bytes: u64,
     has_started: bool,
+    has_stored: bool,
     error: Option<String>,
     start_failure: Option<String>,
     troubles: Vec<String>,
@@ -60,6 +61,7 @@ impl PodReport {
             recorded: self.recorded,
             spool_bytes: self.spool_bytes,
             has_started: self.has_started,
+            has_stored: self.has_stored,
             error: self.error,
             start_failure: self.start_failure,
             troubles: self.troubles,
@@ -84,7 +86,7 @@ async fn status(State(report): State<SharedReport>) -> String {
 
 async fn readyz(State(report): State<SharedReport>) -> StatusCode {
     match *report.lock() {
-        PodReport { has_started: true, error: None, .. } => StatusCode::OK,
+        PodReport { has_started: true, has_stored: true, error: None, .. } => StatusCode::OK,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
@@ -106,7 +108,7 @@ pub async fn run_in_pod(
         let remedy = "check that no sidecar uses this port";
         Failure::of_setting(&format!("cannot listen on {listen}"), &error, remedy)
     };
-    let listener = TcpListener::bind(listen).await.map_err(cannot_listen)?;
+    let listener = bind_listener(listen).await.map_err(cannot_listen)?;
     tracing::info!(address = %listener.local_addr().map_err(cannot_listen)?, "listening");
     let report = PodReport { schedule_uid, since: Timestamp::now(), ..PodReport::default() };
     let report = SharedReport(Arc::new(Mutex::new(report)));
@@ -118,6 +120,16 @@ pub async fn run_in_pod(
     let capture = PodCapture { request: backup, options, report, files, survey_files };
     keep_capturing(capture, segment_age, stop).await;
     Ok(())
+}
+
+/// `[::]` accepts both IP families, but a node may have IPv6 disabled.
+async fn bind_listener(address: SocketAddr) -> std::io::Result<TcpListener> {
+    match TcpListener::bind(address).await {
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        bound => bound,
+    }
 }
 
 struct PodCapture {
@@ -201,6 +213,7 @@ impl CaptureOwner for PodCapture {
         report.recorded = summary.recorded;
         report.spool_bytes = summary.spool_bytes;
         report.has_started = summary.has_started;
+        report.has_stored = summary.has_stored;
         report.error = summary.error;
         report.start_failure = summary.start_failure;
         report.troubles = summary.troubles;
