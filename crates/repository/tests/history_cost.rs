@@ -214,6 +214,36 @@ async fn a_summary_costs_the_same_at_any_age_and_follows_every_change() {
 }
 
 #[tokio::test]
+async fn a_merge_from_copies_does_not_bring_back_deleted_segments() {
+    let bucket = Bucket::new().await;
+    let Bucket { repository, cluster, .. } = &bucket;
+    bucket.store(0..3).await;
+    let timeline = repository.history(cluster).await.unwrap().timelines.remove(0);
+    bucket.delete(0..3).await;
+    let copy = async |name: SegmentName| vec![make_block(name.revisions.after.0 - 10)];
+    repository.merge_segments_with_copies(cluster, &timeline, at(40), copy).await.unwrap();
+    assert_eq!(bucket.world.ending(".log"), []);
+}
+
+#[tokio::test]
+async fn a_summary_finds_verdicts_that_are_pages_apart() {
+    let mut bucket = Bucket::new().await;
+    bucket.store(0..7000).await;
+    for segment in [0, 6100] {
+        bucket.back_up(segment).await;
+    }
+    bucket.survey(4).await;
+    bucket.note(Verdict::Proved, 0..6100).await;
+    bucket.note(Verdict::Damaged, 6100..6200).await;
+    bucket.survey(1).await;
+    // The next survey starts at the last page, which has the end of this range.
+    bucket.note(Verdict::Pruned, 3100..6900).await;
+    bucket.delete(3100..6900).await;
+    bucket.back_up(6900).await;
+    bucket.survey(1).await;
+}
+
+#[tokio::test]
 async fn the_end_of_a_long_history_is_found_without_its_beginning() {
     let bucket = Bucket::new().await;
     // The cluster is busy at the first end, and idle at the second.

@@ -1,0 +1,157 @@
+//! A capture whose bucket is emptied, replaced or locked.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use codec::{Encoding, Identities};
+use etcd_live::{ConnectOptions, Connector};
+use futures::{FutureExt, StreamExt, channel::mpsc, future::LocalBoxFuture};
+use history::{
+    HistoryError,
+    capture::{CaptureActivity, CaptureEvent, CaptureJob, CaptureOptions, capture},
+};
+use jiff::Timestamp;
+use repository::{
+    Repository,
+    history::{AuthState, Block, BlockIndex, TimelineStart},
+};
+use std::{sync::Arc, time::Duration};
+use stores::{Credentials, Secret, Store, StoreOptions};
+use testbed::{Cluster, Etcd, Identity, PATIENCE, S3};
+use tokio::sync::{Notify, Semaphore};
+use units::Revision;
+
+/// A capture that runs only while it is awaited. It has no backup slot: adding one starts a survey.
+struct Rig {
+    running: LocalBoxFuture<'static, Result<(), HistoryError>>,
+    events: mpsc::UnboundedReceiver<CaptureEvent>,
+    stop: Arc<Notify>,
+    job: CaptureJob,
+    etcd: Cluster,
+    s3: S3,
+}
+
+impl Rig {
+    fn new() -> Self {
+        let (s3, etcd) = (S3::start(), Cluster::builder(Etcd::V3_6).members(1).start());
+        s3.make_locking_bucket("lockable");
+        let credentials = Some(Credentials {
+            access_key_id: Identity::Admin.access_key().to_owned(),
+            secret_access_key: Secret::new(Identity::Admin.secret()),
+            session_token: None,
+        });
+        let options = StoreOptions { credentials, ..StoreOptions::default() };
+        let store = Store::open(&s3.url_in("lockable", "repo"), &options).unwrap();
+        let encoding = Encoding::default();
+        let job = CaptureJob {
+            cluster: "prod".parse().unwrap(),
+            connector: Connector::new(ConnectOptions::unattended()).unwrap(),
+            endpoints: vec![etcd.client_url(0).parse().unwrap()],
+            target: backup::Target { name: "test".into(), store, encoding, may_expose: false },
+            identities: Identities::none(),
+            backup_options: backup::Options { spool_dir: s3.folder().into(), ..Default::default() },
+            options: CaptureOptions { segment_age: Duration::from_secs(1), ..Default::default() },
+            is_backup_pending: Arc::default(),
+            backup_slots: Some(Arc::new(Semaphore::new(0))),
+        };
+        let ((sender, events), stop) = (mpsc::unbounded(), Arc::new(Notify::new()));
+        let (own, stopped) = (job.clone(), stop.clone());
+        let tell = move |event| drop(sender.unbounded_send(event));
+        let running = async move { capture(&own, &tell, stopped.notified()).await }.boxed_local();
+        Self { running, events, stop, job, etcd, s3 }
+    }
+
+    async fn run_until(&mut self, is_awaited: impl Fn(&CaptureEvent) -> bool) {
+        let found = self.events.by_ref().any(|event| std::future::ready(is_awaited(&event)));
+        tokio::select! {
+            ended = &mut self.running => panic!("the capture ended: {ended:?}"),
+            found = tokio::time::timeout(PATIENCE, found) => assert!(found.unwrap()),
+        }
+    }
+
+    async fn run_until_surveyed(&mut self) {
+        self.run_until(|event| matches!(event, CaptureEvent::Surveyed(_))).await;
+    }
+
+    fn add_slot(&self) {
+        self.job.backup_slots.as_ref().unwrap().add_permits(1);
+    }
+
+    async fn empty_bucket(&self) {
+        for object in self.job.target.store.list("").await.unwrap() {
+            self.job.target.store.delete(&object.path).await.unwrap();
+        }
+    }
+
+    /// Writes a key, and waits for its upload, or for a regular survey that prevents it.
+    async fn write(&mut self) -> Revision {
+        self.etcd.put("key", "value");
+        let revision = Revision(self.etcd.revision());
+        self.run_until(|event| match event {
+            CaptureEvent::Stored { segment, .. } => segment.revisions.last == revision,
+            _ => matches!(event, CaptureEvent::Failed { activity: CaptureActivity::Upload, .. }),
+        })
+        .await;
+        revision
+    }
+}
+
+#[tokio::test]
+async fn a_capture_that_stops_reports_what_it_uploaded_to_an_emptied_bucket() {
+    let mut rig = Rig::new();
+    rig.run_until_surveyed().await;
+    rig.write().await;
+    rig.empty_bucket().await;
+    let written = rig.write().await;
+    rig.stop.notify_one();
+    let Err(HistoryError::Unstored { revisions, why, .. }) = rig.running.await else { panic!() };
+    assert!(revisions.last == written && why.contains("no longer exists"), "{revisions}: {why}");
+}
+
+#[tokio::test]
+async fn an_unencrypted_capture_does_not_continue_in_an_encrypted_replacement() {
+    let mut rig = Rig::new();
+    rig.run_until_surveyed().await;
+    rig.empty_bucket().await;
+    let CaptureJob { cluster, connector, endpoints, mut target, backup_options, .. } =
+        rig.job.clone();
+    let (key, mut keys) = (age::x25519::Identity::generate().to_string(), Identities::none());
+    keys.add(age::secrecy::ExposeSecret::expose_secret(&key), "the test").unwrap();
+    target.encoding.recipients = keys.recipients();
+    let source = backup::Source::Live { connector, endpoints };
+    let job = backup::Job { cluster, source, targets: vec![target], options: backup_options };
+    let report = backup::run(&job, &backup::Watcher::none(), std::future::pending()).await;
+    assert_eq!(report.unwrap().failure(), None);
+
+    rig.write().await;
+    rig.add_slot();
+    rig.run_until(|event| {
+        matches!(event, CaptureEvent::Failed { activity: CaptureActivity::Resume, why, .. }
+            if why.contains("would be unencrypted"))
+    })
+    .await;
+    assert_eq!(rig.job.target.store.list("prod/history/timelines/").await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn nothing_is_merged_in_a_bucket_that_was_locked_after_its_first_objects() {
+    let mut rig = Rig::new();
+    let (store, cluster) = (rig.job.target.store.clone(), rig.job.cluster.clone());
+    let at = |second| Timestamp::from_second(second).unwrap();
+    let repository = Repository::open_or_create(store, at(0)).await.unwrap();
+    let start = TimelineStart::new(1, at(0), "earlier".into(), "a test".into());
+    repository.begin_timeline(&cluster, &start).await.unwrap();
+    rig.s3.retain_by_default("lockable", 1);
+    for until in [at(10), at(20)] {
+        let (timeline, after, auth) = (start.id, Revision(1), AuthState::default());
+        let (times, caught_up) = (Vec::new(), until);
+        let index = BlockIndex { timeline, after, times, until, caught_up, fingerprint: 1, auth };
+        let block = Block::seal(&index, b"", &Encoding::default()).unwrap();
+        repository.write_segment(&cluster, &[block]).await.unwrap();
+    }
+    // One survey precedes the first upload, and one follows it.
+    rig.run_until_surveyed().await;
+    rig.write().await;
+    rig.add_slot();
+    rig.run_until(|event| matches!(event, CaptureEvent::BaseMade { .. })).await;
+    let catalog = repository.history(&cluster).await.unwrap();
+    assert_eq!(catalog.timeline(start.id).unwrap().segments.len(), 2);
+}
