@@ -24,6 +24,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// Whether anything moves in a run.
 #[derive(Debug, Default)]
 pub struct RunPulse {
+    /// The snapshot was started. Until then, a run waits for its stores and the writer lease.
+    has_started: AtomicBool,
     /// All of the snapshot is there and sound.
     is_proved: AtomicBool,
     beats: AtomicU64,
@@ -34,21 +36,27 @@ impl RunPulse {
     pub fn watch_events(self: &Arc<Self>, watcher: Watcher) -> Watcher {
         let pulse = Arc::clone(self);
         Watcher::new(move |event| {
-            if matches!(event, Event::Proved) {
-                pulse.is_proved.store(true, Ordering::Relaxed);
+            match event {
+                Event::Fetching { .. } | Event::Verifying | Event::VolumeReleased(_) => {
+                    pulse.has_started.store(true, Ordering::Relaxed);
+                }
+                Event::Proved => pulse.is_proved.store(true, Ordering::Relaxed),
+                _ => {}
             }
             pulse.beats.fetch_add(1, Ordering::Relaxed);
             watcher.tell(event);
         })
     }
 
-    /// Ends when only stores are waited for, and none of them has moved for ten seconds.
+    /// Ends when nothing has moved for ten seconds, unless a snapshot is being taken or verified.
     pub async fn wait_for_silence(&self, clock: &dyn Clock) {
         loop {
             let before = self.beats.load(Ordering::Relaxed);
             clock.sleep(SILENCE).await;
             let is_still = self.beats.load(Ordering::Relaxed) == before;
-            if is_still && self.is_proved.load(Ordering::Relaxed) {
+            let is_working =
+                self.has_started.load(Ordering::Relaxed) && !self.is_proved.load(Ordering::Relaxed);
+            if is_still && !is_working {
                 return;
             }
         }
@@ -93,6 +101,7 @@ mod tests {
         let run = async |name: &'static str, pulse: Arc<RunPulse>, proved: u64, all: u64| {
             begun.lock().unwrap().push(name);
             let watcher = pulse.watch_events(Watcher::none());
+            watcher.tell(Event::Verifying);
             minutes(proved).await;
             watcher.tell(Event::Proved);
             minutes(all - proved).await;

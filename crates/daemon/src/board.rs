@@ -79,6 +79,9 @@ pub struct PlaceStatus {
     /// The newest slot for which backups were read back, whatever came of it.
     #[serde(skip)]
     verification_slot: Option<Timestamp>,
+    /// The scheduled backup that is queued or running. After a reload, the next runner resumes it.
+    #[serde(skip)]
+    pending_slot: Option<Timestamp>,
     /// When the daemon first expected backups here. A reload does not reset it.
     #[serde(skip)]
     expected_since: Option<Timestamp>,
@@ -222,6 +225,25 @@ impl StatusBoard {
             }
         });
         self.metrics.failures.get_or_create(&failure_labels(&place, failure)).inc();
+    }
+
+    pub(crate) fn set_pending_slot(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        slot: Option<Timestamp>,
+    ) {
+        if let Some(state) = self.places().get_mut(&metric_labels(cluster, repository)) {
+            state.pending_slot = slot;
+        }
+    }
+
+    pub(crate) fn pending_slot(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+    ) -> Option<Timestamp> {
+        self.places().get(&metric_labels(cluster, repository))?.pending_slot
     }
 
     /// A verification came to its end.

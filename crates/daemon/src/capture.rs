@@ -137,7 +137,16 @@ struct CaptureSupervisor<O> {
 impl<O: CaptureOwner> CaptureSupervisor<O> {
     async fn run(self) {
         if let Some(turn) = self.unless_stopped(wait_for_turn(Duration::ZERO)).await {
-            select(pin!(self.repeat_attempts(turn)), pin!(self.keep_surveying())).await;
+            select(pin!(self.repeat_attempts(turn)), pin!(self.repeat_surveys())).await;
+        }
+    }
+
+    async fn repeat_surveys(&self) -> Infallible {
+        loop {
+            let Err(panic) = AssertUnwindSafe(self.keep_surveying()).catch_unwind().await;
+            let why = Failure::of_caught(panic).with_hint();
+            self.owner.report_event(&format!("cannot list history; retrying: {why}"), true);
+            sleep(LONGEST_PAUSE).await;
         }
     }
 

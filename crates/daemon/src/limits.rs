@@ -1,15 +1,16 @@
 //! Keeps a long-running process within its limits on threads and open files.
 //!
-//! The shipped systemd unit allows 256 threads, whatever the number of cores and clusters:
+//! The shipped systemd unit allows 256 threads. Their number does not grow with cores or clusters:
 //!
 //! | threads | at most |
 //! | --- | --- |
 //! | the main runtime and its blocking pool | 4 + 64 |
 //! | history captures and their blocking pools | 3 + 96 |
 //! | each running backup, verification or drill | about 10 |
+//! | each stalled backup: about four per unresponsive repository | about 10 |
 //!
-//! No task in the main pool may wait for another one, or a full pool would deadlock. Such work runs
-//! through [`apart`](crate::jobs::apart).
+//! A blocking task that waits for another one in its pool can deadlock a full pool. Such work must
+//! run through [`apart`](crate::jobs::apart), or be limited to fewer tasks than the pool has threads.
 
 use advice::{Advice, advise};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -287,6 +287,7 @@ impl ClusterRunner {
             together.iter().map(|index| turns.repository(*index).to_owned()).collect();
         let (progress, ends) = BackupProgress::of(&names);
         for ((index, repository), end) in together.iter().copied().zip(names.clone()).zip(ends) {
+            self.shared.board.set_pending_slot(&self.plan.cluster, &repository, scheduled_for);
             under_way.push(
                 async move {
                     match end.await {
@@ -332,7 +333,7 @@ impl ClusterRunner {
             Either::Left((result, _)) => result,
             Either::Right(((), work)) => {
                 let awaited = progress.list_awaited();
-                tracing::warn!(%cluster, repositories = ?awaited, "waiting for unresponsive stores; backups to other stores continue");
+                tracing::warn!(%cluster, repositories = ?awaited, "waiting for unresponsive stores or the writer lease; backups to other stores continue");
                 board.record_stall(&progress);
                 drop(permit);
                 self.unless_giving_way(work).await.unwrap_or(Ok(Err(Failure::of_new_settings())))
@@ -362,6 +363,9 @@ impl ClusterRunner {
     ) -> RunnerStep {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         board.record_end(cluster, repository);
+        if !ended.as_ref().is_err_and(|failure| failure.reason == FailureReason::Stopped) {
+            board.set_pending_slot(cluster, repository, None);
+        }
         match ended {
             Ok(BackupOutcome::Made(made)) => {
                 self.succeeded(repository, scheduled_for, &made).await;
@@ -385,7 +389,12 @@ impl ClusterRunner {
     fn advance(&self, turns: &mut RepositoryTurns<'_>, step: RunnerStep) {
         let clock = &self.shared.clock;
         match step {
-            RunnerStep::Answered(index, done) => turns.record_last_slot(index, done),
+            RunnerStep::Answered(index, done) => {
+                turns.record_last_slot(index, done);
+                let pending =
+                    self.shared.board.pending_slot(&self.plan.cluster, turns.repository(index));
+                turns.resume_slot(index, pending);
+            }
             RunnerStep::Done(index) => turns.record_success(index),
             RunnerStep::OutOfSchedule(index) => turns.leaves_the_schedule(index),
             RunnerStep::Failed(index, failure) => {

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use backup::{Event, Watcher};
 use daemon::{
     board::StatusBoard,
     hooks::Hooks,
@@ -98,7 +97,6 @@ impl DaemonJobs for Counting {
             progress.ended(name, Ok(BackupOutcome::AlreadyDone));
         }
         async move {
-            progress.pulse.watch_events(Watcher::none()).tell(Event::Proved);
             if !progress.list_awaited().is_empty() {
                 std::future::pending::<()>().await;
             }
@@ -296,4 +294,26 @@ async fn many_clusters_on_a_failed_store_do_not_hold_up_the_others() {
     let started = world.jobs.backups.lock().unwrap();
     let count = |name| started.iter().filter(|it| *it == name).count();
     assert_eq!((count("disk"), count(SILENT)), (1, 4), "{started:?}");
+    let waiting = serde_json::to_value(world.board.status_lines()).unwrap();
+    let mut waiting = waiting.as_array().unwrap().iter().filter(|it| it["repository"] == SILENT);
+    assert!(waiting.all(|it| it["failing"].is_null()), "waiting uses up no attempts");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_keeps_a_queued_backup_without_catch_up() {
+    let clock = Arc::new(Wall(Instant::now()));
+    let world = World { jobs: Arc::default(), board: Arc::default(), clock };
+    for (slots, backups) in [(0, 0), (1, 1), (1, 1)] {
+        let mut plan = world.add_cluster("prod", &["disk"]);
+        plan.schedule = Schedule::new("0 10 * * *", "UTC").unwrap();
+        plan.schedule.catch_up = false;
+        let shared =
+            RunnerContext { backups: Arc::new(Semaphore::new(slots)), ..world.make_context() };
+        let (directive, told) = watch::channel(RunnerDirective::Run);
+        let running = tokio::spawn(ClusterRunner::new(plan, Arc::new(shared), told).run());
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        directive.send_replace(RunnerDirective::GiveWay);
+        running.await.unwrap();
+        assert_eq!(world.jobs.backups.lock().unwrap().len(), backups);
+    }
 }

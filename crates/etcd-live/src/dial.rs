@@ -298,26 +298,33 @@ async fn connect_unix(path: &Path) -> Result<UnixStream, DialError> {
         .map_err(|source| DialError::Connect { to: path.display().to_string(), source })
 }
 
-/// Looks up a host. A lookup keeps its thread after the dial timeout, so only one runs for each
-/// name, and a hung name server cannot occupy the whole blocking pool.
+/// Looks up a host. A lookup keeps its thread after the dial timeout, so concurrent callers share
+/// one, and a hung name server cannot occupy the whole blocking pool.
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    type Answer = Arc<Mutex<Option<io::Result<Vec<SocketAddr>>>>>;
     static LOOKUPS: Semaphore = Semaphore::const_new(16);
-    static NAMES: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::const_new(BTreeMap::new());
+    static NAMES: Mutex<BTreeMap<(String, u16), Answer>> = Mutex::const_new(BTreeMap::new());
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
-    let host = host.to_owned();
-    let name = {
+    let name = (host.to_owned(), port);
+    let answer = {
         let mut names = NAMES.lock().await;
-        names.retain(|_, name| Arc::strong_count(name) > 1);
-        names.entry(host.clone()).or_default().clone()
+        names.retain(|_, answer| Arc::strong_count(answer) > 1);
+        names.entry(name.clone()).or_default().clone()
     };
-    let turn = (name.lock_owned().await, LOOKUPS.acquire().await);
-    let lookup = spawn_blocking(move || {
-        let _turn = turn;
-        (host, port).to_socket_addrs().map(Vec::from_iter)
-    });
-    lookup.await?
+    let mut answer = answer.lock_owned().await;
+    if answer.is_none() {
+        let turn = LOOKUPS.acquire().await;
+        let lookup = spawn_blocking(move || {
+            let _turn = turn;
+            *answer = Some(name.to_socket_addrs().map(Vec::from_iter));
+            answer
+        });
+        answer = lookup.await?;
+    }
+    let result = answer.as_ref().expect("the lookup has ended").as_ref();
+    result.cloned().map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 
 /// Connects to the first address of a host that answers; a slow one does not hold up the next.

@@ -3,10 +3,11 @@
 use crate::{
     HistoryAccess, HistoryError, ProofOptions, ProofOutcome, run_blocking, state::ReplayPurpose,
 };
-use backup::{Job, Source, Watcher};
+use backup::{Job, RunPulse, Source, Watcher};
 use repository::Manifest;
 use snapshot::DigestRule;
 use std::sync::Arc;
+use tokio::sync::SemaphorePermit;
 
 impl HistoryAccess {
     /// Proves the newest history and stores its last proved state as a backup, unless the newest base has that already.
@@ -24,6 +25,7 @@ impl HistoryAccess {
         let Some(source) = source else { return Ok(None) };
         store_base(
             Job { cluster: self.cluster.clone(), source, targets: vec![target], options },
+            None,
             interrupted,
         )
         .await
@@ -83,12 +85,24 @@ impl HistoryAccess {
     }
 }
 
-/// Runs a backup into one repository, and marks it as a base for history.
+/// Runs a backup into one repository, and marks it as a base for history. If the store stops
+/// responding, the backup frees its `slot` and keeps waiting.
 pub(crate) async fn store_base(
     mut job: Job,
+    slot: Option<SemaphorePermit<'_>>,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Manifest, HistoryError> {
     job.options.history_base = true;
-    let mut report = backup::run(&job, &Watcher::none(), interrupted).await.map_err(Box::new)?;
+    let pulse = Arc::new(RunPulse::default());
+    let watcher = pulse.watch_events(Watcher::none());
+    let mut run = std::pin::pin!(backup::run(&job, &watcher, interrupted));
+    let report = tokio::select! {
+        report = &mut run => report,
+        () = pulse.wait_for_silence(&*job.options.clock) => {
+            drop(slot);
+            run.await
+        }
+    };
+    let mut report = report.map_err(Box::new)?;
     Ok(report.results.remove(0).result.map_err(Box::new)?)
 }

@@ -81,7 +81,8 @@ pub struct Settings {
     /// temporary directory.
     #[serde(default)]
     pub spool: Option<PathBuf>,
-    /// Maximum concurrent backups. Backups of one cluster never overlap. Default: `2`.
+    /// Maximum concurrent backups, including history bases. Backups of one cluster never overlap.
+    /// Default: `2`.
     #[serde(default = "default_parallel_backups", deserialize_with = "emptied::or_two")]
     pub parallel_backups: usize,
     /// Retry policy for failed backups.

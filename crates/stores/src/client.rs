@@ -14,12 +14,18 @@ use super::{
 };
 use opendal::{Buffer, Error, ErrorKind, HttpBody, HttpTransport, HttpTransporter};
 use opendal_http_transport_reqwest::ReqwestTransport;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::{
     cell::RefCell,
+    net::ToSocketAddrs,
     path::Path,
     pin::pin,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
+};
+use tokio::{
+    sync::Semaphore,
+    task::{JoinSet, spawn_blocking},
 };
 
 /// How long until a host that does not answer at all counts as gone.
@@ -68,6 +74,7 @@ pub(super) fn build_transport(
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(build_tls_config(location)?)
         .http1_only()
+        .dns_resolver(Arc::new(BoundedResolver(Arc::new(Semaphore::new(2)))))
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(patience)
         .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
@@ -80,6 +87,30 @@ pub(super) fn build_transport(
         contact,
         metadata_failed: Mutex::new(None),
     }))
+}
+
+/// Limits lookups, per store and in total. One that hangs keeps its thread in the blocking pool.
+struct BoundedResolver(Arc<Semaphore>);
+
+impl Resolve for BoundedResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        static ALL_STORES: Semaphore = Semaphore::const_new(8);
+        // In a task, because a request that is not being polled would keep its permit.
+        let (store, mut task) = (self.0.clone(), JoinSet::new());
+        task.spawn(async move {
+            let turn = (store.acquire_owned().await, ALL_STORES.acquire().await);
+            let lookup = spawn_blocking(move || {
+                let _turn = turn;
+                (name.as_str(), 0).to_socket_addrs()
+            });
+            lookup.await?
+        });
+        Box::pin(async move {
+            let addresses = task.join_next().await.expect("one task was spawned")??;
+            let addresses: Addrs = Box::new(addresses);
+            Ok(addresses)
+        })
+    }
 }
 
 fn build_tls_config(location: &BucketLocation) -> Result<rustls::ClientConfig, StoreError> {

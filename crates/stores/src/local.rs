@@ -68,7 +68,8 @@ impl FolderStore {
         let path = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let url = url::Url::from_file_path(&path)
             .map_or_else(|()| path.display().to_string(), String::from);
-        let (needs_claims, required, queue) = Default::default();
+        let (needs_claims, required) = Default::default();
+        let queue = FileQueue::of(&path);
         Self { root: Arc::new(FolderRoot { path, url, needs_claims, required, queue }) }
     }
 

@@ -7,14 +7,17 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, MutexGuard, PoisonError, Weak},
 };
+use tokio::sync::OnceCell;
 
-/// How many backups may wait for one store. They give up their slot but keep their threads.
+/// How many backups may wait for one store. They give up their slot but keep their threads,
+/// so they count until they end, even if the store responds again.
 const STALLED_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
     backups: Vec<Weak<BackupProgress>>,
     outages: BTreeMap<String, u64>,
+    probes: BTreeMap<String, Weak<OnceCell<Option<Failure>>>>,
 }
 
 impl StatusBoard {
@@ -29,6 +32,14 @@ impl StatusBoard {
     /// How many attempts have found this repository unreachable.
     pub(crate) fn count_outages(&self, repository: &str) -> u64 {
         self.stalls().outages.get(repository).copied().unwrap_or(0)
+    }
+
+    /// Returns the result of a probe, which concurrent callers for this repository share.
+    pub(crate) fn share_probe(&self, repository: &str) -> Arc<OnceCell<Option<Failure>>> {
+        let probes = &mut self.stalls().probes;
+        let probe = probes.get(repository).and_then(Weak::upgrade).unwrap_or_default();
+        probes.insert(repository.to_owned(), Arc::downgrade(&probe));
+        probe
     }
 
     pub(crate) fn record_stall(&self, progress: &Arc<BackupProgress>) {

@@ -1,6 +1,7 @@
 //! Notices the end of an outage, so that the backup it prevented need not wait for the next slot.
 //!
-//! Probes are not attempts: they take no snapshot, use up no retries and trigger no hooks.
+//! Probes are not attempts: they take no snapshot, use up no retries and trigger no hooks. The
+//! exception is the probe of a queued backup, whose failure ends that attempt.
 
 use super::{ClusterRunner, RunnerContext, RunnerStep, catch_panic};
 use crate::jobs::{BackupProgress, Failure, FailureReason};
@@ -11,6 +12,9 @@ use tokio::sync::SemaphorePermit;
 /// The time between two probes is the first wait between attempts, within these limits.
 const PROBE_PAUSE_MIN: Duration = Duration::from_secs(1);
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(15);
+
+/// How often a backup checks whether the stalled ones before it have ended.
+const STALL_PAUSE: Duration = Duration::from_secs(5);
 
 /// What a backup depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,23 +44,46 @@ impl ClusterRunner {
         repositories: &[String],
         progress: &BackupProgress,
     ) -> Option<SemaphorePermit<'_>> {
-        let RunnerContext { board, backups, jobs, .. } = &*self.shared;
+        let board = &self.shared.board;
         let before: Vec<_> = repositories.iter().map(|it| board.count_outages(it)).collect();
-        let slot = backups.acquire().await.ok();
+        let slot = self.acquire_slot(repositories).await;
         if repositories.iter().zip(before).any(|(it, before)| board.count_outages(it) == before) {
             return slot;
         }
         drop(slot);
-        let cluster = &self.plan.cluster;
-        let probes =
-            join_all(repositories.iter().map(|it| catch_panic(jobs.survey(cluster, it)))).await;
-        if probes.iter().any(Result::is_ok) {
-            return backups.acquire().await.ok();
+        let outages = join_all(repositories.iter().map(|it| self.find_outage(it))).await;
+        if outages.iter().any(Option::is_none) {
+            return self.acquire_slot(repositories).await;
         }
-        for (name, failure) in repositories.iter().zip(probes.into_iter().filter_map(Result::err)) {
+        for (name, failure) in repositories.iter().zip(outages.into_iter().flatten()) {
             progress.ended(name, Err(failure));
         }
         None
+    }
+
+    /// Waits, without a slot, while all of the repositories have too many stalled backups.
+    async fn acquire_slot(&self, repositories: &[String]) -> Option<SemaphorePermit<'_>> {
+        let RunnerContext { board, backups, clock, .. } = &*self.shared;
+        let is_blocked = || repositories.iter().all(|it| board.check_stalls(it).is_err());
+        loop {
+            while is_blocked() {
+                clock.sleep(STALL_PAUSE).await;
+            }
+            let slot = backups.acquire().await.ok();
+            if !is_blocked() {
+                return slot;
+            }
+        }
+    }
+
+    /// Other failures are ignored: they may concern only the cluster that ran the shared probe.
+    async fn find_outage(&self, repository: &str) -> Option<Failure> {
+        let survey = || async {
+            let result = catch_panic(self.shared.jobs.survey(&self.plan.cluster, repository)).await;
+            result.err().filter(|failure| failure.reason == FailureReason::StoreUnreachable)
+        };
+        let probe = self.shared.board.share_probe(repository);
+        probe.get_or_init(survey).await.clone()
     }
 
     /// Probes until the dependency is available. If it is so at once, the failure had another

@@ -156,6 +156,14 @@ impl<'p> RepositoryTurns<'p> {
         }
     }
 
+    /// Takes over the slot that a reload interrupted, even if the schedule does not catch up.
+    pub(super) fn resume_slot(&mut self, index: usize, slot: Option<Timestamp>) {
+        let turn = &mut self.turns[index];
+        if turn.tried.is_none() && slot > turn.done.flatten() {
+            turn.tried = Some(TriedSlot::new(slot, self.patience));
+        }
+    }
+
     /// Whether no backup is running there or waiting for the store's first response.
     pub(super) fn is_idle(&self, repository: &str) -> bool {
         self.turns.iter().all(|turn| turn.repository != repository || turn.state == TurnState::Free)

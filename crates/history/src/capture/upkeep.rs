@@ -153,7 +153,7 @@ impl<'c> Recording<'c> {
                     self.merge_if_allowed(&access, &survey.catalog, state).await?;
                     return Some(NextRound::WithSlot);
                 }
-                Box::pin(self.make_base(&access, need)).await?;
+                Box::pin(self.make_base(&access, need, slot)).await?;
             }
             return Some(NextRound::Soon);
         }
@@ -313,7 +313,12 @@ impl<'c> Recording<'c> {
         }
     }
 
-    async fn make_base(&self, access: &HistoryAccess, need: BaseNeed) -> Option<()> {
+    async fn make_base(
+        &self,
+        access: &HistoryAccess,
+        need: BaseNeed,
+        slot: Option<SemaphorePermit<'c>>,
+    ) -> Option<()> {
         let (capture, job) = (self.capture, self.capture.job);
         let can_read = !job.target.encoding.is_encrypted() || !job.identities.is_empty();
         let replayed = match need == BaseNeed::Age && can_read {
@@ -339,7 +344,7 @@ impl<'c> Recording<'c> {
             targets: vec![job.target.clone()],
             options,
         };
-        let stored = store_base(backup, self.wait_for_end()).await;
+        let stored = store_base(backup, slot, self.wait_for_end()).await;
         // Another writer's backup may be the base that is needed, which the next survey shows.
         if stored.as_ref().is_err_and(|error| {
             matches!(error.kind(), FailureKind::Lease | FailureKind::Interrupted)

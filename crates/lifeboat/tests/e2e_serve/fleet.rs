@@ -66,8 +66,9 @@ fn clusters_share_threads_and_backup_slots_across_a_reload() {
     let backups = listed(text(&settings.path("disk")), None);
     let spans = Vec::from_iter(backups.iter().map(|it| time(it, "started")..time(it, "finished")));
     assert!(spans.len() >= CLUSTERS);
-    // A backup gives up its slot if the disk stalls.
-    let limit = 2 + daemon.said().matches("waiting for unresponsive stores").count();
+    // A backup gives up its slot if the disk stalls for 10 s. A base does so without a log line.
+    let slow = spans.iter().filter(|it| it.end.duration_since(it.start).as_secs() >= 9).count();
+    let limit = 2 + daemon.said().matches("waiting for unresponsive stores").count().max(slow);
     for span in &spans {
         assert!(
             spans.iter().filter(|other| other.contains(&span.start)).count() <= limit,

@@ -5,10 +5,11 @@
 
 use crate::{StoreError, StoreOperation, StoreRequest};
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Instant,
 };
 use tokio::sync::oneshot;
@@ -26,6 +27,17 @@ struct QueueState {
 }
 
 impl FileQueue {
+    /// All stores of one directory share a queue, so that reopening it adds no hung threads.
+    pub(super) fn of(directory: &Path) -> Self {
+        static QUEUES: Mutex<BTreeMap<PathBuf, Weak<Mutex<QueueState>>>> =
+            Mutex::new(BTreeMap::new());
+        let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = queues.get(directory).and_then(Weak::upgrade).unwrap_or_default();
+        queues.insert(directory.to_owned(), Arc::downgrade(&queue));
+        Self(queue)
+    }
+
     /// Runs `work` on a thread that may block. A read fails at once if every thread is hung.
     pub(super) async fn run<T: Send + 'static>(
         &self,
@@ -90,10 +102,10 @@ mod tests {
     fn a_hung_directory_leaves_threads_for_others() {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.max_blocking_threads(THREADS_MAX + 1).build().unwrap().block_on(async {
-            let (hung, mount) = (FileQueue::default(), Arc::new(tokio::sync::Mutex::new(())));
+            let (hung, mount) = (Path::new("/hung"), Arc::new(tokio::sync::Mutex::new(())));
             let _outage = mount.lock().await;
             for mount in vec![mount.clone(); 100] {
-                hung.push(Box::new(move || drop(mount.blocking_lock())));
+                FileQueue::of(hung).push(Box::new(move || drop(mount.blocking_lock())));
             }
             let at = StoreRequest::new("file:///other", StoreOperation::Read, "a");
             FileQueue::default().run(at, || Ok(())).await.unwrap();

@@ -18,8 +18,9 @@ use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::AtomicBool},
+    time::Duration,
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 impl LiveJobs {
     pub(super) async fn capture_history(
@@ -171,8 +172,16 @@ impl CaptureOwner for ConfiguredCapture {
 
     /// Certificates are not among the inputs: the connector reads them for each connection.
     async fn digest_inputs(&self) -> Option<u64> {
+        // A file on a hung mount keeps its thread, and journal writes need the same pool.
+        static READS: Semaphore = Semaphore::const_new(4);
+        let file = self.cluster.password_file.clone()?;
+        let turn = timeout(Duration::from_secs(5), READS.acquire()).await.ok()?;
+        let read = spawn_blocking(move || {
+            let _turn = turn;
+            std::fs::read(file)
+        });
         let mut digest = DefaultHasher::new();
-        std::fs::read(self.cluster.password_file.as_ref()?).ok()?.hash(&mut digest);
+        read.await.ok()?.ok()?.hash(&mut digest);
         Some(digest.finish())
     }
 
