@@ -57,6 +57,7 @@ impl LiveJobs {
         let place = self.places.get(repository).map(|it| (repository.to_owned(), it.clone()));
         Self {
             clusters: Default::default(),
+            pruner: Default::default(),
             places: place.into_iter().collect(),
             spool: self.spool.clone(),
             known: self.known.clone(),
