@@ -17,8 +17,9 @@ use units::Revision;
 /// A replay keeps the old values that were written since the last sample, so samples are frequent.
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
-/// The interval while nothing is written.
-const IDLE_SAMPLE_EVERY: Duration = Duration::from_secs(5);
+/// The interval while fewer than [`QUIET_REVISIONS`] are written. A sample takes six requests.
+const QUIET_SAMPLE_EVERY: Duration = Duration::from_secs(5);
+const QUIET_REVISIONS: i64 = 20;
 
 /// How long a sample may take, so that a member that hangs does not hold up the next one.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,8 +43,10 @@ impl ClusterSamples {
         self.latest.as_ref().map_or(Revision::UNSET, |state| Revision(state.revision))
     }
 
-    fn is_settled_at(&self, revision: Revision) -> bool {
-        self.latest.is_some() && self.unsettled_since.is_none() && self.revision() == revision
+    fn is_quiet_at(&self, revision: Revision) -> bool {
+        self.latest.is_some()
+            && self.unsettled_since.is_none()
+            && revision.0 - self.revision().0 < QUIET_REVISIONS
     }
 
     /// Returns true if the members or the minor version have changed since this backup.
@@ -59,8 +62,8 @@ impl Recording<'_> {
         let mut sampled = Instant::now();
         loop {
             sleep(SAMPLE_EVERY).await;
-            let is_idle = self.capture.cluster.borrow().is_settled_at(self.last_revision());
-            if is_idle && sampled.elapsed() < IDLE_SAMPLE_EVERY {
+            let is_quiet = self.capture.cluster.borrow().is_quiet_at(self.last_revision());
+            if is_quiet && sampled.elapsed() < QUIET_SAMPLE_EVERY {
                 continue;
             }
             sampled = Instant::now();

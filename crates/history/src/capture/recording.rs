@@ -54,6 +54,8 @@ pub(super) struct Recording<'c> {
     pub(super) watched: RefCell<BTreeMap<MemberId, Connection>>,
     /// For each of them, the last revision of its unbroken run.
     pub(super) delivered: RefCell<BTreeMap<MemberId, Revision>>,
+    /// The member that answered the latest probe, and when it was asked.
+    pub(super) last_probe: Cell<Option<(MemberId, Instant)>>,
     /// A base is needed at this revision or later, because of a hole.
     pub(super) hole_end: Cell<Revision>,
     /// A base is needed from this time or later, because users or roles have changed.
@@ -82,6 +84,7 @@ impl<'c> Recording<'c> {
             is_joined: watch::Sender::new(start.index.fingerprint == 0),
             watched: RefCell::default(),
             delivered: RefCell::default(),
+            last_probe: Cell::default(),
             hole_end: Cell::default(),
             auth_changed: Cell::new(start.index.auth.changed),
             has_been_large: Cell::new(false),

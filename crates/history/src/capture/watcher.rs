@@ -19,6 +19,11 @@ use units::Revision;
 /// How often a watched member is asked for the cluster's revision.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
+/// One member's answers show that nothing has changed. While they are this recent, the other member
+/// is asked only every [`STANDBY_PROBE_EVERY`], to notice if it hangs.
+const ANSWER_LASTS: Duration = Duration::from_millis(750);
+const STANDBY_PROBE_EVERY: Duration = Duration::from_secs(5);
+
 /// After so many probes, a watch that is behind and delivers nothing is warned of.
 const STALLED_PROBES_TOLD: u32 = 40;
 
@@ -216,10 +221,15 @@ impl MemberWatcher<'_> {
     async fn keep_probing(&self) -> Result<WatchEnd, LiveError> {
         let (recording, mut stalled_probes, mut pause) =
             (self.recording, 0, Backoff::up_to(Duration::from_secs(30)));
+        let mut asked = Instant::now().into_std();
         while stalled_probes < STALLED_PROBES_MAX {
             let before = self.delivered();
             sleep(PROBE_EVERY).await;
-            let (connection, asked) = (self.connection(), Instant::now().into_std());
+            if stalled_probes == 0 && asked.elapsed() < STANDBY_PROBE_EVERY && self.is_standby() {
+                continue;
+            }
+            let connection = self.connection();
+            asked = Instant::now().into_std();
             let newest = match recording.ask_newest(&connection).await {
                 // A running watch outlives its token, its role and its user, and is worth keeping.
                 Err(error) if error.is_denied() => self.log_in_again(connection.endpoint()).await,
@@ -234,6 +244,7 @@ impl MemberWatcher<'_> {
                 pause.wait().await;
                 continue;
             };
+            recording.last_probe.set(Some((self.member, asked)));
             recording.observe(Observation::Newest(newest.revision, asked)).await;
             let is_stalled = newest.revision > before && self.delivered() == before;
             stalled_probes = if is_stalled { stalled_probes + 1 } else { 0 };
@@ -246,6 +257,12 @@ impl MemberWatcher<'_> {
             }
         }
         Ok(WatchEnd::Stalled)
+    }
+
+    /// Returns true if the other member has just answered a probe.
+    fn is_standby(&self) -> bool {
+        let last = self.recording.last_probe.get();
+        last.is_some_and(|(member, asked)| member != self.member && asked.elapsed() < ANSWER_LASTS)
     }
 
     async fn log_in_again(&self, endpoint: &Endpoint) -> Result<etcd_live::Header, LiveError> {
