@@ -15,7 +15,7 @@ use repository::{
 };
 use std::{sync::Arc, time::Duration};
 use stores::{Credentials, Secret, Store, StoreOptions};
-use testbed::{Cluster, Etcd, Identity, PATIENCE, S3};
+use testbed::{Cluster, Etcd, Identity, PATIENCE, S3, Security};
 use tokio::sync::{Notify, Semaphore};
 use units::Revision;
 
@@ -31,7 +31,10 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
-        let (s3, etcd) = (S3::start(), Cluster::builder(Etcd::V3_6).members(1).start());
+        let (s3, etcd) = (
+            S3::start(),
+            Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start(),
+        );
         s3.make_locking_bucket("lockable");
         let credentials = Some(Credentials {
             access_key_id: Identity::Admin.access_key().to_owned(),
