@@ -277,12 +277,12 @@ impl RunArgs {
         let fleet = fleet.with_patience(self.patience.duration());
         let fleet = fleet.with_variables(read_variables(plan));
         let run = RecoveryRun { plan, journal, fleet: &fleet };
-        let needs_data = is_new
-            || unless_interrupted(context, interrupt, async {
-                let (program, _) = self.program.read_program()?;
-                run.fleet.push_agent(&plan.agent, &program).await?;
-                Ok(run.needs_data().await?)
-            })?;
+        // Also in a new run: a host that has failed since the survey ends it before any step.
+        let needs_data = unless_interrupted(context, interrupt, async {
+            let (program, _) = self.program.read_program()?;
+            run.fleet.push_agent(&plan.agent, &program).await?;
+            Ok(is_new || run.needs_data().await?)
+        })?;
         let mut built = match BuiltData::load_reusable(journal, needs_data) {
             Some(built) => built,
             None => self.build_data(context, plan, journal, source, interrupt)?,
