@@ -7,7 +7,6 @@
 use super::Connection;
 use crate::{HashKv, LiveError, Refusal, Request, Status, release::is_at_least};
 use etcd_rpc::HashKvRequest;
-use etcd_schema::ClusterId;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -42,7 +41,8 @@ impl Connection {
     /// The hash of this member's history up to `revision`; [`Revision::UNSET`] stands for its newest.
     ///
     /// **Blocks the member's writes** while it reads the whole database, so only the connection is
-    /// watched, not the clock. Calls with a revision take turns among the members of a cluster.
+    /// watched, not the clock. For a large database, calls with a revision take turns among the
+    /// members of a cluster.
     ///
     /// Asked by number for the revision that history was compacted to, etcd refuses, or gives a hash that it stored
     /// before. While nothing was written since, it is asked for its newest instead, which it always reckons.
@@ -50,9 +50,9 @@ impl Connection {
         if revision == Revision::UNSET {
             return self.ask_hash_kv(revision).await;
         }
-        let header = self.status().await?.header;
-        let _turn = wait_for_turn(header.cluster_id).await;
-        if header.revision == revision {
+        let status = self.status().await?;
+        let _turn = wait_for_turn(&status).await;
+        if status.header.revision == revision {
             let newest = self.ask_hash_kv(Revision::UNSET).await?;
             if newest.header.revision == revision {
                 return Ok(newest);
@@ -72,7 +72,7 @@ impl Connection {
             return Ok(Vec::new());
         }
         let (mut next, mut hashes) = (self.find_safe_revision(compacted).await?, Vec::new());
-        let _turn = wait_for_turn(status.header.cluster_id).await;
+        let _turn = wait_for_turn(&status).await;
         while next > Revision::UNSET && hashes.len() < CACHED_HASHES_MAX {
             let hash = match self.ask_hash_kv(next).await {
                 Err(error) if error.refusal() == Some(&Refusal::Compacted) => break,
@@ -120,14 +120,20 @@ impl Connection {
 }
 
 /// Keeps a capture and a backup in one process from blocking two members at once.
-async fn wait_for_turn(cluster: ClusterId) -> OwnedMutexGuard<()> {
+///
+/// A small database needs no turn. Clusters that were installed with the same peer URLs have the
+/// same ID, so the backups of a whole fleet could otherwise wait in one queue.
+async fn wait_for_turn(status: &Status) -> Option<OwnedMutexGuard<()>> {
     static TURNS: Mutex<BTreeMap<u64, Arc<AsyncMutex<()>>>> = Mutex::new(BTreeMap::new());
+    if status.is_cheap_to_hash() {
+        return None;
+    }
     let turn = {
         let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-        Arc::clone(turns.entry(cluster.0).or_default())
+        Arc::clone(turns.entry(status.header.cluster_id.0).or_default())
     };
-    turn.lock_owned().await
+    Some(turn.lock_owned().await)
 }
 
 /// Returns true if the running etcd process has completed the compaction to `revision`.
@@ -148,6 +154,26 @@ fn has_finished_compaction(metrics: &str, revision: Revision) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn only_large_databases_with_the_same_cluster_id_take_turns() {
+        let status = |cluster, bytes: u64| {
+            let mut status = Status { db_size: bytes.try_into().unwrap(), ..Status::default() };
+            status.header.cluster_id.0 = cluster;
+            status
+        };
+        let must_wait = async |status: Status| {
+            tokio::time::timeout(Duration::ZERO, wait_for_turn(&status)).await.is_err()
+        };
+        let (small, large) = (FULL_HASH_BYTES_MAX, FULL_HASH_BYTES_MAX + 1);
+        let turn = wait_for_turn(&status(1, large)).await;
+        assert!(must_wait(status(1, large)).await);
+        assert!(!must_wait(status(1, small)).await);
+        assert!(!must_wait(status(2, large)).await);
+        drop(turn);
+        assert!(!must_wait(status(1, large)).await);
+    }
 
     #[test]
     fn a_hash_counts_as_cached_only_after_this_process_has_finished_the_compaction() {
