@@ -64,9 +64,12 @@ impl Settings {
         let mut found = self.probe_files();
         let clusters = self.clusters.iter().map(|cluster| probe_cluster(cluster, scope));
         let repositories = self.repositories.iter().map(async |repository| {
-            let what = self.probe_repository(repository, scope).await.err()?;
+            let (what, stops_backups) = match self.probe_repository(repository, scope).await {
+                Ok(warning) => (warning?, false),
+                Err(what) => (what, self.clusters_of(repository).next().is_some()),
+            };
             Some(Obstacle {
-                stops_backups: self.clusters_of(repository).next().is_some(),
+                stops_backups,
                 ..Obstacle::new(format_args!("repositories.{}", repository.name), what)
             })
         });
@@ -110,11 +113,12 @@ impl Settings {
         self.clusters.iter().filter(|cluster| cluster.repositories.contains(&repository.name))
     }
 
+    /// Fails if backups cannot be stored there. Otherwise it may return a warning.
     async fn probe_repository(
         &self,
         repository: &RepositorySettings,
         scope: ProbeScope,
-    ) -> Result<(), String> {
+    ) -> Result<Option<String>, String> {
         // A store retries for longer than a probe waits, so its reason is collected on the way.
         let reason = Arc::new(Mutex::new(None));
         let collected = Arc::clone(&reason);
@@ -127,13 +131,16 @@ impl Settings {
         let access = RepositoryAccess::open(&keyless, while_waiting);
         let RepositoryAccess { store, encoding, may_expose, .. } =
             access.map_err(|error| one_line(&error))?;
+        if self.clusters_of(repository).next().is_some() {
+            store.check_writable().map_err(|error| explain(&error))?;
+        }
         let directory = local_directory(store.url());
         if directory.is_none() && scope == ProbeScope::Offline {
-            return Ok(());
+            return Ok(None);
         }
         let target = Target { name: repository.name.clone(), store, encoding, may_expose };
         let read = timeout(TIMEOUT, self.read_repository(repository, &target)).await;
-        read.unwrap_or_else(|_| {
+        let warning = read.unwrap_or_else(|_| {
             let reason = reason.lock().ok().and_then(|mut reason| reason.take());
             Err(format!(
                 "{} did not respond within {TIMEOUT:?}{}; check its address and the network",
@@ -141,25 +148,30 @@ impl Settings {
                 reason.unwrap_or_default()
             ))
         })?;
-        directory.map_or(Ok(()), |directory| probe_directory(&directory))
+        directory.map_or(Ok(()), |directory| probe_directory(&directory))?;
+        Ok(warning)
     }
 
     async fn read_repository(
         &self,
         repository: &RepositorySettings,
         target: &Target,
-    ) -> Result<(), String> {
+    ) -> Result<Option<String>, String> {
         match Repository::open(target.store.clone()).await {
+            Err(deleted @ RepositoryError::NotARepository { view: Some(_), .. }) => {
+                return Ok(Some(explain(&deleted)));
+            }
             // The first backup creates it.
             Err(RepositoryError::NotARepository { .. }) => {
-                return target.store.check_place().await.map_err(|error| explain(&error));
+                target.store.check_place().await.map_err(|error| explain(&error))?;
+                return Ok(None);
             }
             opened => opened.map_err(|error| explain(&error))?,
         };
         for cluster in self.clusters_of(repository) {
             refuse_to_expose(&cluster.name, target).await.map_err(|error| explain(&error))?;
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -124,6 +124,9 @@ impl PruneArgs {
         context.block_on(async {
             let place = self.repository.place()?;
             let config = load_settings(self.repository.config.as_deref())?;
+            if !self.dry_run {
+                place.store.check_writable()?;
+            }
             let repository = Repository::open(place.store).await?;
             let of_place = place.settings.map(|settings| settings.retention);
             let filter = BackupFilter { clusters: self.clusters.clone(), since: None, until: None };

@@ -5,7 +5,7 @@ use std::process::Child;
 use jiff::Timestamp;
 use testbed::{Cluster, Etcd, Identity, S3, Security, until};
 
-use crate::{Keys, Repo, snapshot, text};
+use crate::{Keys, Repo, lifeboat, observed, snapshot, text};
 
 const BUCKET: &str = "locked";
 
@@ -112,5 +112,39 @@ fn an_empty_listing_suggests_the_view_and_the_view_refuses_writes() {
     assert_eq!(view.verify_all(), names);
     view.backup(&snapshot()).code_is(1).stderr_has(&["make the repository read-only"]);
     view.run(["keep", "newest", "--as", "mine"]).code_is(1).stderr_has(&["read-only"]);
+    view.run(["prune", "--keep-last", "1"]).code_is(1).stderr_has(&["read-only"]);
+    view.run(["prune", "--keep-last", "1", "--dry-run"]).ok();
     assert_eq!(s3.list_in(BUCKET, ""), left);
+}
+
+#[test]
+fn config_check_reports_a_deleted_repository_and_a_view_that_clusters_write_to() {
+    let (s3, repo) = start_locked_bucket();
+    let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    let config = s3.folder().join("lifeboat.yaml");
+    let check = |repo: &Repo| {
+        let settings = serde_json::json!({
+            "clusters": [{
+                "name": "prod",
+                "endpoints": [cluster.client_url(0)],
+                "repositories": ["bucket"],
+                "schedule": {"cron": "0 0 * * *"},
+            }],
+            "repositories": [{"name": "bucket", "url": repo.url}],
+            "spool": s3.folder(),
+        });
+        std::fs::write(&config, settings.to_string()).unwrap();
+        let mut command = lifeboat().command(["config", "check", "-w", "json", text(&config)]);
+        let run = observed(command.envs(repo.env.iter().cloned())).ok();
+        (run.json()["backups_would_fail"].as_bool().unwrap(), run.stderr)
+    };
+    repo.backup(&snapshot()).ok();
+    let (would_fail, warnings) = check(&repo);
+    assert!(!would_fail && !warnings.contains("repositories.bucket: "), "{warnings}");
+
+    destroy(&s3, "etcd/", None);
+    let (_, warnings) = check(&repo);
+    assert!(warnings.contains("it was deleted") && warnings.contains("show-deleted"), "{warnings}");
+    let (would_fail, warnings) = check(&follow_hint(&repo));
+    assert!(would_fail && warnings.contains("make the repository read-only"), "{warnings}");
 }
