@@ -13,6 +13,7 @@ mod cluster;
 mod copies;
 mod event;
 mod options;
+mod pace;
 mod recorder;
 mod recording;
 mod resume;
@@ -43,7 +44,6 @@ use std::{
     pin::pin,
     time::Duration,
 };
-use stores::{StoreError, StoreOperation, StoreRequest};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -63,10 +63,8 @@ pub async fn capture(
     tell: &dyn Fn(CaptureEvent),
     stop: impl Future<Output = ()>,
 ) -> Result<(), HistoryError> {
-    if job.target.store.is_read_only() {
-        let at = StoreRequest::new(job.target.store.url(), StoreOperation::Create, "");
-        return Err(repository::RepositoryError::from(StoreError::ReadOnly { at }).into());
-    }
+    job.target.store.check_writable().map_err(RepositoryError::from)?;
+    let _running = pace::RunningCapture::count();
     let stopped_behind = Cell::new(None);
     let spool_dir = SegmentSpool::locate(job);
     let spool = run_blocking(move || SegmentSpool::open(spool_dir)).await?;
@@ -191,7 +189,8 @@ impl Capture<'_> {
     async fn upload_spool(&self) -> Result<(), HistoryError> {
         let names = self.spool.list()?;
         for names in names.chunk_by(|first, second| first.timeline == second.timeline) {
-            // They go one after the other, so that the repository never shows a gap that is no hole.
+            // They go one after the other, so that the repository never shows a gap that is no
+            // hole.
             for name in names {
                 // The spool may have segments for another repository that has had this URL.
                 let Some(repository) = self.open_for_upload(name).await? else {
@@ -217,8 +216,9 @@ impl Capture<'_> {
     }
 
     /// Returns the repository if it has the segment's timeline. A directory is checked every time,
-    /// because its disk can be unmounted. For a bucket, the last survey counts for a recent segment.
-    /// An old one could make an emptied bucket pass for a repository that has lost its marker.
+    /// because its disk can be unmounted. For a bucket, the last survey counts for a recent
+    /// segment. An old one could make an emptied bucket pass for a repository that has lost its
+    /// marker.
     async fn open_for_upload(
         &self,
         &SegmentName { timeline, until, .. }: &SegmentName,

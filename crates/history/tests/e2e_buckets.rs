@@ -13,7 +13,10 @@ use repository::{
     Repository,
     history::{AuthState, Block, BlockIndex, TimelineStart},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use stores::{Credentials, Secret, Store, StoreOptions};
 use testbed::{Cluster, Etcd, Identity, PATIENCE, S3, Security};
 use tokio::sync::{Notify, Semaphore};
@@ -78,6 +81,14 @@ impl Rig {
         self.job.backup_slots.as_ref().unwrap().add_permits(1);
     }
 
+    async fn back_up(&self, target: backup::Target) {
+        let CaptureJob { cluster, connector, endpoints, backup_options, .. } = self.job.clone();
+        let source = backup::Source::Live { connector, endpoints };
+        let job = backup::Job { cluster, source, targets: vec![target], options: backup_options };
+        let report = backup::run(&job, &backup::Watcher::none(), std::future::pending()).await;
+        assert_eq!(report.unwrap().failure(), None);
+    }
+
     async fn empty_bucket(&self) {
         for object in self.job.target.store.list("").await.unwrap() {
             self.job.target.store.delete(&object.path).await.unwrap();
@@ -98,6 +109,23 @@ impl Rig {
 }
 
 #[tokio::test]
+async fn history_is_reported_as_restorable_after_the_backup_that_the_capture_waited_for() {
+    let mut rig = Rig::new();
+    rig.job.is_backup_pending.store(true, Ordering::Release);
+    rig.run_until_surveyed().await;
+    // The capture is paused, so the backup is ahead of its segments.
+    rig.etcd.put("key", "value");
+    rig.back_up(rig.job.target.clone()).await;
+    rig.job.is_backup_pending.store(false, Ordering::Release);
+    let revision = Revision(rig.etcd.revision());
+    rig.run_until(|event| {
+        matches!(event, CaptureEvent::Surveyed(status)
+            if status.latest.is_some_and(|latest| latest.revision == revision))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_capture_that_stops_reports_what_it_uploaded_to_an_emptied_bucket() {
     let mut rig = Rig::new();
     rig.run_until_surveyed().await;
@@ -114,15 +142,11 @@ async fn an_unencrypted_capture_does_not_continue_in_an_encrypted_replacement() 
     let mut rig = Rig::new();
     rig.run_until_surveyed().await;
     rig.empty_bucket().await;
-    let CaptureJob { cluster, connector, endpoints, mut target, backup_options, .. } =
-        rig.job.clone();
+    let mut target = rig.job.target.clone();
     let (key, mut keys) = (age::x25519::Identity::generate().to_string(), Identities::none());
     keys.add(age::secrecy::ExposeSecret::expose_secret(&key), "the test").unwrap();
     target.encoding.recipients = keys.recipients();
-    let source = backup::Source::Live { connector, endpoints };
-    let job = backup::Job { cluster, source, targets: vec![target], options: backup_options };
-    let report = backup::run(&job, &backup::Watcher::none(), std::future::pending()).await;
-    assert_eq!(report.unwrap().failure(), None);
+    rig.back_up(target).await;
 
     rig.write().await;
     rig.add_slot();

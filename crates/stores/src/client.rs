@@ -31,8 +31,9 @@ use tokio::{
 /// How long until a host that does not answer at all counts as gone.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connections of a burst of requests that has ended serve the next one.
-const IDLE_CONNECTIONS_MAX: usize = super::REQUESTS_PARALLEL;
+/// Connections of a burst of requests that has ended serve the next one. The captures of a busy
+/// daemon share a client, and their bursts have hundreds of requests.
+const IDLE_CONNECTIONS_MAX: usize = 512;
 
 /// How long a metadata service is waited for: it is on the same machine.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);

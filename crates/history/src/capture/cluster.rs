@@ -2,6 +2,7 @@
 
 use super::{
     CaptureActivity,
+    pace::Pace,
     recording::{Observation, Recording},
 };
 use crate::{ClusterState, cluster_state::parse_minor};
@@ -61,9 +62,10 @@ impl Recording<'_> {
     pub(super) async fn keep_sampling_cluster(&self) {
         let mut sampled = Instant::now();
         loop {
-            sleep(SAMPLE_EVERY).await;
+            let pace = Pace::current();
+            sleep(pace.stretch(SAMPLE_EVERY)).await;
             let is_quiet = self.capture.cluster.borrow().is_quiet_at(self.last_revision());
-            if is_quiet && sampled.elapsed() < QUIET_SAMPLE_EVERY {
+            if is_quiet && sampled.elapsed() < pace.stretch(QUIET_SAMPLE_EVERY) {
                 continue;
             }
             sampled = Instant::now();

@@ -2,6 +2,7 @@
 
 use super::{
     CaptureActivity, CaptureEvent, STOP_PATIENCE,
+    pace::Pace,
     recording::{Observation, Recording},
 };
 use crate::Checkpoint;
@@ -36,11 +37,11 @@ type HashProgress = BTreeMap<MemberId, MemberHashes>;
 impl Recording<'_> {
     pub(super) async fn keep_asking_hashes(&self) {
         let (options, mut progress) = (&self.capture.job.options, HashProgress::new());
-        let every = options.hash_every.min(COMPACTION_EVERY);
+        let every = || options.hash_every.min(Pace::current().stretch(COMPACTION_EVERY));
         // The first answer comes early, for what an earlier capture has left unproved.
-        let (mut pause, mut due) = (every.min(options.segment_age), Instant::now());
+        let (mut pause, mut due) = (every().min(options.segment_age), Instant::now());
         loop {
-            sleep(std::mem::replace(&mut pause, every)).await;
+            sleep(std::mem::replace(&mut pause, every())).await;
             let is_due = Instant::now() >= due && !self.watched.borrow().is_empty();
             self.ask_hashes(is_due.then(|| self.last_revision()), &mut progress).await;
             if is_due {
@@ -52,7 +53,7 @@ impl Recording<'_> {
     pub(super) async fn keep_asking_auth(&self) {
         let (mut pause, mut has_warned) = (Duration::from_secs(1), false);
         loop {
-            sleep(std::mem::replace(&mut pause, AUTH_EVERY)).await;
+            sleep(std::mem::replace(&mut pause, Pace::current().stretch(AUTH_EVERY))).await;
             let Some(connection) = self.list_watched().pop() else { continue };
             if let Some(fingerprint) = self
                 .capture

@@ -5,6 +5,7 @@
 
 use super::{
     Backoff, CaptureActivity, CaptureEvent,
+    pace::Pace,
     recording::{Recording, RecordingEnd},
 };
 use crate::{HistoryAccess, HistoryError, base::store_base};
@@ -23,7 +24,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use stores::ObjectLock;
 use tokio::{
     sync::SemaphorePermit,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use units::Revision;
 
@@ -32,6 +33,9 @@ const SURVEY_EVERY: Duration = Duration::from_mins(1);
 
 /// A bucket bills for requests. Segments are not merged more often than this anyway.
 pub(super) const BUCKET_SURVEY_EVERY: Duration = Duration::from_mins(5);
+
+/// The time that is allowed for a finished segment to reach the store.
+const UPLOAD_TIME: Duration = Duration::from_secs(5);
 
 /// How long it is remembered whether segments can be deleted, and so whether to merge them.
 const MERGE_DECISION_LASTS: Duration = Duration::from_hours(1);
@@ -81,6 +85,8 @@ enum NextRound {
     Soon,
     /// When a backup slot is free, or at the regular time. Either way, the work is decided again.
     WithSlot,
+    /// When the caller's backup, which can serve as the base, has ended, or at the regular time.
+    AfterBackup,
     /// At once, with a full listing, because old history has changed.
     AfterFill,
 }
@@ -92,6 +98,7 @@ impl<'c> Recording<'c> {
         let mut pause = Backoff::up_to(SURVEY_EVERY);
         // The place in the queue for a backup slot, which is kept for as long as one is needed.
         let mut queued = None;
+        let mut has_awaited_backup = false;
         loop {
             // Boxed, so that an idle capture does not hold the memory of a backup's future.
             let next = Box::pin(self.run_round(&mut surveyor, &mut state)).await?;
@@ -106,20 +113,44 @@ impl<'c> Recording<'c> {
                         (state.slot, queued) = (slot.ok(), None);
                     }
                 }
+                NextRound::AfterBackup => {
+                    let ended = timeout(self.time_to_next_survey(), self.wait_for_backup());
+                    has_awaited_backup = self.unless_ended(ended).await?.is_ok();
+                }
                 NextRound::AfterFill => surveyor = HistorySurveyor::default(),
                 NextRound::Regular => {
                     pause = Backoff::up_to(SURVEY_EVERY);
-                    let woken = timeout(self.time_to_next_survey(), self.base_needed.notified());
+                    let mut wait = self.time_to_next_survey();
+                    // A listing shows the new base as restorable only once a segment reaches it.
+                    if std::mem::take(&mut has_awaited_backup) {
+                        wait = wait.min(self.capture.job.options.segment_age + UPLOAD_TIME);
+                    }
+                    let woken = timeout(wait, self.base_needed.notified());
                     let _ = self.unless_ended(woken).await?;
                 }
             }
         }
     }
 
+    /// A backup can be queued for a long time, and listing the repository meanwhile shows nothing.
+    async fn wait_for_backup(&self) {
+        const CHECK_EVERY: Duration = Duration::from_millis(500);
+        loop {
+            sleep(Pace::current().stretch(CHECK_EVERY)).await;
+            if !self.is_backup_pending() {
+                return;
+            }
+        }
+    }
+
+    fn is_backup_pending(&self) -> bool {
+        self.capture.job.is_backup_pending.load(Ordering::Acquire)
+    }
+
     fn time_to_next_survey(&self) -> Duration {
         let job = self.capture.job;
         let period = match job.target.store.is_directory() {
-            true => SURVEY_EVERY,
+            true => Pace::current().stretch(SURVEY_EVERY).min(BUCKET_SURVEY_EVERY),
             false => (job.options.base_every / 12).clamp(SURVEY_EVERY, BUCKET_SURVEY_EVERY),
         };
         let clock = Timestamp::now().as_duration().unsigned_abs() + job.offset_within(period);
@@ -132,9 +163,8 @@ impl<'c> Recording<'c> {
         state: &mut UpkeepState<'c>,
     ) -> Option<NextRound> {
         let (capture, mut slot) = (self.capture, state.slot.take());
-        let is_backup_pending = || capture.job.is_backup_pending.load(Ordering::Acquire);
         // A backup that completes during the survey may be missing from it.
-        let was_backup_pending = is_backup_pending();
+        let was_backup_pending = self.is_backup_pending();
         let surveyed = self.unless_ended(self.survey_repository(surveyor, state)).await?;
         let surveyed = surveyed.inspect_err(|_| drop(capture.checked.take()));
         let Some((access, survey)) = capture.report(CaptureActivity::List, surveyed) else {
@@ -148,13 +178,14 @@ impl<'c> Recording<'c> {
         };
         capture.record_check(&access.repository, self.timeline);
         if let Some(need) = self.find_base_need(timeline, survey.listing) {
-            if !was_backup_pending && !is_backup_pending() {
-                if !self.try_take_slot(&mut slot) {
-                    self.merge_if_allowed(&access, &survey.catalog, state).await?;
-                    return Some(NextRound::WithSlot);
-                }
-                Box::pin(self.make_base(&access, need, slot)).await?;
+            if was_backup_pending || self.is_backup_pending() {
+                return Some(NextRound::AfterBackup);
             }
+            if !self.try_take_slot(&mut slot) {
+                self.merge_if_allowed(&access, &survey.catalog, state).await?;
+                return Some(NextRound::WithSlot);
+            }
+            Box::pin(self.make_base(&access, need, slot)).await?;
             return Some(NextRound::Soon);
         }
         let mut gaps = timeline.list_gaps();

@@ -2,6 +2,7 @@
 
 use super::{
     Backoff, CaptureActivity, CaptureEvent,
+    pace::Pace,
     recording::{Observation, Recording, RecordingEnd},
 };
 use crate::{Change, RevisionChanges};
@@ -16,12 +17,8 @@ use std::{
 use tokio::time::{Instant, sleep};
 use units::Revision;
 
-/// How often a watched member is asked for the cluster's revision.
-const PROBE_EVERY: Duration = Duration::from_millis(500);
-
-/// One member's answers show that nothing has changed. While they are this recent, the other member
-/// is asked only every [`STANDBY_PROBE_EVERY`], to notice if it hangs.
-const ANSWER_LASTS: Duration = Duration::from_millis(750);
+/// One member's answers show that nothing has changed. While they arrive, the other member is asked
+/// only this often, to notice if it hangs.
 const STANDBY_PROBE_EVERY: Duration = Duration::from_secs(5);
 
 /// After so many probes, a watch that is behind and delivers nothing is warned of.
@@ -224,8 +221,10 @@ impl MemberWatcher<'_> {
         let mut asked = Instant::now().into_std();
         while stalled_probes < STALLED_PROBES_MAX {
             let before = self.delivered();
-            sleep(PROBE_EVERY).await;
-            if stalled_probes == 0 && asked.elapsed() < STANDBY_PROBE_EVERY && self.is_standby() {
+            let pace = Pace::current();
+            sleep(pace.probe_interval()).await;
+            let is_due = asked.elapsed() >= pace.stretch(STANDBY_PROBE_EVERY);
+            if stalled_probes == 0 && !is_due && self.is_standby(pace) {
                 continue;
             }
             let connection = self.connection();
@@ -260,9 +259,9 @@ impl MemberWatcher<'_> {
     }
 
     /// Returns true if the other member has just answered a probe.
-    fn is_standby(&self) -> bool {
-        let last = self.recording.last_probe.get();
-        last.is_some_and(|(member, asked)| member != self.member && asked.elapsed() < ANSWER_LASTS)
+    fn is_standby(&self, pace: Pace) -> bool {
+        let (last, recent) = (self.recording.last_probe.get(), pace.probe_interval() * 3 / 2);
+        last.is_some_and(|(member, asked)| member != self.member && asked.elapsed() < recent)
     }
 
     async fn log_in_again(&self, endpoint: &Endpoint) -> Result<etcd_live::Header, LiveError> {
