@@ -10,7 +10,8 @@
 //! | each stalled backup: about four per unresponsive repository | about 10 |
 //!
 //! A blocking task that waits for another one in its pool can deadlock a full pool. Such work must
-//! run through [`apart`](crate::jobs::apart), or be limited to fewer tasks than the pool has threads.
+//! run through [`apart`](crate::jobs::apart), or be limited to fewer tasks than the pool has
+//! threads.
 
 use advice::{Advice, advise};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -75,8 +75,8 @@ pub enum HashKvError {
 /// revision, which is hashed at, counts otherwise.) The compaction hashes that 3.5.5 and later keep in memory are not on disk.
 ///
 /// `records` is called once per pass, at least three times on a compacted store. Memory stays below
-/// 64 MiB up to a hundred million records: 12.5 MiB for keys, whatever their number, and a bit for each
-/// record up to the compact revision.
+/// 64 MiB up to a hundred million records: 12.5 MiB for keys, whatever their number, and a bit for
+/// each record up to the compact revision.
 pub fn hash_kv<'a, I>(
     records: impl Fn() -> I,
     compact_revision: Option<i64>,

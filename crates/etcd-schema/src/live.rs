@@ -2,8 +2,8 @@ use crate::{KeyValue, ReadError, Record, slices::for_each_slice};
 
 /// Number of user keys that exist after all of `records`: what etcd 3.6 calls `totalKey`.
 ///
-/// `records` is called once per pass; a database of up to 450,000 keys usually needs one, and memory
-/// stays below 16 MiB for any.
+/// `records` is called once per pass; a database of up to 450,000 keys usually needs one, and
+/// memory stays below 16 MiB for any.
 pub fn count_live_keys<'a, I>(records: impl Fn() -> I) -> Result<u64, ReadError>
 where
     I: Iterator<Item = Result<Record<'a>, ReadError>>,

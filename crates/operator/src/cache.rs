@@ -113,7 +113,8 @@ impl ScopeCache {
         Arc::new(Self { backups, stores: OnceLock::new(), schedule_trigger: OnceLock::new() })
     }
 
-    /// The cached EtcdBackups, and a stream of changed ones. Each change also triggers its schedule.
+    /// The cached EtcdBackups, and a stream of changed ones. Each change also triggers its
+    /// schedule.
     pub(crate) fn watch_backups(
         self: Arc<Self>,
         api: Api<EtcdBackup>,

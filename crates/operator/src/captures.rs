@@ -50,7 +50,8 @@ impl RunningCaptures {
         Duration::from_millis(300 * self.lock().len().max(100) as u64)
     }
 
-    /// The time until a capture's next refresh. Each has its own offset, which spreads the requests.
+    /// The time until a capture's next refresh. Each has its own offset, which spreads the
+    /// requests.
     pub(crate) fn until_refresh(&self, uid: &str, now: Timestamp) -> Duration {
         let interval = u64::try_from(self.refresh_interval().as_millis()).unwrap_or(u64::MAX);
         let phase = hash(uid) % interval + now.as_millisecond().unsigned_abs();

@@ -98,8 +98,8 @@ impl RecoveryRun<'_> {
             }
             let hashing = hashing.take().expect("a run is verified in one step");
             verified.hashes = hashing.finish(self.journal).await?;
-            // Every host has its data, and the hashes are stored. Removing a large file takes a while,
-            // so that starts while the members elect a leader.
+            // Every host has its data, and the hashes are stored. Removing a large file takes a
+            // while, so that starts while the members elect a leader.
             let folder = self.journal.build_dir();
             let removal = tokio::task::spawn_blocking(|| std::fs::remove_dir_all(folder));
             let answers = self.verify_cluster(step, built, verified.hashes).await;

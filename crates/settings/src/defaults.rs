@@ -16,7 +16,8 @@ use std::{
     fmt,
 };
 
-/// These identify a cluster and its data. A cluster that inherited them would get another's backups.
+/// These identify a cluster and its data. A cluster that inherited them would get another's
+/// backups.
 const NOT_INHERITED: [&str; 3] = ["name", "endpoints", "volume-snapshot"];
 
 /// Every cluster needs these, from itself or from `defaults`.

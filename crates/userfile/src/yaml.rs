@@ -33,7 +33,8 @@ pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
         .map_err(|error| YamlError::new(&error, text))
 }
 
-/// The limit on keys, values and sections after aliases are expanded: 200 for each of 10,000 clusters.
+/// The limit on keys, values and sections after aliases are expanded: 200 for each of 10,000
+/// clusters.
 const NODES_MAX: usize = 2_000_000;
 
 /// The library's limits refuse a fleet whose clusters share an anchor.

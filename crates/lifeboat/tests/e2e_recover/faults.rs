@@ -83,7 +83,7 @@ fn a_disk_that_is_full_before_or_while_data_arrive_stops_the_run_and_not_etcd() 
     scene.hosts[1].empty_disk();
     etcd_still_runs(&scene);
 
-    // The same command goes on from there. A file that travels inside a script is verified too.
+    // The same command resumes from there. A file that travels inside a script is verified too.
     damage_what_was_built(&scene, "m2.wal");
     let rebuilt = "m2.wal has changed since it was built";
     Run::of(&mut scene.run_though_healthy()).ok().stderr_has(&["resuming run", rebuilt]);

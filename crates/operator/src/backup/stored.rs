@@ -23,8 +23,8 @@ pub(crate) struct LostBackup {
     pub(crate) text: String,
 }
 
-/// Lists the EtcdBackups of a store. Call this before listing the store, so that no object is newer than
-/// that listing.
+/// Lists the EtcdBackups of a store. Call this before listing the store, so that no object is newer
+/// than that listing.
 pub(crate) async fn list_objects_of_store(
     context: &OperatorContext,
     store: &BackupStore,

@@ -167,7 +167,8 @@ impl CaptureKeeper<'_> {
         }
     }
 
-    /// Captures in the operator, and deletes the Deployment once that works or its store is obsolete.
+    /// Captures in the operator, and deletes the Deployment once that works or its store is
+    /// obsolete.
     async fn take_over(&mut self) -> Verdict {
         let ScheduleCapture { context, schedule, summary, .. } = self.capture;
         self.start_own();

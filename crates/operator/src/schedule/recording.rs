@@ -15,7 +15,8 @@ use kube::{Resource, ResourceExt};
 /// The condition that says whether history can restore the newest changes.
 const RECORDING: &str = "Recording";
 
-/// The condition that says whether a Deployment captures, with `runAs: Job`. False: the operator does.
+/// The condition that says whether a Deployment captures, with `runAs: Job`. False: the operator
+/// does.
 const DEPLOYED: &str = "CaptureDeployed";
 
 const SUSPENDED: &str = "Suspended";
@@ -44,7 +45,8 @@ pub(super) async fn report_history(
     let uid = schedule.uid().unwrap_or_default();
     let (recording, deployed) = match &options {
         Ok(Some(_)) => {
-            // Until the capture has a state, the conditions keep what `was_captured_by_operator` needs.
+            // Until the capture has a state, the conditions keep what `was_captured_by_operator`
+            // needs.
             let capture = context.captures.find_status(&uid);
             let capture = capture.filter(|capture| capture.generation == generation)?;
             status.history = capture.recorded.map(describe_history).or(status.history.take());

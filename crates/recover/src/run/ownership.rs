@@ -113,8 +113,8 @@ impl RecoveryRun<'_> {
         self.run_on_hosts(step, "store the plan on the hosts", text).await
     }
 
-    /// Fails if another process has taken the run over. The scripts of steps and transfers check this themselves; everything
-    /// else calls this first.
+    /// Fails if another process has taken the run over. The scripts of steps and transfers check
+    /// this themselves; everything else calls this first.
     pub(super) async fn check_claim(&self, step: &RunStep) -> Result<(), RunError> {
         self.run_on_hosts(step, &step.title, |host| self.claim_check_script(host)).await
     }

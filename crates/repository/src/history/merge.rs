@@ -55,7 +55,8 @@ impl Repository {
                 (block.index.revisions(), block.index.until, block.bytes().clone())
             });
             blocks.dedup();
-            // A copy must not undo a rekey or prune since the listing. Both delete the oldest first.
+            // A copy must not undo a rekey or prune since the listing. Both delete the oldest
+            // first.
             if let Some(part) = first_copied {
                 match self.store().size(&part.path(cluster)).await {
                     Err(error) if error.is_not_found() => continue,

@@ -2,7 +2,8 @@
 //!
 //! Each refresh lists the pages that receive new names, and one or two older ones. If a page has
 //! changed, the listing continues until a page is unchanged, so the cost follows the changes. If a
-//! page has lost its first segment, the page before it is listed too: it may have a prune's verdict.
+//! page has lost its first segment, the page before it is listed too: it may have a prune's
+//! verdict.
 
 use super::{
     HistoryCatalog, ListedSegment, RevisionRange, SegmentName, TimelineId, Verdict,

@@ -1,8 +1,8 @@
 //! Repeated listings of one cluster's history and backups, at a cost that does not grow with age.
 //!
 //! History that is merged has few segments, and is listed in full. History that cannot be merged,
-//! as under object lock, is kept as a [`HistorySummary`]. Descriptions, marks and manifests are read
-//! again only when a listing shows a change.
+//! as under object lock, is kept as a [`HistorySummary`]. Descriptions, marks and manifests are
+//! read again only when a listing shows a change.
 
 use super::{
     HistoryCatalog, HistoryStatus, TimelineHistory, TimelineId,

@@ -62,7 +62,8 @@ fn prepare_signing<'a>(
     }
 }
 
-/// Configures the service, which sends that storage class and kind of checksum with objects and parts.
+/// Configures the service, which sends that storage class and kind of checksum with objects and
+/// parts.
 fn configure_bucket(
     parts: &OperatorParts<'_>,
     region: &str,

@@ -74,10 +74,12 @@ impl ScheduleCapture {
             // The check records the new repository in the status of the BackupStore.
             context.store_rechecks.request_check(&namespace, &spec.store_name);
         }
-        // Without private keys bases come from etcd. The BackupStore reports keys that cannot be read.
+        // Without private keys bases come from etcd. The BackupStore reports keys that cannot be
+        // read.
         let with_keys =
             secrets::resolve_store_with_keys(context, &namespace, &spec.store_name).await;
-        // Two tenants may use the same names and URL for different things, and must never upload each other's segments.
+        // Two tenants may use the same names and URL for different things, and must never upload
+        // each other's segments.
         let spool_dir =
             context.settings.spool.join(format!("store-{}", store.uid().unwrap_or_default()));
         Ok(CaptureJob {
@@ -104,7 +106,8 @@ impl ScheduleCapture {
         })
     }
 
-    /// Hashes all that a job is made of besides the schedule: the store, the members and the Secrets.
+    /// Hashes all that a job is made of besides the schedule: the store, the members and the
+    /// Secrets.
     async fn hash_inputs(&self, digest: &mut DefaultHasher) -> Result<(), Failure> {
         let (context, namespace, spec) =
             (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
@@ -138,7 +141,7 @@ pub(super) async fn find_repository_id(
     };
     match known.open(store).await {
         Err(failure) if failure.reason != ConditionReason::StoreUnreachable => Err(failure),
-        // While the store is away, a capture goes on from its spool.
+        // While the store is down, a capture resumes from its spool.
         _ => Ok(known.id),
     }
 }
@@ -151,7 +154,8 @@ impl CaptureOwner for ScheduleCapture {
     async fn digest_inputs(&self) -> Option<u64> {
         let mut digest = DefaultHasher::new();
         match self.hash_inputs(&mut digest).await {
-            // A capture outlasts an API server that is down, and keeps uploading while etcd has no members.
+            // A capture outlasts an API server that is down, and keeps uploading while etcd has no
+            // members.
             Err(Failure {
                 reason: ConditionReason::Kubernetes | ConditionReason::Cluster, ..
             }) => None,
