@@ -202,7 +202,7 @@ def local_cases(data, work):
         ),
         Case("status-warm", "status, warm page cache", [status], [our_status], target=0.35, limit=read),
         Case("status-cold", "status, cold page cache", [status], [our_status], target=0.2, limit=read, cold=True),
-        Case("verify", "verify (vs. `etcdutl snapshot status`, which skips the checksum)", [status],
+        Case("verify", "verify and decode objects (vs. `etcdutl snapshot status`, which does neither)", [status],
              [[LIFEBOAT, "snapshot", "verify", file]], limit=limits.hashing(data.snapshot)),
         Case(
             "restore", "restore one member",

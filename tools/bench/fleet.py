@@ -179,12 +179,14 @@ def make_section(table: str, store: str) -> str:
   `MemoryHigh={UNIT["MemoryHigh"]}`. CPU is limited to one core.
 - **Steady state** is the minute after the last base. After the shutdown, one cluster is restored,
   and must have the last write.
+- **Failures** include the error that history is lagging, for each cluster that waits more than two
+  minutes for its first base.
 """
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench fleet")
-    parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 1000], metavar="100,1000")
+    parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 500], metavar="100,500")
     parser.add_argument("--directory", action="store_true", help="store in a directory instead of a local S3 server")
     parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
     parser.add_argument("--smoke", action="store_true", help="one small run without cgroups that writes nothing")
