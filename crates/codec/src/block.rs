@@ -4,7 +4,14 @@ use crate::{
     CodecError, Encoding, FrameError, Identities,
     seal::{Opener, Sealer, read_failed},
 };
-use std::io::{Read, Write};
+use std::{
+    cell::RefCell,
+    io::{self, Read, Write},
+};
+use zstd::bulk::Compressor;
+
+/// Up to this size, creating a compressor is a large part of the work, and its memory is small.
+const REUSE_BYTES_MAX: usize = 32 << 10;
 
 /// Compresses and encrypts a piece of `object`.
 pub fn encode_block(
@@ -13,11 +20,22 @@ pub fn encode_block(
     encoding: &Encoding,
 ) -> Result<Vec<u8>, CodecError> {
     let unwritten = |source| CodecError::Write { object: object.to_owned(), source };
-    let frame = zstd::bulk::compress(content, encoding.level).map_err(unwritten)?;
+    let frame = compress(content, encoding.level).map_err(unwritten)?;
     let mut sealer = Sealer::new(&encoding.recipients, Vec::new())
         .map_err(|error| CodecError::sealed(object, error))?;
     sealer.write_all(&frame).map_err(unwritten)?;
     sealer.finish().map_err(|error| CodecError::sealed(object, error))
+}
+
+fn compress(content: &[u8], level: i32) -> io::Result<Vec<u8>> {
+    thread_local!(static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default());
+    if content.len() > REUSE_BYTES_MAX {
+        return zstd::bulk::compress(content, level);
+    }
+    COMPRESSOR.with_borrow_mut(|compressor| {
+        compressor.set_compression_level(level)?;
+        compressor.compress(content)
+    })
 }
 
 /// Brings back the content of a piece, which has at most `content_bytes`. It is decrypted first if `identities` are given.

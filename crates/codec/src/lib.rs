@@ -55,7 +55,7 @@ const DEFAULT_LEVEL_WORKERS_MAX: usize = 2;
 /// How an object is to be stored.
 #[derive(Clone, Debug)]
 pub struct Encoding {
-    /// The level of zstd, 1 to 19.
+    /// The level of zstd. Users choose from 1 to 19; negative levels are faster.
     pub level: i32,
     /// Who can read it; everyone if there are none.
     pub recipients: Recipients,

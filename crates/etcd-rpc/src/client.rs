@@ -1,14 +1,16 @@
 //! Sends requests over a channel, with the token of a login.
 
+use std::marker::PhantomData;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use tonic::client::Grpc;
+use tonic::codec::{BufferSettings, Codec};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::tokio_stream::{self, StreamExt};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 use userfile::Secret;
 
 use crate::{
@@ -112,7 +114,7 @@ impl Client {
         login: Option<&Login>,
     ) -> Result<C::Response, Status> {
         let mut grpc = self.ready_grpc().await?;
-        let codec = ProstCodec::<C, C::Response>::default();
+        let codec = CallCodec::<C>(PhantomData);
         let response =
             grpc.unary(with_token(message, login), PathAndQuery::from_static(C::PATH), codec);
         Ok(response.await?.into_inner())
@@ -135,6 +137,30 @@ impl Client {
         grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
         Ok(grpc)
     }
+}
+
+/// Starts with small buffers. Most calls are tiny, and tonic's two of 8 KiB are slow to allocate.
+struct CallCodec<C>(PhantomData<C>);
+
+impl<C: Call> Codec for CallCodec<C> {
+    type Encode = C;
+    type Decode = C::Response;
+    type Encoder = ProstEncoder<C>;
+    type Decoder = ProstDecoder<C::Response>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(small_buffer())
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::new(small_buffer())
+    }
+}
+
+fn small_buffer() -> BufferSettings {
+    const INITIAL_BYTES: usize = 512;
+    const YIELD_BYTES: usize = 32 << 10;
+    BufferSettings::new(INITIAL_BYTES, YIELD_BYTES)
 }
 
 fn with_token<M>(message: M, login: Option<&Login>) -> Request<M> {
