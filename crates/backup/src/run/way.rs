@@ -60,6 +60,8 @@ impl<'j> TargetRun<'_, 'j> {
     pub(super) async fn run(self) -> Result<Manifest, TargetError> {
         let made = self.make_backup().await;
         match &made {
+            // A capture reports neither warning, and each takes many requests.
+            Ok(_) if self.job.options.history_base => self.refresh_index().await,
             Ok(manifest) => {
                 futures::join!(
                     self.warn_if_revision_fell(),
