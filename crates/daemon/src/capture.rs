@@ -221,7 +221,7 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
     async fn keep_surveying(&self) -> Infallible {
         let mut pause = Duration::ZERO;
         loop {
-            if self.state.borrow().is_extending_history() {
+            if !self.state.borrow().needs_survey() {
                 pause = LONGEST_SURVEY_PAUSE;
             } else {
                 let status = self.read_status().await;

@@ -21,11 +21,8 @@ use repository::{
     listing::FallenRevision,
 };
 use settings::PointChoice;
-use std::{
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
-use tokio::sync::Semaphore;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::{Semaphore, watch};
 use units::Revision;
 
 /// Why [`DaemonJobs`] cannot be made of the settings.
@@ -117,7 +114,7 @@ pub trait DaemonJobs: Send + Sync + 'static {
         self: Arc<Self>,
         _cluster: &'a ClusterName,
         _listener: CaptureListener,
-        _is_backup_pending: Arc<AtomicBool>,
+        _is_backup_pending: watch::Sender<bool>,
         _backup_slots: Arc<Semaphore>,
         _stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {

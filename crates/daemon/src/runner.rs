@@ -34,16 +34,7 @@ use jiff::{SignedDuration, Timestamp};
 use outages::Dependency;
 use repository::{ClusterName, lease::Clock, listing::FallenRevision};
 use settings::{HookEvent, Schedule, in_settings};
-use std::{
-    collections::BTreeSet,
-    panic::AssertUnwindSafe,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeSet, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 use tokio::sync::{RwLock, Semaphore, watch};
 use turns::{RepositoryTurns, RetryLimits};
 
@@ -67,7 +58,7 @@ pub struct CaptureLink {
     /// Becomes true when the capture has started, or has failed to.
     pub has_tried: watch::Receiver<bool>,
     /// Set by the runner.
-    pub is_backup_pending: Arc<AtomicBool>,
+    pub is_backup_pending: watch::Sender<bool>,
 }
 
 /// What is to be done for a cluster.
@@ -211,7 +202,7 @@ impl ClusterRunner {
                 }
                 let agenda = turns.decide(clock.now(), clock.monotonic());
                 if let Some(CaptureLink { repository, is_backup_pending, .. }) = &self.capture {
-                    is_backup_pending.store(!turns.is_idle(repository), Ordering::Release);
+                    is_backup_pending.send_replace(!turns.is_idle(repository));
                 }
                 for (repository, slot, failure) in &agenda.given_up {
                     self.give_up(repository, *slot, failure.as_ref());

@@ -45,7 +45,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{Instant, sleep, timeout},
 };
 
@@ -82,7 +82,7 @@ pub async fn capture(
         checked: RefCell::default(),
         unchecked_uploads: RefCell::default(),
         guarded_id: RefCell::default(),
-        last_stored: Cell::default(),
+        last_stored: watch::Sender::default(),
         repository_id: job
             .backup_options
             .known_repositories
@@ -123,7 +123,7 @@ struct Capture<'j> {
     /// The ID of the repository that has passed the check against exposing encrypted data.
     guarded_id: RefCell<Option<String>>,
     /// The latest uploaded segment, which shows whether new objects are locked.
-    last_stored: Cell<Option<SegmentName>>,
+    last_stored: watch::Sender<Option<SegmentName>>,
     /// The id of the repository, once it is known. None is made in its place if it is gone.
     repository_id: OnceCell<String>,
     /// Whether the marker was missing when the repository was last opened.
@@ -204,7 +204,7 @@ impl Capture<'_> {
                 let stored = stored.inspect_err(|_| drop(self.checked.take()))?;
                 self.spool.remove(name, self.copies.reserve(name, &blocks))?;
                 if let Some(segment) = stored {
-                    self.last_stored.set(stored);
+                    self.last_stored.send_replace(stored);
                     if !repository.store().is_directory() {
                         self.unchecked_uploads.borrow_mut().push(segment);
                     }

@@ -11,6 +11,9 @@ use repository::history::{Block, BlockIndex};
 /// A block is sealed when its changes take this much memory.
 const DRAFT_BYTES_MAX: usize = 2 << 20;
 
+/// Up to this size, a block is cheap to keep and to seal.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
 /// What a change takes in memory beside its record.
 const CHANGE_OVERHEAD_BYTES: usize = 200;
 
@@ -132,6 +135,10 @@ impl BlockDraft {
     /// Whether it is time to seal it.
     pub fn is_full(&self) -> bool {
         self.bytes >= DRAFT_BYTES_MAX
+    }
+
+    pub(crate) fn is_small(&self) -> bool {
+        self.content.encoded_len() <= SMALL_BYTES_MAX
     }
 
     /// Takes all out of it, and begins the next block in its place.

@@ -1,4 +1,4 @@
-//! A capture whose bucket is emptied, replaced or locked.
+//! A capture whose bucket is emptied, replaced or locked, or that has to wait.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use codec::{Encoding, Identities};
@@ -13,10 +13,7 @@ use repository::{
     Repository,
     history::{AuthState, Block, BlockIndex, TimelineStart},
 };
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use stores::{Credentials, Secret, Store, StoreOptions};
 use testbed::{Cluster, Etcd, Identity, PATIENCE, S3, Security};
 use tokio::sync::{Notify, Semaphore};
@@ -34,6 +31,10 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
+        Self::with_segment_age(Duration::from_secs(1))
+    }
+
+    fn with_segment_age(segment_age: Duration) -> Self {
         let (s3, etcd) = (
             S3::start(),
             Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start(),
@@ -54,8 +55,8 @@ impl Rig {
             target: backup::Target { name: "test".into(), store, encoding, may_expose: false },
             identities: Identities::none(),
             backup_options: backup::Options { spool_dir: s3.folder().into(), ..Default::default() },
-            options: CaptureOptions { segment_age: Duration::from_secs(1), ..Default::default() },
-            is_backup_pending: Arc::default(),
+            options: CaptureOptions { segment_age, ..Default::default() },
+            is_backup_pending: Default::default(),
             backup_slots: Some(Arc::new(Semaphore::new(0))),
         };
         let ((sender, events), stop) = (mpsc::unbounded(), Arc::new(Notify::new()));
@@ -111,18 +112,37 @@ impl Rig {
 #[tokio::test]
 async fn history_is_reported_as_restorable_after_the_backup_that_the_capture_waited_for() {
     let mut rig = Rig::new();
-    rig.job.is_backup_pending.store(true, Ordering::Release);
+    rig.job.is_backup_pending.send_replace(true);
     rig.run_until_surveyed().await;
     // The capture is paused, so the backup is ahead of its segments.
     rig.etcd.put("key", "value");
     rig.back_up(rig.job.target.clone()).await;
-    rig.job.is_backup_pending.store(false, Ordering::Release);
+    rig.job.is_backup_pending.send_replace(false);
     let revision = Revision(rig.etcd.revision());
     rig.run_until(|event| {
         matches!(event, CaptureEvent::Surveyed(status)
             if status.latest.is_some_and(|latest| latest.revision == revision))
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_delayed_change_gets_a_block_of_its_own_and_no_extra_segment() {
+    let mut rig = Rig::with_segment_age(Duration::from_mins(5));
+    rig.run_until(|event| matches!(event, CaptureEvent::Watching { .. })).await;
+    // The capture is paused for longer than a confirmation is valid.
+    tokio::time::sleep(Duration::from_millis(2100)).await;
+    let before_write = Timestamp::now();
+    rig.etcd.put("key", "value");
+    rig.stop.notify_one();
+    rig.running.await.unwrap();
+
+    let repository = Repository::open(rig.job.target.store.clone()).await.unwrap();
+    let catalog = repository.history(&rig.job.cluster).await.unwrap();
+    let last = catalog.timelines[0].last_segment().unwrap();
+    let (blocks, _) = repository.read_segment(&rig.job.cluster, last).await.unwrap();
+    let found = blocks.iter().map(|it| (it.index.times.len(), it.index.caught_up > before_write));
+    assert_eq!(Vec::from_iter(found), [(1, false), (0, true)], "revisions, and confirmed since");
 }
 
 #[tokio::test]

@@ -186,7 +186,7 @@ impl CaptureState {
     }
 
     /// Whether the segments that are being stored can be restored: a base and sound history lead to them.
-    pub(super) fn is_extending_history(&self) -> bool {
+    fn is_extending_history(&self) -> bool {
         let Some((run, listed)) = self.stored.zip(self.listed.as_ref()) else { return false };
         listed.timelines.iter().any(|timeline| {
             timeline.id == run.timeline
@@ -198,10 +198,19 @@ impl CaptureState {
         })
     }
 
-    /// Changes with each new base or run of segments, and when history stops being extended.
+    /// Whether a listing may show more than the capture's events do. A capture that is watching
+    /// lists the repository itself: at its start, and when its first base becomes restorable.
+    pub(super) fn needs_survey(&self) -> bool {
+        let has_stretch = self.stored.zip(self.listed.as_ref()).is_some_and(|(run, listed)| {
+            listed.timelines.iter().any(|it| it.id == run.timeline && !it.stretches.is_empty())
+        });
+        !self.is_extending_history() && (has_stretch || self.watched.is_empty())
+    }
+
+    /// Changes with each new base or run of segments, and when a listing becomes necessary.
     pub(super) fn describe_progress(&self) -> (u64, Option<(TimelineId, Revision)>, bool) {
         let run = self.stored.map(|run| (run.timeline, run.revisions.after));
-        (self.bases_made, run, self.is_extending_history())
+        (self.bases_made, run, self.needs_survey())
     }
 
     pub(super) fn summarize(&self) -> Option<CaptureSummary> {
@@ -273,6 +282,14 @@ mod tests {
         holes: Vec<Hole>,
         segments: &[(i64, i64)],
     ) -> CaptureSummary {
+        make_state(listed_until, holes, segments).summarize().unwrap()
+    }
+
+    fn make_state(
+        listed_until: Option<i64>,
+        holes: Vec<Hole>,
+        segments: &[(i64, i64)],
+    ) -> CaptureState {
         let mut state = CaptureState::default();
         for &(after, last) in segments {
             state.record_segment(
@@ -303,7 +320,21 @@ mod tests {
             segments: 1,
             stored_bytes: 1,
         }));
-        state.summarize().unwrap()
+        state
+    }
+
+    #[test]
+    fn a_watching_capture_is_surveyed_only_if_its_segments_do_not_continue_the_listing() {
+        let needs_survey = |listed_until, segments: &[(i64, i64)]| {
+            let mut state = make_state(listed_until, vec![], segments);
+            let while_down = state.needs_survey();
+            state.watched.insert("http://127.0.0.1:2379".to_owned());
+            (while_down, state.needs_survey())
+        };
+        assert_eq!(needs_survey(Some(5), &[]), (true, false), "nothing stored yet");
+        assert_eq!(needs_survey(None, &[(5, 7)]), (true, false), "no base yet");
+        assert_eq!(needs_survey(Some(5), &[(5, 7)]), (false, false), "continued");
+        assert_eq!(needs_survey(Some(5), &[(7, 9)]), (true, true), "after a gap");
     }
 
     #[test]

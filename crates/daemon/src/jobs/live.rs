@@ -40,7 +40,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::PathBuf,
     pin::pin,
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use stores::WhileWaiting;
@@ -476,7 +476,7 @@ impl DaemonJobs for LiveJobs {
         self: Arc<Self>,
         cluster: &'a ClusterName,
         listener: CaptureListener,
-        is_backup_pending: Arc<AtomicBool>,
+        is_backup_pending: watch::Sender<bool>,
         backup_slots: Arc<Semaphore>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {

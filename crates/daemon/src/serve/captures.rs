@@ -14,7 +14,7 @@ use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
     path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -112,7 +112,7 @@ impl Captures {
             }
             CaptureUpdate::Ended => board.record_capture(&name, repository, None),
         };
-        let is_backup_pending = Arc::new(AtomicBool::new(true));
+        let is_backup_pending = watch::Sender::new(true);
         let (wanted, unwanted) = oneshot::channel();
         let (name, pending) = (cluster.clone(), is_backup_pending.clone());
         let earlier = self.tasks.remove(&cluster);

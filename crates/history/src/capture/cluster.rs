@@ -20,7 +20,7 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 /// The interval while fewer than [`QUIET_REVISIONS`] are written. A sample takes six requests.
 const QUIET_SAMPLE_EVERY: Duration = Duration::from_secs(5);
-const QUIET_REVISIONS: i64 = 20;
+const QUIET_REVISIONS: u32 = 20;
 
 /// How long a sample may take, so that a member that hangs does not hold up the next one.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,10 +44,10 @@ impl ClusterSamples {
         self.latest.as_ref().map_or(Revision::UNSET, |state| Revision(state.revision))
     }
 
-    fn is_quiet_at(&self, revision: Revision) -> bool {
+    fn is_quiet_at(&self, revision: Revision, pace: Pace) -> bool {
         self.latest.is_some()
             && self.unsettled_since.is_none()
-            && revision.0 - self.revision().0 < QUIET_REVISIONS
+            && revision.0 - self.revision().0 < i64::from(pace.stretch(QUIET_REVISIONS))
     }
 
     /// Returns true if the members or the minor version have changed since this backup.
@@ -64,7 +64,7 @@ impl Recording<'_> {
         loop {
             let pace = Pace::current();
             sleep(pace.stretch(SAMPLE_EVERY)).await;
-            let is_quiet = self.capture.cluster.borrow().is_quiet_at(self.last_revision());
+            let is_quiet = self.capture.cluster.borrow().is_quiet_at(self.last_revision(), pace);
             if is_quiet && sampled.elapsed() < pace.stretch(QUIET_SAMPLE_EVERY) {
                 continue;
             }

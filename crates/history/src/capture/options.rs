@@ -5,10 +5,10 @@ use etcd_live::{Connector, Endpoint};
 use repository::{ClusterName, Repository};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     time::Duration,
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 /// What is captured, and where it goes.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub struct CaptureJob {
     pub options: CaptureOptions,
     /// While this is set, the caller is taking a backup that can serve as a base, so the capture
     /// takes none.
-    pub is_backup_pending: Arc<AtomicBool>,
+    pub is_backup_pending: watch::Sender<bool>,
     /// Limits concurrent backups across captures. A capture holds one permit while it creates a
     /// base or fills a gap.
     pub backup_slots: Option<Arc<Semaphore>>,

@@ -5,13 +5,14 @@
 
 use crate::time_doubts::DELAY_MAX;
 use std::{
+    ops::Mul,
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
 /// Up to this many captures poll at the full rate. Each further group adds one interval.
 const CAPTURES_PER_STEP: u32 = 100;
-const FACTOR_MAX: u32 = 6;
+const FACTOR_MAX: u32 = 10;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
@@ -49,7 +50,7 @@ impl Pace {
         Self(captures.div_ceil(CAPTURES_PER_STEP).clamp(1, FACTOR_MAX))
     }
 
-    pub(super) fn stretch(self, interval: Duration) -> Duration {
+    pub(super) fn stretch<T: Mul<u32, Output = T>>(self, interval: T) -> T {
         interval * self.0
     }
 
@@ -71,6 +72,6 @@ mod tests {
         };
         assert_eq!([0, 1, 100].map(intervals), [(500, 10); 3]);
         assert_eq!(intervals(101), (1000, 20));
-        assert_eq!([501, u32::MAX].map(intervals), [(1500, 60); 2]);
+        assert_eq!([901, u32::MAX].map(intervals), [(1500, 100); 2]);
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     BlockDraft, HistoryError, RevisionChanges, run_blocking,
     time_doubts::{DELAY_MAX, SILENCE_MAX, is_delayed},
 };
+use codec::Encoding;
 use jiff::{SignedDuration, Timestamp};
 use repository::history::{AuthState, BlockIndex, RevisionRange};
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
@@ -21,6 +22,9 @@ use units::Revision;
 /// How long a change is in memory alone.
 const JOURNAL_EVERY: Duration = Duration::from_millis(100);
 
+/// A fast zstd level. The journal is uploaded only after a crash.
+const JOURNAL_LEVEL: i32 = -7;
+
 /// Staggers the uploads of captures that start together: each cuts its first segment early, by up
 /// to half of the segment age. This limits the age used for that.
 const SPREAD_MAX: Duration = Duration::from_secs(10);
@@ -30,6 +34,8 @@ const CHECKSUMS_MAX: usize = 1 << 16;
 
 pub(super) struct Recorder<'r> {
     recording: &'r Recording<'r>,
+    /// The blocks of the open segment that precede the draft. The journal has their revisions.
+    closed: Vec<BlockDraft>,
     draft: BlockDraft,
     /// How many revisions of the draft are in the journal.
     journalled: usize,
@@ -55,6 +61,7 @@ impl<'r> Recorder<'r> {
     pub(super) fn new(recording: &'r Recording<'r>, previous: &BlockIndex) -> Self {
         Self {
             recording,
+            closed: Vec::new(),
             draft: BlockDraft::after(previous),
             journalled: 0,
             has_news: false,
@@ -195,7 +202,13 @@ impl<'r> Recorder<'r> {
         // Delayed revisions keep the old confirmation, which is the lower bound of their times.
         let index = &self.draft.index;
         if index.times.last().is_some_and(|received| is_delayed(index.caught_up, *received)) {
-            self.cut_segment().await?;
+            // A segment for each late confirmation would add load to a process that is overloaded.
+            if self.has_caught_up && self.draft.is_small() {
+                self.write_journal().await?;
+                self.close_block();
+            } else {
+                self.cut_segment().await?;
+            }
         }
         self.draft.extend_until(time);
         self.draft.index.caught_up = self.draft.index.caught_up.max(time);
@@ -229,7 +242,7 @@ impl<'r> Recorder<'r> {
             return Ok(());
         }
         if let Some(held) = self.held_step.take().filter(|_| step.is_negative()) {
-            self.spool(BlockDraft::after(&held)).await?;
+            self.spool(vec![BlockDraft::after(&held)]).await?;
         }
         // A time in the future would make every new base look too old.
         index.auth.changed = index.auth.changed.min(reading.wall);
@@ -309,32 +322,41 @@ impl<'r> Recorder<'r> {
             return Ok(());
         }
         let newest = self.draft.skip(std::mem::replace(&mut self.journalled, revisions));
-        let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
-        Ok(run_blocking(move || {
-            newest.seal(&encoding).map(|block| spool.append_to_journal(&block))
-        })
-        .await?)
+        // The journal is not synced, so a small append costs less than a switch of threads.
+        let is_small = newest.is_small();
+        let spool = capture.spool.clone();
+        let encoding = Encoding { level: JOURNAL_LEVEL, ..capture.job.target.encoding.clone() };
+        let append = move || newest.seal(&encoding).map(|block| spool.append_to_journal(&block));
+        Ok(if is_small { append() } else { run_blocking(append).await }?)
     }
 
     async fn cut_segment(&mut self) -> Result<(), HistoryError> {
         if !std::mem::take(&mut self.has_news) {
             return Ok(());
         }
-        let draft = self.draft.take();
-        self.sealed_until = draft.index.until;
-        self.spool(draft).await
+        self.close_block();
+        let drafts = std::mem::take(&mut self.closed);
+        self.spool(drafts).await
     }
 
-    async fn spool(&mut self, draft: BlockDraft) -> Result<(), HistoryError> {
+    fn close_block(&mut self) {
+        (self.sealed_until, self.journalled) = (self.draft.index.until, 0);
+        self.closed.push(self.draft.take());
+    }
+
+    async fn spool(&mut self, drafts: Vec<BlockDraft>) -> Result<(), HistoryError> {
         let capture = self.recording.capture;
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
-        run_blocking(move || draft.seal(&encoding).map(|block| spool.add(block))).await?;
+        run_blocking(move || {
+            let blocks = drafts.into_iter().map(|draft| draft.seal(&encoding));
+            blocks.collect::<Result<_, _>>().map(|blocks| spool.add(blocks))
+        })
+        .await?;
         if let Some(written) = capture.spool.take_last_write()
             && capture.report(CaptureActivity::Spool, written).is_none()
         {
             capture.copies.clear();
         }
-        self.journalled = 0;
         (capture.tell)(CaptureEvent::Spooled { spool_bytes: capture.spool.bytes() });
         capture.spooled.notify_one();
         Ok(())

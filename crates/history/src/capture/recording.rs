@@ -4,6 +4,7 @@ use super::{Capture, CaptureActivity, recorder::Recorder, resume::RecordingStart
 use crate::{Checkpoint, ClusterState, RevisionChanges};
 use etcd_live::Connection;
 use etcd_schema::{ClusterId, MemberId};
+use futures::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use jiff::Timestamp;
 use repository::history::TimelineId;
 use std::{
@@ -92,16 +93,6 @@ impl<'c> Recording<'c> {
             observations,
             end: watch::Sender::new(None),
         };
-        let watchers = (0..WATCHERS.min(capture.job.endpoints.len()))
-            .map(|number| recording.keep_watching(number));
-        let observing = async {
-            futures::join!(
-                futures::future::join_all(watchers),
-                recording.keep_sampling_cluster(),
-                recording.keep_asking_hashes(),
-                recording.keep_asking_auth()
-            )
-        };
         let is_stopped = Cell::new(false);
         let stopping = async {
             stop.await;
@@ -117,17 +108,26 @@ impl<'c> Recording<'c> {
             );
             recording.end(RecordingEnd::Interrupted);
         };
-        futures::join!(
-            writing,
-            recording.unless_ended(observing),
-            recording.unless_ended(stopping),
-            recording.keep_up()
-        );
+        let watchers = (0..WATCHERS.min(capture.job.endpoints.len()))
+            .map(|number| recording.run_until_end(recording.keep_watching(number)));
+        // Unlike `join!`, this polls only the parts that were woken.
+        let parts = [writing.boxed_local()].into_iter().chain(watchers).chain([
+            recording.run_until_end(recording.keep_sampling_cluster()),
+            recording.run_until_end(recording.keep_asking_hashes()),
+            recording.run_until_end(recording.keep_asking_auth()),
+            recording.run_until_end(stopping),
+            recording.keep_up().map(drop).boxed_local(),
+        ]);
+        FuturesUnordered::from_iter(parts).collect::<()>().await;
         recording
             .end
             .send_replace(None)
             .filter(|_| !is_stopped.get())
             .unwrap_or(RecordingEnd::Stopped)
+    }
+
+    fn run_until_end<'p>(&'p self, part: impl Future<Output = ()> + 'p) -> LocalBoxFuture<'p, ()> {
+        self.unless_ended(Box::pin(part)).map(drop).boxed_local()
     }
 
     pub(super) fn last_revision(&self) -> Revision {

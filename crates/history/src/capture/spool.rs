@@ -43,7 +43,7 @@ pub(super) struct SegmentSpool {
 /// there, and would skip what a killed one had only in memory.
 #[derive(Default)]
 struct Overflow {
-    segments: BTreeMap<SegmentName, Block>,
+    segments: BTreeMap<SegmentName, Vec<Block>>,
     /// Whether the journal lacks part of the open segment.
     is_journal_broken: bool,
     /// The last attempt to write a segment, until it is reported.
@@ -52,7 +52,7 @@ struct Overflow {
 
 impl Overflow {
     fn bytes(&self) -> u64 {
-        self.segments.values().map(|block| block.bytes().len() as u64).sum()
+        self.segments.values().flatten().map(|block| block.bytes().len() as u64).sum()
     }
 }
 
@@ -152,16 +152,17 @@ impl SegmentSpool {
     }
 
     /// Adds a finished segment, which has all that the journal has.
-    pub(super) fn add(&self, block: Block) {
-        let name = SegmentName::of_blocks(std::slice::from_ref(&block)).expect("there is a block");
+    pub(super) fn add(&self, blocks: Vec<Block>) {
+        let name = SegmentName::of_blocks(&blocks).expect("there is a block");
+        let bytes = Block::concat(&blocks);
         let written = (!self.uses_memory()).then(|| {
             make_private_folder(&self.dir)?;
-            durable::write(&segment_path(&self.dir, &name), block.bytes())
+            durable::write(&segment_path(&self.dir, &name), &bytes)
         });
         if matches!(written, Some(Ok(()))) {
-            self.disk_bytes.fetch_add(block.bytes().len() as u64, Ordering::Relaxed);
+            self.disk_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         } else {
-            self.overflow().segments.insert(name, block);
+            self.overflow().segments.insert(name, blocks);
         }
         if written.is_some() {
             self.overflow().last_write = written;
@@ -195,8 +196,8 @@ impl SegmentSpool {
 
     /// The sound blocks of a segment; none if another capture has uploaded it meanwhile.
     pub(super) fn read(&self, name: &SegmentName) -> Result<Vec<Block>, HistoryError> {
-        if let Some(block) = self.overflow().segments.get(name) {
-            return Ok(vec![block.clone()]);
+        if let Some(blocks) = self.overflow().segments.get(name) {
+            return Ok(blocks.clone());
         }
         let bytes = unless_gone(fs::read(segment_path(&self.dir, name)))
             .map_err(HistoryError::of_spool(&self.dir))?;

@@ -11,6 +11,7 @@ use super::{
 use crate::{HistoryAccess, HistoryError, base::store_base};
 use advice::{Explain, FailureKind};
 use backup::{Job, Source};
+use futures::{FutureExt, future::select};
 use jiff::Timestamp;
 use repository::{
     RepositoryError,
@@ -20,11 +21,11 @@ use repository::{
     },
     listing::Listing,
 };
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
 use stores::ObjectLock;
 use tokio::{
     sync::SemaphorePermit,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use units::Revision;
 
@@ -33,9 +34,6 @@ const SURVEY_EVERY: Duration = Duration::from_mins(1);
 
 /// A bucket bills for requests. Segments are not merged more often than this anyway.
 pub(super) const BUCKET_SURVEY_EVERY: Duration = Duration::from_mins(5);
-
-/// The time that is allowed for a finished segment to reach the store.
-const UPLOAD_TIME: Duration = Duration::from_secs(5);
 
 /// How long it is remembered whether segments can be deleted, and so whether to merge them.
 const MERGE_DECISION_LASTS: Duration = Duration::from_hours(1);
@@ -81,6 +79,9 @@ struct UpkeepState<'j> {
 /// When the next round starts.
 enum NextRound {
     Regular,
+    /// When a new segment reaches this revision, or at the regular time. Until then, a listing does
+    /// not show the newest base as restorable.
+    AfterSegment(Revision),
     /// After a short pause, because something has failed or a base is needed.
     Soon,
     /// When a backup slot is free, or at the regular time. Either way, the work is decided again.
@@ -98,8 +99,8 @@ impl<'c> Recording<'c> {
         let mut pause = Backoff::up_to(SURVEY_EVERY);
         // The place in the queue for a backup slot, which is kept for as long as one is needed.
         let mut queued = None;
-        let mut has_awaited_backup = false;
         loop {
+            let mut stored = self.capture.last_stored.subscribe();
             // Boxed, so that an idle capture does not hold the memory of a backup's future.
             let next = Box::pin(self.run_round(&mut surveyor, &mut state)).await?;
             queued.take_if(|_| !matches!(next, NextRound::WithSlot));
@@ -114,37 +115,38 @@ impl<'c> Recording<'c> {
                     }
                 }
                 NextRound::AfterBackup => {
-                    let ended = timeout(self.time_to_next_survey(), self.wait_for_backup());
-                    has_awaited_backup = self.unless_ended(ended).await?.is_ok();
+                    let mut pending = self.capture.job.is_backup_pending.subscribe();
+                    let ended = pending.wait_for(|is_pending| !is_pending).map(drop);
+                    let _ = self.unless_ended(timeout(self.time_to_next_survey(), ended)).await?;
                 }
                 NextRound::AfterFill => surveyor = HistorySurveyor::default(),
+                NextRound::AfterSegment(base) => {
+                    let reached = async {
+                        let _ = stored.changed().await;
+                        let _ = stored
+                            .wait_for(|last| last.is_some_and(|it| it.revisions.last >= base))
+                            .await;
+                    };
+                    pause = Backoff::up_to(SURVEY_EVERY);
+                    self.wait_for_regular_round(reached).await?;
+                }
                 NextRound::Regular => {
                     pause = Backoff::up_to(SURVEY_EVERY);
-                    let mut wait = self.time_to_next_survey();
-                    // A listing shows the new base as restorable only once a segment reaches it.
-                    if std::mem::take(&mut has_awaited_backup) {
-                        wait = wait.min(self.capture.job.options.segment_age + UPLOAD_TIME);
-                    }
-                    let woken = timeout(wait, self.base_needed.notified());
-                    let _ = self.unless_ended(woken).await?;
+                    self.wait_for_regular_round(std::future::pending()).await?;
                 }
             }
         }
     }
 
-    /// A backup can be queued for a long time, and listing the repository meanwhile shows nothing.
-    async fn wait_for_backup(&self) {
-        const CHECK_EVERY: Duration = Duration::from_millis(500);
-        loop {
-            sleep(Pace::current().stretch(CHECK_EVERY)).await;
-            if !self.is_backup_pending() {
-                return;
-            }
-        }
+    /// Returns early if a base is needed, or when `early` is ready.
+    async fn wait_for_regular_round(&self, early: impl Future<Output = ()>) -> Option<()> {
+        let (early, needed) = (pin!(early), pin!(self.base_needed.notified()));
+        let woken = timeout(self.time_to_next_survey(), select(needed, early));
+        self.unless_ended(woken).await.map(drop)
     }
 
     fn is_backup_pending(&self) -> bool {
-        self.capture.job.is_backup_pending.load(Ordering::Acquire)
+        *self.capture.job.is_backup_pending.borrow()
     }
 
     fn time_to_next_survey(&self) -> Duration {
@@ -206,7 +208,9 @@ impl<'c> Recording<'c> {
         }
         drop(slot);
         self.merge_if_allowed(&access, &survey.catalog, state).await?;
-        Some(NextRound::Regular)
+        let base = timeline.bases(survey.listing).pop().map(|base| base.manifest.etcd.revision);
+        let listed = timeline.last_segment().map(|last| last.revisions.last);
+        Some(base.filter(|_| base > listed).map_or(NextRound::Regular, NextRound::AfterSegment))
     }
 
     async fn merge_if_allowed(
@@ -281,7 +285,7 @@ impl<'c> Recording<'c> {
         if store.is_directory() {
             return Ok(Some(true));
         }
-        let Some(latest) = self.capture.last_stored.get() else { return Ok(None) };
+        let Some(latest) = *self.capture.last_stored.borrow() else { return Ok(None) };
         let path = latest.path(cluster);
         let is_open = match store.object_lock(Some(&path)).await {
             // Either the store reports no locks, or the segment is gone.

@@ -17,17 +17,21 @@ use repository::{ClusterName, Repository, history::SegmentFindings};
 use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     time::Duration,
 };
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
 
 impl LiveJobs {
     pub(super) async fn capture_history(
         self: Arc<Self>,
         cluster: &ClusterName,
         listener: CaptureListener,
-        is_backup_pending: Arc<AtomicBool>,
+        is_backup_pending: watch::Sender<bool>,
         backup_slots: Arc<Semaphore>,
         stop: impl Future<Output = ()>,
     ) {
@@ -115,7 +119,7 @@ struct ConfiguredCapture {
     repository: String,
     options: CaptureOptions,
     listener: CaptureListener,
-    is_backup_pending: Arc<AtomicBool>,
+    is_backup_pending: watch::Sender<bool>,
     backup_slots: Arc<Semaphore>,
 }
 
