@@ -25,22 +25,23 @@ UNIT_FILE = Path(__file__).resolve().parents[2] / "deploy/systemd/lifeboat.servi
 UNIT = dict(re.findall(r"^(\w+)=(.*)$", UNIT_FILE.read_text(), re.MULTILINE))
 CGROUPS = Path("/sys/fs/cgroup")
 KEYS, PUTS_PER_SECOND, PARALLEL_BACKUPS = 500, 1, 2
-PATIENCE_SECONDS = 600
+PATIENCE_SECONDS = 1800
+*RIG_CORES, DAEMON_CORE = sorted(os.sched_getaffinity(0))
 
 
 def plan_cgroups() -> dict[Path, dict[str, str]]:
-    """The unit's limits and one core, as cgroup files. Version 1 has no MemoryHigh."""
+    """The unit's limits as cgroup files. Version 1 cannot throttle, so MemoryHigh is its hard limit."""
     name, tasks = f"lifeboat-bench-{os.getpid()}", {"pids.max": UNIT["TasksMax"]}
     if (CGROUPS / "cgroup.controllers").exists():
-        return {CGROUPS / name: tasks | {"memory.high": UNIT["MemoryHigh"], "memory.max": UNIT["MemoryMax"], "cpu.max": "100000"}}
-    own = dict(re.findall(r"[:,](pids|memory|cpu)(?:,\w+)*:/(.*)", Path("/proc/self/cgroup").read_text()))
-    limits = {"pids": tasks, "memory": {"memory.limit_in_bytes": UNIT["MemoryMax"]}, "cpu": {"cpu.cfs_quota_us": "100000"}}
+        return {CGROUPS / name: tasks | {"memory.high": UNIT["MemoryHigh"], "memory.max": UNIT["MemoryMax"]}}
+    own = dict(re.findall(r"[:,](pids|memory)(?:,\w+)*:/(.*)", Path("/proc/self/cgroup").read_text()))
+    limits = {"pids": tasks, "memory": {"memory.limit_in_bytes": UNIT["MemoryHigh"]}}
     return {CGROUPS / controller / own[controller] / name: files for controller, files in limits.items()}
 
 
 @contextlib.contextmanager
 def enforce_limits(has_cgroups: bool) -> Generator[list[str], None, None]:
-    """Yields the words that run a command under the unit's limits."""
+    """Yields the words that run a command on one core, under the unit's limits."""
     soft, hard = map(int, UNIT["LimitNOFILE"].split(":"))
     steps = [f"ulimit -Sn {soft}", f"ulimit -Hn {min(hard, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
     with contextlib.ExitStack() as cleanup:
@@ -50,7 +51,7 @@ def enforce_limits(has_cgroups: bool) -> Generator[list[str], None, None]:
             for file, value in files.items():
                 (group / file).write_text(value)
             steps.append(f"echo $$ >'{group}/cgroup.procs'")
-        yield ["sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh"]
+        yield ["taskset", "--cpu-list", str(DAEMON_CORE), "sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh"]
 
 
 class Daemon:
@@ -86,7 +87,7 @@ class Daemon:
                 files = ("files", len(os.listdir(f"/proc/{self.process.pid}/fd")))
                 for name, value in [*re.findall(r"(Threads|VmHWM):\s*(\d+)", status), files]:
                     self.peaks[name] = max(self.peaks[name], int(value))
-            time.sleep(0.1)
+            time.sleep(min(seconds, 0.5))
 
     def time_until(self, is_done: Callable[[], bool], pause: float = 0.2) -> float:
         began = time.monotonic()
@@ -96,10 +97,11 @@ class Daemon:
             self.sample(pause)
         return time.monotonic() - began
 
-    def count_restorable(self) -> int:
+    def read_restorable_times(self) -> list[float]:
+        """The latest restorable time of each cluster that has one."""
         with contextlib.suppress(OSError), urllib.request.urlopen(f"{self.origin}/metrics", timeout=30) as response:
-            return len(re.findall(rb"\nlifeboat_history_revision\{.*\} [1-9]", response.read()))
-        return 0
+            return list(map(float, re.findall(rb"\nlifeboat_history_recoverable_until_timestamp_seconds\{.*\} ([1-9].*)", response.read())))
+        return []
 
     def read_log(self) -> str:
         return (self.rig.folder / "serve.log").read_text()
@@ -112,11 +114,12 @@ def count_most_at_once(backups: list[dict[str, dict[str, str]]]) -> int:
 
 def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dict[str, str]:
     writer = rig.start_writer(PUTS_PER_SECOND, 2 * PATIENCE_SECONDS)
-    ready = daemon.time_until(lambda: daemon.count_restorable() == clusters, pause=3)
+    ready = daemon.time_until(lambda: len(daemon.read_restorable_times()) == clusters, pause=1 + clusters / 200)
     say(f"fleet: {clusters} clusters have a base and history after {ready:.0f} s")
     before = read_cpu_seconds([daemon.process])
     daemon.sample(seconds)
     cpu = (read_cpu_seconds([daemon.process]) - before) / seconds
+    lag = time.time() - min(daemon.read_restorable_times())
     daemon.process.send_signal(signal.SIGHUP)
     reloaded = daemon.time_until(lambda: "settings reloaded" in daemon.read_log())
     kill_all([writer])
@@ -124,6 +127,8 @@ def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dic
     daemon.process.terminate()
     stopped = daemon.time_until(lambda: daemon.process.poll() == 0)
     failures = re.findall(r".*(?:cannot |failed|abandoned|not stored).*", daemon.read_log())
+    lagging = [line for line in failures if "history is lagging" in line]
+    failures = [line for line in failures if line not in lagging]
     for line in failures[:5]:
         say(line)
     return {
@@ -131,10 +136,12 @@ def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dic
         "open files, peak": f"{daemon.peaks['files']:,}",
         "memory (RSS), peak": f"{daemon.peaks['VmHWM'] / 1024:.0f} MiB",
         "CPU in steady state, share of one core": f"{cpu:.0%}",
+        "age of the latest restorable point, worst cluster": f"{lag:.0f} s",
         "time until every cluster has a base and history": f"{ready:.0f} s",
+        "clusters reported as lagging": f"{len(lagging)}",
         "reload": f"{reloaded:.1f} s",
         "shutdown": f"{stopped:.1f} s",
-        "failures in the log": f"{len(failures)}",
+        "other failures in the log": f"{len(failures)}",
     }
 
 
@@ -142,7 +149,7 @@ def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
     with start_rig(members=3, has_tls=True) as rig, contextlib.ExitStack() as cleanup:
         subprocess.run(rig.make_puts_command(KEYS), check=True)
         url = f"{rig.folder}/repository"
-        if not options.directory:
+        if options.s3:
             url = cleanup.enter_context(s3.Store(rig.folder / "s3")).url("fleet")
         daemon = Daemon(rig, clusters, url, cleanup.enter_context(enforce_limits(not options.smoke)))
         cleanup.callback(kill_all, [daemon.process])
@@ -168,36 +175,39 @@ def make_section(table: str, store: str) -> str:
 
 ### Environment and method for many clusters
 
-- **Machine**: {machine()}. etcd {etcd_version()},
-  lifeboat {lifeboat_version()} (release build) and the repository ({store}) share its cores and disk.
+- **Machine**: {machine()}.
+  lifeboat {lifeboat_version()} (release build) is pinned to one core, and the servers to the rest. etcd {etcd_version()},
+  the spool and the repository ({store}) share one disk.
 - **Clusters**: one real three-member etcd cluster stands behind all names. Each name has its own
   mTLS connections to it, and its own backups and history. It starts with {KEYS} values of 1,000 bytes
   and gets {PUTS_PER_SECOND} put per second. Half of the names start with a catch-up backup, and the others with
   a base taken by their capture. Settings are the defaults (`parallel-backups: {PARALLEL_BACKUPS}`), without encryption.
 - **Limits** are read from the shipped unit and enforced without systemd, by cgroups (which requires
-  root) and rlimits: `TasksMax={UNIT["TasksMax"]}`, `MemoryMax={UNIT["MemoryMax"]}`, `LimitNOFILE={UNIT["LimitNOFILE"]}`, and on cgroup v2
-  `MemoryHigh={UNIT["MemoryHigh"]}`. CPU is limited to one core.
-- **Steady state** is the minute after the last base. After the shutdown, one cluster is restored,
-  and must have the last write.
-- **Failures** include the error that history is lagging, for each cluster that waits more than two
-  minutes for its first base.
+  root) and rlimits: `TasksMax={UNIT["TasksMax"]}`, `MemoryMax={UNIT["MemoryMax"]}`, `LimitNOFILE={UNIT["LimitNOFILE"]}` and
+  `MemoryHigh={UNIT["MemoryHigh"]}`, which is a hard limit on cgroup v1.
+- **Steady state** is the minute after the last base. At its end, the latest restorable points are read
+  from the metrics; segments are uploaded every 10 s. After the shutdown, one cluster is restored, and
+  must have the last write.
+- **Lagging** is logged for each cluster that waits more than two minutes for its first base.
 """
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench fleet")
-    parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 500], metavar="100,500")
-    parser.add_argument("--directory", action="store_true", help="store in a directory instead of a local S3 server")
+    parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 1000], metavar="100,1000")
+    parser.add_argument("--s3", action="store_true", help="store in a local S3 server instead of a directory; it needs a core of its own for 1,000 clusters")
     parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
     parser.add_argument("--smoke", action="store_true", help="one small run without cgroups that writes nothing")
     options = parser.parse_args()
     if not options.smoke and os.geteuid() != 0:
         parser.error("creating cgroups requires root")
-    os.environ.update(s3.ENVIRONMENT)
+    # The servers may have a single core, so they collect garbage less often.
+    os.environ.update(s3.ENVIRONMENT, GOGC="400")
+    os.sched_setaffinity(0, RIG_CORES or [DAEMON_CORE])
     table = make_table({clusters: run_fleet(clusters, options) for clusters in ([4] if options.smoke else options.clusters)})
     print(table)
     if not (options.no_write or options.smoke):
-        store = "a directory" if options.directory else f"S3, on SeaweedFS {s3.version()}"
+        store = f"S3, on SeaweedFS {s3.version()}" if options.s3 else "a directory"
         report.write_section(SECTION, make_section(table, store))
 
 
