@@ -11,7 +11,7 @@ use repository::history::{Block, BlockIndex};
 /// A block is sealed when its changes take this much memory.
 const DRAFT_BYTES_MAX: usize = 2 << 20;
 
-/// Up to this size, a block is cheap to keep and to seal.
+/// Up to this size, a block is cheap to seal.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// What a change takes in memory beside its record.
@@ -135,6 +135,11 @@ impl BlockDraft {
     /// Whether it is time to seal it.
     pub fn is_full(&self) -> bool {
         self.bytes >= DRAFT_BYTES_MAX
+    }
+
+    /// Whether it would be full if it also had the changes of these drafts.
+    pub(crate) fn is_full_with(&self, others: &[Self]) -> bool {
+        others.iter().chain([self]).map(|draft| draft.bytes).sum::<usize>() >= DRAFT_BYTES_MAX
     }
 
     pub(crate) fn is_small(&self) -> bool {

@@ -134,8 +134,10 @@ impl CaptureState {
             }
             CaptureEvent::Surveyed(status) => self.record_survey(Some(*status)),
             CaptureEvent::Failed { activity, .. } => {
-                if let CaptureActivity::Watch(endpoint) = &activity {
-                    self.watched.remove(endpoint);
+                match &activity {
+                    CaptureActivity::Watch(endpoint) => _ = self.watched.remove(endpoint),
+                    CaptureActivity::Resume => self.watched.clear(),
+                    _ => {}
                 }
                 self.troubles.insert(activity, text);
             }

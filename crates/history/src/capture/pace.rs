@@ -50,6 +50,7 @@ impl Pace {
         Self(captures.div_ceil(CAPTURES_PER_STEP).clamp(1, FACTOR_MAX))
     }
 
+    /// Scales an interval, which is a time or a number of revisions.
     pub(super) fn stretch<T: Mul<u32, Output = T>>(self, interval: T) -> T {
         interval * self.0
     }

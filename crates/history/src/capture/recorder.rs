@@ -203,7 +203,8 @@ impl<'r> Recorder<'r> {
         let index = &self.draft.index;
         if index.times.last().is_some_and(|received| is_delayed(index.caught_up, *received)) {
             // A segment for each late confirmation would add load to a process that is overloaded.
-            if self.has_caught_up && self.draft.is_small() {
+            // Only the changes from before this recording are uploaded at once.
+            if self.has_caught_up && !self.draft.is_full_with(&self.closed) {
                 self.write_journal().await?;
                 self.close_block();
             } else {

@@ -72,6 +72,7 @@ struct UpkeepState<'j> {
     /// Whether to merge, and when that was decided.
     merging: Option<(bool, Instant)>,
     tried_gaps: BTreeSet<RevisionRange>,
+    has_made_base: bool,
     /// A backup slot that was awaited. It is valid for the next round only.
     slot: Option<SemaphorePermit<'j>>,
 }
@@ -82,6 +83,8 @@ enum NextRound {
     /// When a new segment reaches this revision, or at the regular time. Until then, a listing does
     /// not show the newest base as restorable.
     AfterSegment(Revision),
+    /// At once, to report a new base.
+    Now,
     /// After a short pause, because something has failed or a base is needed.
     Soon,
     /// When a backup slot is free, or at the regular time. Either way, the work is decided again.
@@ -105,6 +108,7 @@ impl<'c> Recording<'c> {
             let next = Box::pin(self.run_round(&mut surveyor, &mut state)).await?;
             queued.take_if(|_| !matches!(next, NextRound::WithSlot));
             match next {
+                NextRound::Now => {}
                 NextRound::Soon => self.unless_ended(pause.wait()).await?,
                 NextRound::WithSlot => {
                     let slots = self.capture.job.backup_slots.as_ref()?;
@@ -187,8 +191,10 @@ impl<'c> Recording<'c> {
                 self.merge_if_allowed(&access, &survey.catalog, state).await?;
                 return Some(NextRound::WithSlot);
             }
-            Box::pin(self.make_base(&access, need, slot)).await?;
-            return Some(NextRound::Soon);
+            let is_stored = Box::pin(self.make_base(&access, need, slot)).await?;
+            // Only once, so that bases that do not meet the need are still spaced out.
+            let is_first = is_stored && !std::mem::replace(&mut state.has_made_base, true);
+            return Some(if is_first { NextRound::Now } else { NextRound::Soon });
         }
         let mut gaps = timeline.list_gaps();
         gaps.retain(|gap| gap.last != Revision::MAX && !state.tried_gaps.contains(gap));
@@ -348,12 +354,13 @@ impl<'c> Recording<'c> {
         }
     }
 
+    /// Returns whether a base was stored.
     async fn make_base(
         &self,
         access: &HistoryAccess,
         need: BaseNeed,
         slot: Option<SemaphorePermit<'c>>,
-    ) -> Option<()> {
+    ) -> Option<bool> {
         let (capture, job) = (self.capture, self.capture.job);
         let can_read = !job.target.encoding.is_encrypted() || !job.identities.is_empty();
         let replayed = match need == BaseNeed::Age && can_read {
@@ -384,15 +391,16 @@ impl<'c> Recording<'c> {
         if stored.as_ref().is_err_and(|error| {
             matches!(error.kind(), FailureKind::Lease | FailureKind::Interrupted)
         }) {
-            return Some(());
+            return Some(false);
         }
-        if let Some(manifest) = capture.report(CaptureActivity::Base, stored) {
-            (capture.tell)(CaptureEvent::BaseMade {
-                manifest: Box::new(manifest),
-                reason: need.describe(),
-            });
-        }
-        Some(())
+        let Some(manifest) = capture.report(CaptureActivity::Base, stored) else {
+            return Some(false);
+        };
+        (capture.tell)(CaptureEvent::BaseMade {
+            manifest: Box::new(manifest),
+            reason: need.describe(),
+        });
+        Some(true)
     }
 
     /// Fails only if the repository cannot be listed. A gap that cannot be filled is reported.
