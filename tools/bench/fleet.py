@@ -119,7 +119,8 @@ def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dic
     before = read_cpu_seconds([daemon.process])
     daemon.sample(seconds)
     cpu = (read_cpu_seconds([daemon.process]) - before) / seconds
-    lag = time.time() - min(daemon.read_restorable_times())
+    oldest = min(daemon.read_restorable_times(), default=float("nan"))
+    lag = time.time() - oldest
     daemon.process.send_signal(signal.SIGHUP)
     reloaded = daemon.time_until(lambda: "settings reloaded" in daemon.read_log())
     kill_all([writer])
