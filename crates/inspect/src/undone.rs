@@ -164,7 +164,8 @@ impl<'a> UndoneSearch<'a> {
         };
         let (repository, cluster) = (&point.access.repository, &point.access.cluster);
         let listed = within(deadline, async {
-            let catalog = repository.history(cluster).await?;
+            let base = point.chosen.backup.manifest.etcd.revision;
+            let catalog = repository.list_history_since(cluster, base).await?;
             let listing = match catalog.timelines.is_empty() {
                 true => repository.backups_near(cluster, &Target::Newest, Timestamp::now()).await?,
                 false => repository.backups_by_index(cluster).await?,

@@ -152,6 +152,25 @@ async fn a_replay_lists_only_its_range_and_a_poll_only_the_end() {
 }
 
 #[tokio::test]
+async fn the_history_after_a_base_is_listed_without_the_history_before_it() {
+    let (scene, _) = Scene::long().await;
+    let cluster = &scene.access.cluster;
+    let list = async || {
+        let (store, _) = paged(Store::local(scene.folder.path())).await.unwrap();
+        let bucket = Repository::open(store).await.unwrap();
+        bucket.list_history_since(cluster, Revision(2400)).await.unwrap()
+    };
+    let catalog = list().await;
+    assert!(catalog.timelines[0].segments.len() < 1000);
+    let listing = scene.access.repository.backups(cluster).await.unwrap();
+    let stretch = catalog.stretches(&listing).pop().unwrap();
+    assert_eq!((stretch.revisions, stretch.until()), (range(2400, 3000), at(minute(3000))));
+
+    scene.put(scene.begin("b", minute(4000), 1, 50).await, 1..2, minute(4001));
+    assert_eq!(list().await.timelines[0].segments.len(), 2999, "two timelines are listed in full");
+}
+
+#[tokio::test]
 async fn a_long_idle_period_is_not_read() {
     let scene = Scene::new().await;
     let id = scene.begin("a", 0, 1, 50).await;

@@ -254,6 +254,19 @@ impl Repository {
         Ok(HistoryLister { repository: self, cluster, folder, first_page, pace })
     }
 
+    /// Lists the history from this revision on. A long history's earlier segments may be omitted.
+    pub async fn list_history_since(
+        &self,
+        cluster: &ClusterName,
+        revision: Revision,
+    ) -> Result<HistoryCatalog, RepositoryError> {
+        let lister = self.start_history_listing(cluster).await?;
+        match lister.list_around(&[RevisionRange { after: revision, last: Revision::MAX }]).await? {
+            Some(catalog) => Ok(catalog),
+            None => lister.list_all().await,
+        }
+    }
+
     /// Adds the segments at the end of each timeline to a long catalog, and notices no other
     /// change. Lists everything again if the catalog is short, or if there is a new timeline.
     pub async fn poll_history(
