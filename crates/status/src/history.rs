@@ -6,7 +6,10 @@ use crate::{
 };
 use advice::{Explain, advise};
 use jiff::{SignedDuration, Timestamp};
-use repository::history::{HistoryCatalog, HistoryStatus, Hole, TimelineHistory};
+use repository::{
+    history::{HistoryCatalog, HistoryStatus, Hole, Standing, TimelineHistory},
+    listing::{ListedBackup, Listing},
+};
 use units::ago;
 
 /// How long a gap is reported after history has resumed.
@@ -59,6 +62,35 @@ pub(crate) fn check(
         findings.extend(recent.map(report_past_hole));
     }
     findings
+}
+
+/// Checks that etcd has not fallen below a revision that only history recorded. `latest` would
+/// restore the data from before the fall, without the writes since.
+pub(crate) fn check_revision(
+    catalog: &HistoryCatalog,
+    listing: &Listing,
+    last: &ListedBackup,
+) -> Option<Finding> {
+    let mut earlier = catalog.stretches(listing);
+    let current = earlier.pop().filter(|current| current.standing == Standing::WentBack)?;
+    earlier.retain(|other| {
+        other.standing != Standing::Abandoned && other.last_base().timeline == last.timeline
+    });
+    let highest = earlier.iter().max_by_key(|other| other.revisions.last)?;
+    let revision = current.revisions.last.max(last.manifest.etcd.revision);
+    (revision < highest.revisions.last).then(|| {
+        let message = format!(
+            "the revision has fallen: it is {revision}, but history recorded {} at {:.0}",
+            highest.revisions.last,
+            highest.until()
+        );
+        let help = advise!(
+            "check whether etcd lost data, and restore `latest` if so; if the cluster was restored \
+             or reinitialised on purpose, run `lifeboat prune --began-anew {}`"
+        );
+        let first_base = current.bases[0].id().to_string();
+        Finding::problem(FindingKind::RevisionFell, message, help.about(first_base))
+    })
 }
 
 /// Checks that history can be restored up to the present.

@@ -49,6 +49,9 @@ pub(crate) fn judge(
     };
     let mut attention = backups::check(listing, last, now);
     if let Some(last) = last {
+        if listing.fallen_revision(now).is_none() {
+            attention.extend(history::check_revision(catalog, listing, last));
+        }
         if !is_idle(last) {
             attention.extend(backups::check_age(last, expected.stale_after, now));
         }

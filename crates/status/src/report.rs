@@ -143,7 +143,7 @@ pub enum FindingKind {
     BackupUnverified,
     /// The last backup lacks a configured `include` path.
     IncludeMissing,
-    /// The last backup has a lower revision than an earlier one.
+    /// The revision is lower than in an earlier backup or in earlier history.
     RevisionFell,
     /// The last backup has fewer than half of the keys of an earlier one.
     KeyLoss,

@@ -405,6 +405,31 @@ async fn a_restored_cluster_is_protected_on_its_new_timeline() {
     assert_eq!(point.revision.to_string(), (BUMPED + 5).to_string());
 }
 
+#[tokio::test]
+async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged_or_passed() {
+    for remedy in ["acknowledge", "record", "back up"] {
+        let stored = Stored::new().await;
+        stored.backup(10, HOUR);
+        stored.segment(stored.timeline(1, HOUR), [10, 100], [HOUR, 30]);
+        let (timeline, base) = (stored.timeline(2, 20), stored.backup(15, 20));
+        stored.segment(timeline, [15, 18], [20, 1]);
+        let status = stored.status(HISTORY).await;
+        assert_eq!(names(&status), ["revision_fell"]);
+        let finding = &status.attention[0];
+        assert!(finding.message.contains("it is 18, but history recorded 100"), "{finding:?}");
+        assert!(format!("{finding:?}").contains(&base.to_string()), "{finding:?}");
+        match remedy {
+            "acknowledge" => {
+                let prod = "prod".parse().unwrap();
+                stored.repository.note_began_anew(&prod, base, None, before(0)).await.unwrap();
+            }
+            "record" => stored.segment(timeline, [18, 100], [1, 0]),
+            _ => _ = stored.backup(100, 0),
+        }
+        assert_eq!(stored.findings(HISTORY).await, OK, "{remedy}");
+    }
+}
+
 fn lines(report: &StatusReport) -> Vec<String> {
     let line = |status: &ClusterStatus| {
         let cluster = status.cluster.as_ref().map_or("-", |name| name.as_str());
