@@ -220,16 +220,22 @@ where
 {
     let name = object.name_any();
     let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
-    let patch = json!({
-        "apiVersion": K::api_version(&()),
-        "kind": K::kind(&()),
-        // The uid prevents writing to another object of the same name.
-        "metadata": { "name": name, "uid": object.uid() },
-        "status": status,
-    });
-    let params = PatchParams::apply(FIELD_MANAGER).force();
-    match api.patch_status(&name, &params, &Patch::Apply(&patch)).await {
+    // Server-side apply cannot remove a nested object on Kubernetes 1.20: it leaves a null.
+    let patch = json!([
+        { "op": "test", "path": "/metadata/uid", "value": object.uid() },
+        { "op": "add", "path": "/status", "value": status },
+    ]);
+    let patch = Patch::<()>::Json(serde_json::from_value(patch).expect("the patch is valid"));
+    let params =
+        PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    match api.patch_status(&name, &params, &patch).await {
         Ok(_) => Ok(()),
+        // Another object has this name now. Unlike a validation error, a failed test has no causes.
+        Err(kube::Error::Api(status))
+            if status.code == 422 && status.details.iter().all(|it| it.causes.is_empty()) =>
+        {
+            Ok(())
+        }
         Err(error) if is_gone(&error) => Ok(()),
         Err(error) => Err(error.into()),
     }
