@@ -3034,6 +3034,7 @@ rules:
   - persistentvolumeclaims
   verbs:
   - list
+  - patch
 - apiGroups:
   - apps
   resources:

@@ -46,10 +46,10 @@ rules:
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, watch, create, update, delete]
-# Restores: check which pods use the volumes, and stop and restart etcd.
+# Restores: check the claims, record each run in an annotation on them, and stop and restart etcd.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [list]
+  verbs: [list, patch]
 - apiGroups: [apps]
   resources: [statefulsets/scale, deployments/scale]
   verbs: [patch]

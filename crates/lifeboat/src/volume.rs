@@ -57,7 +57,7 @@ impl VolumeArgs {
             VolumeStep::Probe => probe(&order, context, &interrupt),
             VolumeStep::Build => build(&order, context, &interrupt),
             VolumeStep::Swap => swap_data(&order, DataDirSwap::swap_in),
-            VolumeStep::Undo => swap_data(&order, DataDirSwap::roll_back),
+            VolumeStep::Undo => order.roll_back(),
             VolumeStep::Status => swap_data(&order, DataDirSwap::state),
         };
         let failed = |error: &VolumeError| {
@@ -111,8 +111,7 @@ fn probe(
     let stop = || interrupt.is_requested();
     with_store(order, context, interrupt, async |store, identities| {
         let spool = std::env::temp_dir();
-        let volume_bytes = probe_source(order, store, &identities, &spool, &stop).await?;
-        Ok(VolumeReport { volume_bytes, ..VolumeReport::default() })
+        probe_source(order, store, &identities, &spool, &stop).await
     })
 }
 

@@ -39,13 +39,6 @@ pub async fn resolve_cluster(
     namespace: &str,
     cluster: &ClusterAccess,
 ) -> Result<ResolvedCluster, Failure> {
-    let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;
-    let endpoints = urls.iter().map(|url| {
-        url.parse::<Endpoint>().map_err(|error| {
-            Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
-        })
-    });
-    let endpoints = endpoints.collect::<Result<_, _>>()?;
     let tls = match &cluster.tls {
         Some(tls) => secrets::read_tls(context, namespace, tls).await?,
         None => TlsOptions::default(),
@@ -57,6 +50,14 @@ pub async fn resolve_cluster(
             Failure::of_setting("spec.cluster.tls", &error, in_objects(&error.advice()))
         })
         .map_err(|failure| failure.with_names_of(&context.files))?;
+    // The members come last, so that a missing Secret is reported even if no pod runs.
+    let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;
+    let endpoints = urls.iter().map(|url| {
+        url.parse::<Endpoint>().map_err(|error| {
+            Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
+        })
+    });
+    let endpoints = endpoints.collect::<Result<_, _>>()?;
     Ok(ResolvedCluster { connector, endpoints })
 }
 

@@ -8,7 +8,9 @@
 //! ```
 //!
 //! * `observe` reads the state, [`mod@decide`] decides, and this module carries that out. The status is always written first.
-//! * Old data are renamed, never deleted, and put back after any failure.
+//! * Old data are renamed, never deleted, and put back after a failure, unless the restored
+//!   cluster serves and has accepted writes.
+//! * A restore runs once, also if its object is recreated (`record`).
 //! * etcd is started only on the volumes that it was stopped on. On a new volume it would start as an empty cluster.
 //! * Nothing is kept in memory. After a killed operator, the next one continues from the object's status and the state of the cluster.
 //! * Only one restore at a time can change a target. It holds the target from `Stopping` on, or from `Building` if nothing is stopped.
@@ -22,10 +24,12 @@ pub(crate) mod layout;
 mod members;
 mod observe;
 mod point;
+mod record;
 #[cfg(test)]
 pub(crate) mod samples;
 mod spec_in_force;
 mod startup;
+mod target;
 mod template_etcd;
 mod verify;
 
@@ -38,7 +42,7 @@ use crate::{
 };
 use decide::{
     FINALIZER, JobProgress, ObservedState, RestoreAction, RestoreDecision, SPEC_CHANGED,
-    decide_next, holds_target,
+    WRITES_DISCARDED, decide_next, holds_target,
 };
 use jiff::Timestamp;
 use job::RestoreJobBuilder;
@@ -58,6 +62,9 @@ use tokio::sync::Mutex;
 
 /// The least time between two reconciliations, so that the status just written can be read again.
 const MIN_REQUEUE: Duration = Duration::from_millis(200);
+
+/// When a finished restore tries again to record itself.
+const RECORD_RETRY: Duration = Duration::from_mins(5);
 
 /// Held while a restore takes its target, so that two restores cannot take the same one.
 static TARGET_LOCK: Mutex<()> = Mutex::const_new(());
@@ -99,52 +106,90 @@ async fn reconcile(
     let restore = spec_in_force::with_started_spec(&as_it_is);
     let mut seen = observe::observe_state(&context, &restore).await?;
     let decision = decide_next(&as_it_is, &seen, Timestamp::now());
-    let decision = record_decision(&context, &as_it_is, &before, &mut seen, decision).await?;
-    for action in &decision.actions {
-        let done = perform_action(&context, &restore, &decision.status, &seen, action).await;
-        match (action, done) {
-            // If a Job cannot be created while etcd is stopped, treat it like a Job that failed.
-            (RestoreAction::StartJob(step, index), Err(failure)) if !failure.retryable => {
-                seen.jobs.insert((*step, *index), JobProgress::Failed(failure.text()));
-                let stopped =
-                    EtcdRestore { status: Some(decision.status.clone()), ..as_it_is.clone() };
-                let after = decide_next(&stopped, &seen, Timestamp::now());
-                write_changed_status(&context, &restore, &decision.status, &after.status).await?;
-                return Ok(controller::Action::requeue(
-                    after.again.unwrap_or(MIN_REQUEUE).max(MIN_REQUEUE),
-                ));
-            }
-            (_, done) => done?,
-        }
+    let (mut decision, written) =
+        record_decision(&context, &as_it_is, &before, &mut seen, decision).await?;
+    // A restore is more urgent than its record, and the volumes get a marker in any case.
+    let recorded = record::record_run(&context, &as_it_is, &decision.status, &seen.claims).await;
+    if let Err(failure) = recorded {
+        let text = format!("cannot record the restore on its claims: {}", failure.text());
+        context.publish_warning(&restore, "NotRecorded", &text).await;
+        decision.again.get_or_insert(RECORD_RETRY);
     }
+    for action in decision.actions.clone() {
+        let done = perform_action(&context, &restore, &decision.status, &seen, &action).await;
+        let Err(failure) = done else { continue };
+        match action {
+            // A Job that cannot be created has failed, or waits like one whose pod cannot start.
+            RestoreAction::StartJob(step, index) => {
+                let progress = if failure.retryable {
+                    JobProgress::Running {
+                        waits_for: Some(failure.text()),
+                        since: None,
+                        begun: false,
+                    }
+                } else {
+                    JobProgress::Failed(failure.text())
+                };
+                seen.jobs.insert((step, index), progress);
+                let stopped = EtcdRestore { status: Some(decision.status), ..as_it_is };
+                decision = decide_next(&stopped, &seen, Timestamp::now());
+            }
+            _ if decision.again.is_none() => return Err(failure),
+            _ => {
+                let (reason, text) = (failure.reason.as_str(), failure.text());
+                let (conditions, generation) =
+                    (&mut decision.status.conditions, restore.meta().generation);
+                conditions::set(
+                    conditions,
+                    "Succeeded",
+                    false,
+                    reason,
+                    &text,
+                    generation,
+                    Timestamp::now(),
+                );
+            }
+        }
+        context.publish_warning(&restore, failure.reason.as_str(), &failure.text()).await;
+        break;
+    }
+    write_changed_status(&context, &restore, &written, &decision.status).await?;
     Ok(match decision.again {
         Some(again) => controller::Action::requeue(again.max(MIN_REQUEUE)),
         None => controller::Action::await_change(),
     })
 }
 
-/// Writes the decision to the status. A restore that is about to take its target checks again for others while holding
-/// the lock: the second one waits.
+/// Writes the decision to the status, and also returns what was written. A restore that is about to
+/// take its target checks again for others while holding the lock: the second one waits.
 async fn record_decision(
     context: &OperatorContext,
     restore: &EtcdRestore,
     before: &EtcdRestoreStatus,
     seen: &mut ObservedState,
-    decision: RestoreDecision,
-) -> Result<RestoreDecision, Failure> {
+    mut decision: RestoreDecision,
+) -> Result<(RestoreDecision, EtcdRestoreStatus), Failure> {
     let has = |status: &EtcdRestoreStatus| holds_target(status.phase.unwrap_or_default());
-    if has(before) || !has(&decision.status) {
-        write_changed_status(context, restore, before, &decision.status).await?;
-        return Ok(decision);
+    let _one_at_a_time;
+    if !has(before) && has(&decision.status) {
+        _one_at_a_time = TARGET_LOCK.lock().await;
+        seen.other = observe::find_competing_restore(context, restore, &decision.status).await?;
+        if seen.other.is_some() {
+            decision = decide_next(restore, seen, Timestamp::now());
+        }
     }
-    let _one_at_a_time = TARGET_LOCK.lock().await;
-    seen.other = observe::find_competing_restore(context, restore, &decision.status).await?;
-    let decision = match seen.other {
-        Some(_) => decide_next(restore, seen, Timestamp::now()),
-        None => decision,
-    };
-    write_changed_status(context, restore, before, &decision.status).await?;
-    Ok(decision)
+    let mut written = decision.status.clone();
+    // The message waits for the actions. If one keeps failing, two messages would alternate, and
+    // each change would trigger another reconciliation.
+    if written.phase == before.phase
+        && !decision.actions.is_empty()
+        && let Some(old) = conditions::get(&before.conditions, "Succeeded")
+        && let Some(new) = written.conditions.iter_mut().find(|it| it.type_ == old.type_)
+    {
+        new.clone_from(old);
+    }
+    write_changed_status(context, restore, before, &written).await?;
+    Ok((decision, written))
 }
 
 /// Writes the status if it has changed.
@@ -171,11 +216,20 @@ async fn report_progress(
     let phase = status.phase.unwrap_or_default();
     let condition = conditions::get(&status.conditions, "Succeeded");
     let text = condition.map_or("", |condition| condition.message.as_str());
-    let message = |status: &EtcdRestoreStatus| {
-        conditions::get(&status.conditions, SPEC_CHANGED).map(|condition| condition.message.clone())
-    };
-    if let Some(changed) = message(status).filter(|_| message(before) != message(status)) {
-        context.publish_warning(restore, SPEC_CHANGED, &changed).await;
+    for type_ in [SPEC_CHANGED, WRITES_DISCARDED] {
+        let [old, new] = [before, status]
+            .map(|status| conditions::get(&status.conditions, type_).map(|it| &it.message));
+        if let Some(message) = new.filter(|_| new != old) {
+            context.publish_warning(restore, type_, message).await;
+        }
+    }
+    // Before etcd is stopped, any other reason than these is an obstacle.
+    let old_reason = conditions::get(&before.conditions, "Succeeded").map(|it| &it.reason);
+    if let Some(reason) = condition.map(|it| &it.reason).filter(|new| Some(*new) != old_reason)
+        && phase <= RestorePhase::Checking
+        && !matches!(reason.as_str(), "NotConfirmed" | "Checking")
+    {
+        context.publish_warning(restore, reason, text).await;
     }
     if before.phase == status.phase {
         return;

@@ -5,6 +5,7 @@
 
 mod access;
 mod build;
+mod traces;
 
 pub use access::{StoreAccess, split_object_url};
 pub use build::{BuiltData, DataToBuild, build_volume, probe_source};
@@ -20,6 +21,7 @@ use restore::RestoreError;
 use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
 use std::{io, path::PathBuf};
+use units::Revision;
 
 /// What to do with a volume. All steps of a restore get the same request, so each of them can be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +84,12 @@ pub struct VolumeReport {
     /// How many bytes the new data of a member need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_bytes: Option<u64>,
+    /// Whether the source has etcd's authentication enabled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_auth: bool,
+    /// The last revision of the data that a rollback took out of use, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undone_revision: Option<Revision>,
 }
 
 /// Why a step failed.
@@ -122,6 +130,9 @@ pub enum VolumeError {
     /// The new data could not be put beside the old, or in their place.
     #[error(transparent)]
     Swap(#[from] SwapError),
+    /// A copy of this EtcdRestore has written to the volume.
+    #[error("this restore has already run on the volume")]
+    AlreadyRestored,
     /// The file exists already.
     #[error("{} already exists", .0.display())]
     Exists(PathBuf),
@@ -176,6 +187,9 @@ impl VolumeError {
             Self::Swap(SwapError::Locked(_)) => advise!("wait for the other pod to finish"),
             Self::Exists(_) | Self::Swap(SwapError::Exists(_)) => {
                 advise!("use a different file name, or move the existing file")
+            }
+            Self::AlreadyRestored => {
+                advise!("to restore again, create an EtcdRestore with another name")
             }
             Self::Incomplete(_) => advise!("this command is only for the operator's Jobs"),
             Self::Io { source, .. } | Self::Swap(SwapError::Io { source, .. })
@@ -235,6 +249,16 @@ impl VolumeReport {
 }
 
 impl VolumeRequest {
+    /// Puts the old data back, and reports how far etcd had come on the new data.
+    pub fn roll_back(&self) -> Result<VolumeReport, VolumeError> {
+        let swap = self.data_dir_swap().ok_or(VolumeError::Incomplete("a member"))?;
+        let undone_revision = match swap.state()? {
+            SwapState::Swapped => traces::read_last_revision(&swap),
+            _ => None,
+        };
+        Ok(VolumeReport { state: Some(swap.roll_back()?), undone_revision, ..Default::default() })
+    }
+
     /// The exchange of the member's data. The other targets have no old data to exchange.
     pub fn data_dir_swap(&self) -> Option<DataDirSwap> {
         match &self.target {

@@ -118,6 +118,7 @@ const ALLOWED: &[&str] = &[
     "list pods",
     "watch pods",
     "list persistentvolumeclaims",
+    "patch persistentvolumeclaims",
     "get jobs.batch",
     "watch jobs.batch",
     "create jobs.batch",

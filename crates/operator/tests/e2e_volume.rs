@@ -44,6 +44,7 @@ fn order(manifest: &Manifest, target: VolumeTarget, initial_cluster: String) -> 
         token: "token".to_owned(),
         target_version: None,
         bump: 1000,
+        ..DataToBuild::default()
     };
     VolumeRequest { run: "r1".to_owned(), target, store: None, contents: Some(contents) }
 }
@@ -124,6 +125,21 @@ fn a_build_that_was_cut_is_completed() {
         assert_eq!(made(&order, &store).unwrap(), built);
         assert_eq!(names(&data), ["member", "member.lifeboat-r1.new"]);
     }
+}
+
+#[test]
+fn a_volume_remembers_its_restore_and_its_revision_even_without_a_database() {
+    let (folder, store, mut order) = with_old_data();
+    order.contents.as_mut().unwrap().restore_key = Some("back".to_owned());
+    let first = made(&order, &store).unwrap().1.unwrap();
+    assert_eq!(made(&order, &store).unwrap().1, Some(first));
+    order.data_dir_swap().unwrap().swap_in().unwrap();
+    fs::write(folder.path().join("data/member/snap/db"), "damaged").unwrap();
+
+    order.run = "r2".to_owned();
+    assert!(matches!(made(&order, &store), Err(VolumeError::AlreadyRestored)));
+    order.contents.as_mut().unwrap().may_repeat = true;
+    assert_eq!(made(&order, &store).unwrap().1.unwrap().old_revision, Some(first.revision));
 }
 
 #[test]
@@ -213,7 +229,9 @@ fn etcd_starts_on_what_was_swapped_and_on_what_was_put_back() {
             .collect();
         let built: Vec<BuiltData> =
             orders.iter().map(|order| made(order, &store).unwrap().1.unwrap()).collect();
-        assert!(built.windows(2).all(|pair| pair[0] == pair[1]), "{built:?}");
+        let new_data = |built: &BuiltData| (built.revision, built.hash_kv);
+        assert!(built.iter().all(|it| new_data(it) == new_data(&built[0])), "{built:?}");
+        assert_eq!(built.iter().filter_map(|it| it.old_revision).max().unwrap().0, later);
         let swaps: Vec<DataDirSwap> =
             orders.iter().map(|order| order.data_dir_swap().unwrap()).collect();
         swaps.iter().for_each(|swap| assert_eq!(swap.swap_in().unwrap(), SwapState::Swapped));
@@ -227,8 +245,12 @@ fn etcd_starts_on_what_was_swapped_and_on_what_was_put_back() {
         };
         assert_eq!(values(cluster.keys_at(0)), values(keys));
 
-        cluster.stop_all();
-        swaps.iter().for_each(|swap| assert_eq!(swap.roll_back().unwrap(), SwapState::RolledBack));
+        cluster.put("acknowledged", "by the restored cluster");
+        (0..orders.len()).for_each(|index| cluster.kill(index));
+        let undone: Vec<_> = orders.iter().map(|order| order.roll_back().unwrap()).collect();
+        assert!(undone.iter().all(|report| report.state == Some(SwapState::RolledBack)));
+        let last = undone.iter().filter_map(|report| report.undone_revision).max();
+        assert_eq!(last.unwrap().0, revision + 1001);
         cluster.start_all();
         assert_eq!(cluster.revision(), later);
     }

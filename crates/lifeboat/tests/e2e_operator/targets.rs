@@ -38,18 +38,18 @@ fn told(restore: &EtcdRestore) -> String {
     texts.collect()
 }
 
-async fn wait_until_told(world: &World, name: &str, text: &str) -> EtcdRestore {
+pub(crate) async fn wait_until_told(world: &World, name: &str, text: &str) -> EtcdRestore {
     world.wait_for(name, text, |restore: &EtcdRestore| told(restore).contains(text)).await
 }
 
-async fn patch(world: &World, name: &str, spec: Value) {
+pub(crate) async fn patch(world: &World, name: &str, spec: Value) {
     let restores: Api<EtcdRestore> = world.all();
     let patch = Patch::Merge(json!({ "spec": spec }));
     restores.patch(name, &PatchParams::default(), &patch).await.unwrap();
 }
 
 /// What Kubernetes does when the pods of a Job that is deleted have ended.
-async fn ends(world: &World, name: &str) {
+pub(crate) async fn ends(world: &World, name: &str) {
     let is_ending = |job: &Job| job.metadata.deletion_timestamp.is_some();
     world.wait_for::<Job>(name, "ending", is_ending).await;
     let jobs: Api<Job> = world.all();

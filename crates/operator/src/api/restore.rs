@@ -11,7 +11,8 @@ use units::Revision;
 /// Restores a backup to a running cluster or a volume, once `confirm` is set to the target's name.
 /// Old data is renamed, never deleted. After the restore starts, only `job` and `readySeconds` can
 /// change; other changes are ignored and reported in the `SpecChanged` condition. Deleting the
-/// object stops the restore and rolls back to the old data.
+/// object stops the restore and rolls back to the old data, unless the restored cluster is serving
+/// and has accepted writes.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "lifeboat.dev",
@@ -39,14 +40,14 @@ pub struct EtcdRestoreSpec {
     /// The restore destination.
     pub target: RestoreTarget,
     /// Name of the target StatefulSet or PersistentVolumeClaim. The restore waits until this is
-    /// set.
+    /// set. To repeat a restore that has already run, use the value that the status shows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm: Option<String>,
     /// Whether to bump the revision so that clients never see an old revision again.
     #[serde(default)]
     pub bump_revision: BumpRevision,
-    /// etcd version that will run on the restored data, such as `3.6`. Default: the backup's
-    /// version.
+    /// etcd version that will run on the restored data, such as `3.6`. Default: the version at
+    /// the restored point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^v?[0-9]+\.[0-9]+"))]
     pub target_version: Option<String>,
@@ -234,7 +235,7 @@ pub struct EtcdRestoreStatus {
     pub phase: Option<RestorePhase>,
     /// `Succeeded`: the restore succeeded. `SpecChanged`: a late spec change is ignored.
     /// `RevisionFallen`: the latest backup has a lower revision than an earlier one; the message
-    /// names both.
+    /// names both. `WritesDiscarded`: a rollback took writes to the restored cluster out of use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
@@ -270,6 +271,15 @@ pub struct EtcdRestoreStatus {
     /// The source, resolved to an exact backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
+    /// Highest revision found in the store, the old cluster and its volumes. `bumpRevision` bumps
+    /// past it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<i64>")]
+    pub highest_revision: Option<Revision>,
+    /// Last revision of the restored cluster, if it was rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<i64>")]
+    pub rolled_back_revision: Option<Revision>,
     /// Initial revision of the restored cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]

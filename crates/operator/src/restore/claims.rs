@@ -5,6 +5,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 use repository::retention::Size;
+use std::collections::BTreeMap;
 
 /// What matters of a PersistentVolumeClaim for the data in its volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct ClaimState {
     pub of_pod: Option<String>,
     /// The capacity of its volume.
     pub bytes: Option<u64>,
+    /// Its annotations, which record the restores that have run.
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl From<&PersistentVolumeClaim> for ClaimState {
@@ -35,6 +38,7 @@ impl From<&PersistentVolumeClaim> for ClaimState {
             is_lost: status.and_then(|status| status.phase.as_deref()) == Some("Lost"),
             of_pod: owner.map(|owner| owner.name.clone()),
             bytes: capacity.and_then(parse_quantity),
+            annotations: claim.annotations().clone(),
         }
     }
 }
@@ -72,6 +76,7 @@ mod tests {
             is_lost: true,
             of_pod: Some("etcd-0".to_owned()),
             bytes: Some(8 << 30),
+            annotations: BTreeMap::new(),
         };
         assert_eq!(ClaimState::from(&claim), expected);
     }

@@ -4,20 +4,21 @@
 //!   the next one acts.
 //! * The status is written before any action, so it has the old number of replicas before that is changed.
 //! * Until [`Stopping`] nothing is changed, and a refusal has nothing to undo. From then on every failure leads to
-//!   [`RollingBack`].
+//!   [`RollingBack`], which keeps a restored cluster that serves and has accepted writes.
 //! * From then on the restore also holds its target and uses the spec that it started with (`status.begunWith`).
 //! * Every decision first checks the volumes: if one was lost, etcd is not started again.
 
 mod check;
+mod confirm;
 mod forward;
 mod rollback;
 mod volumes;
 
-use super::{claims::ClaimState, spec_in_force};
+use super::{claims::ClaimState, spec_in_force, target::TargetSurvey};
 use crate::{
     api::{
         EtcdRestore, EtcdRestoreStatus, RestoreFailure, RestorePhase, RestoreSource,
-        RestoredHistory, RestoredMember, StatefulSetTarget,
+        RestoredHistory, RestoredMember, StatefulSetTarget, VolumePhase,
     },
     conditions::{self, whole_seconds},
     failure::Failure,
@@ -109,6 +110,8 @@ pub struct ResolvedSource {
     pub backup: Option<String>,
     /// The revision of the backup.
     pub revision: Option<Revision>,
+    /// The highest revision of the cluster in the store.
+    pub highest: Revision,
     /// The members of the cluster that was backed up.
     pub members: Vec<RestoredMember>,
     /// A warning if the latest backup has a lower revision than an earlier one.
@@ -149,8 +152,10 @@ pub struct ObservedState {
     pub claims: BTreeMap<String, ClaimState>,
     /// Whether the StatefulSet's Service publishes only the addresses of ready pods.
     pub hides_unready: bool,
-    /// The size of the largest database among the members, if any member answers.
-    pub database_bytes: Option<u64>,
+    /// The cluster that will be replaced, or why its connection settings cannot be used.
+    pub target: Option<Result<TargetSurvey, Failure>>,
+    /// The revision of the restored cluster, if it serves when it is about to be rolled back.
+    pub served_revision: Option<Revision>,
     /// Pods that use the one claim that is written to.
     pub users: Vec<String>,
     /// The Deployment to scale to 0 during the restore.
@@ -214,6 +219,9 @@ enum PhaseOutcome {
 /// The condition that reports a change of the spec that came too late.
 pub const SPEC_CHANGED: &str = "SpecChanged";
 
+/// The condition that reports writes which a rollback took out of use.
+pub const WRITES_DISCARDED: &str = "WritesDiscarded";
+
 /// The condition that warns if the latest backup has older data than an earlier one.
 const REVISION_FALLEN: &str = "RevisionFallen";
 
@@ -239,6 +247,12 @@ pub fn is_active(phase: RestorePhase) -> bool {
 /// Whether the restore holds its target. Before that, it only reads.
 pub fn holds_target(phase: RestorePhase) -> bool {
     is_active(phase) && phase != Checking
+}
+
+/// Whether etcd has been started on the restored data, and has not been stopped since.
+pub(super) fn runs_on_new_data(status: &EtcdRestoreStatus, seen: &ObservedState) -> bool {
+    status.volumes.iter().all(|volume| volume.phase == VolumePhase::Swapped)
+        && seen.set.as_ref().is_some_and(|set| wanted_replicas(set) > 0)
 }
 
 /// Decides what to do next.
@@ -295,9 +309,7 @@ impl DecisionBuilder<'_> {
                 PhaseOutcome::Fail("Deleted", "the EtcdRestore was deleted".to_owned())
             }
             Pending => self.await_confirmation(),
-            Checking => self
-                .check_before_stop()
-                .unwrap_or_else(|text| PhaseOutcome::Refuse("Refused", text)),
+            Checking => self.check_until_deadline(),
             Stopping => self.stop_etcd(),
             Building => self.build_data(),
             Swapping => self.swap_data(),
@@ -454,7 +466,7 @@ fn stay_in_phase(reason: &str, message: &str, again: Option<Duration>) -> PhaseO
     PhaseOutcome::Stay(reason.to_owned(), message.to_owned(), again)
 }
 
-fn wanted_replicas(set: &StatefulSet) -> i32 {
+pub(super) fn wanted_replicas(set: &StatefulSet) -> i32 {
     set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
 }
 
@@ -474,6 +486,8 @@ fn member_names(members: &[RestoredMember]) -> String {
     members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
+#[cfg(test)]
+mod guarantees;
 #[cfg(test)]
 mod safety;
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! the volume mounted at the same path. It has no rights in Kubernetes, and no Secrets but the store's. The first Job, the probe, has all
 //! of that except the volume.
 
-use super::{decide::VolumeStep, layout::StatefulSetLayout};
+use super::{decide::VolumeStep, layout::StatefulSetLayout, record};
 use crate::{
     api::{BackupStoreSpec, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions},
     mounts::SecretMounts,
@@ -27,8 +27,8 @@ pub(super) const VOLUME_LABEL: &str = "lifeboat.dev/volume";
 /// The annotation with a hash of the options that the Job was created from.
 pub(super) const FINGERPRINT_ANNOTATION: &str = "lifeboat.dev/made-from";
 
-/// The deadline of a probe. It also ends pods that only a sidecar keeps running, if no operator deletes them.
-const PROBE_SECONDS: i64 = 6 * 3600;
+/// The deadline of a Job. It also ends pods that only a sidecar keeps running, if no operator deletes them.
+const JOB_SECONDS: i64 = 6 * 3600;
 /// Where a claim is mounted if it does not belong to a member.
 const VOLUME_PATH: &str = "/volume";
 /// Names in Kubernetes have at most 63 bytes, and 33 are appended.
@@ -125,7 +125,7 @@ impl RestoreJobBuilder<'_> {
             },
             "spec": {
                 "backoffLimit": if step == VolumeStep::Probe { 1 } else { 2 },
-                "activeDeadlineSeconds": (step == VolumeStep::Probe).then_some(PROBE_SECONDS),
+                "activeDeadlineSeconds": JOB_SECONDS,
                 "template": { "metadata": { "labels": labels }, "spec": pod },
             },
         }))
@@ -211,10 +211,9 @@ impl RestoreJobBuilder<'_> {
             }
             None => None,
         };
-        let recorded = self.status.history.as_ref().zip(self.status.revision);
-        let bump = recorded.map_or(BUMP_AUTO, |(history, revision)| {
-            bump_past(history.recorded_revision, revision, BUMP_AUTO)
-        });
+        let recorded = self.status.history.as_ref().map(|history| history.recorded_revision);
+        let highest = self.status.highest_revision.or(recorded).unwrap_or_default();
+        let bump = bump_past(highest, self.status.revision.unwrap_or_default(), BUMP_AUTO);
         Ok(DataToBuild {
             backup,
             object: source.url.as_deref().and_then(split_object_url).map(|(_, path)| path),
@@ -225,6 +224,9 @@ impl RestoreJobBuilder<'_> {
                 BumpRevision::Auto => bump,
                 BumpRevision::None => 0,
             },
+            highest_revision: self.status.highest_revision,
+            restore_key: Some(record::restore_key(self.restore)),
+            may_repeat: record::may_repeat(self.restore),
         })
     }
 }

@@ -3,11 +3,13 @@
 use super::{
     decide::{
         JobProgress, ObservedState, ReplicaCount, ResolvedSource, SourceError, VolumeStep,
-        holds_target, is_active, target_kind_and_name,
+        holds_target, is_active, runs_on_new_data, target_kind_and_name,
     },
     job,
     point::resolve_point,
-    startup, verify,
+    startup,
+    target::survey_target,
+    verify,
 };
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, StorePoint},
@@ -50,6 +52,10 @@ pub(super) async fn observe_state(
         // Show what would be restored, so that it can be confirmed.
         seen.source = Some(resolve_source(context, restore).await);
     }
+    // Claims are read in every phase: anybody may delete one, and they record earlier restores.
+    let claims: Api<PersistentVolumeClaim> = context.api_beside(restore);
+    let found = claims.list(&ListParams::default()).await?;
+    seen.claims = found.iter().map(|claim| (claim.name_any(), claim.into())).collect();
     if !is_active(phase) || seen.other.is_some() {
         return Ok(seen);
     }
@@ -69,14 +75,13 @@ pub(super) async fn observe_state(
             });
         }
     }
-    // Claims are checked in every phase, as anybody may delete one at any time.
-    let claims: Api<PersistentVolumeClaim> = context.api_beside(restore);
-    let found = claims.list(&ListParams::default()).await?;
-    seen.claims = found.iter().map(|claim| (claim.name_any(), claim.into())).collect();
     if phase == RestorePhase::Checking {
         seen.hides_unready = hides_unready(context, restore, seen.set.as_ref()).await?;
         if let (None, Some((_, claim))) = (set_target, target_kind_and_name(restore)) {
             seen.users = list_claim_users(context, restore, claim).await?;
+        }
+        if let Some(target) = set_target {
+            seen.target = Some(survey_target(context, restore, target).await);
         }
         // Find out what would prevent Jobs while etcd is still running.
         seen.source = Some(match super::pod_image(context, restore) {
@@ -90,10 +95,8 @@ pub(super) async fn observe_state(
     if phase != RestorePhase::Stopping {
         observe_jobs(context, restore, &status, &mut seen).await?;
     }
-    let is_probed =
-        matches!(seen.jobs.get(&(VolumeStep::Probe, 0)), Some(JobProgress::Succeeded(_)));
-    if phase == RestorePhase::Checking && is_probed && set_target.is_some() {
-        seen.database_bytes = verify::largest_database_bytes(context, restore).await;
+    if phase == RestorePhase::RollingBack && runs_on_new_data(&status, &seen) {
+        seen.served_revision = verify::read_served_revision(context, restore, &status).await;
     }
     if phase == RestorePhase::RollingBack && status.started_again_at.is_some() {
         seen.serves = Some(verify::check_serving(context, restore).await);

@@ -92,6 +92,7 @@ fn describe_source(
         },
         backup: Some(id),
         revision: Some(chosen.revision()),
+        highest: chosen.highest,
         members: members.collect(),
         fallen: chosen
             .fallen

@@ -64,6 +64,14 @@ impl TemplateEtcd {
         self.config.get(flag).or_else(written)
     }
 
+    /// Whether etcd listens for clients on this port, or the template does not show it.
+    pub(super) fn may_listen_on(&self, port: u16) -> bool {
+        let urls = self.directory("listen-client-urls").filter(|_| !self.has_config_file);
+        let Some(urls) = urls else { return true };
+        let mut ports = urls.split(',').filter_map(|url| url.rsplit(':').next());
+        ports.any(|own| own.parse::<u16>().ok().is_none_or(|own| own == port))
+    }
+
     /// What etcd calls itself, where that is certain.
     pub(super) fn name(&self) -> Option<&str> {
         self.config.get("name").filter(|_| !self.has_config_file)

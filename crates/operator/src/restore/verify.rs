@@ -48,16 +48,20 @@ pub(super) async fn check_serving(
     Err(descriptions.join("; "))
 }
 
-/// The size of the largest database among the members that answer.
-pub(super) async fn largest_database_bytes(
+/// The revision of the restored cluster, if one of its members serves with a quorum.
+pub(super) async fn read_served_revision(
     context: &OperatorContext,
     restore: &EtcdRestore,
-) -> Option<u64> {
+    status: &EtcdRestoreStatus,
+) -> Option<Revision> {
+    let planned = planned_cluster(restore, status).ok()?;
     let ResolvedCluster { connector, endpoints } =
         resolve_target_cluster(context, restore).await.ok()?;
     let asked = join_all(endpoints.iter().map(async |endpoint| {
-        let status = connector.connect(endpoint).await.ok()?.status().await.ok()?;
-        u64::try_from(status.db_size).ok()
+        let connection = connector.connect(endpoint).await.ok()?;
+        connection.health().await.ok()?;
+        let header = connection.status().await.ok()?.header;
+        (header.cluster_id == planned.cluster_id).then_some(header.revision)
     }));
     asked.await.into_iter().flatten().max()
 }

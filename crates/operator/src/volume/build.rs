@@ -1,6 +1,9 @@
 //! Builds new data for a volume: fetches a snapshot, verifies it, and restores it beside the old data.
 
-use super::{VolumeError, VolumeRequest, VolumeTarget, io_error};
+use super::{
+    VolumeError, VolumeReport, VolumeRequest, VolumeTarget, io_error,
+    traces::{RestoreMarker, read_old_revision},
+};
 use backup::{
     Watcher,
     fetch::{FetchError, From as FetchFrom, fetch, find_object},
@@ -10,7 +13,8 @@ use data_swap::{DataDirSwap, SwapState};
 use history::{ChosenPoint, HistoryError, RestorePoint};
 use repository::{ClusterName, Repository};
 use restore::{
-    Destination, RestoreError, RestorePlan, RestoredCluster, Room, TargetVersion, parse_cluster,
+    BUMP_AUTO, Destination, RestoreError, RestorePlan, RestoredCluster, Room, TargetVersion,
+    bump_past, parse_cluster,
 };
 use serde::{Deserialize, Serialize};
 use snapshot::{DigestRule, Fetched, Snapshot};
@@ -25,7 +29,7 @@ use stores::Store;
 use units::Revision;
 
 /// What to build.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DataToBuild {
     /// The backup in a repository: its cluster, and its name or `BACKUP@REVISION`. An image that knows no history refuses the
@@ -44,6 +48,15 @@ pub struct DataToBuild {
     pub target_version: Option<String>,
     /// By how much revisions are raised.
     pub bump: u64,
+    /// The highest revision that clients may have seen. It replaces `bump`, which older images use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub highest_revision: Option<Revision>,
+    /// Identifies the EtcdRestore and its copies. The new data is marked with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_key: Option<String>,
+    /// Whether the volume may already have data with that mark.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_repeat: bool,
 }
 
 /// The data that were built.
@@ -54,6 +67,16 @@ pub struct BuiltData {
     pub revision: Revision,
     /// The HashKV that each member must have at that revision.
     pub hash_kv: u32,
+    /// The highest revision of the volume's old data, or 0. Older images do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_revision: Option<Revision>,
+}
+
+impl BuiltData {
+    /// Whether the data starts above `highest` by the full margin of a bump.
+    pub(crate) fn is_bumped_past(&self, highest: Revision) -> bool {
+        self.revision.writes_since(highest) >= BUMP_AUTO
+    }
 }
 
 /// Builds what the request asks for, unless it was built before. `stop` is called regularly and returns true to
@@ -82,14 +105,14 @@ pub async fn build_volume(
 }
 
 /// Checks everything that a build needs except the volume, and reads the source to its end. `spool` is a folder for the
-/// snapshot. Returns how many bytes the new data of a member need.
+/// snapshot. Reports how many bytes the new data of a member needs.
 pub async fn probe_source(
     request: &VolumeRequest,
     store: Store,
     identities: &Identities,
     spool: &Path,
     stop: &dyn Fn() -> bool,
-) -> Result<Option<u64>, VolumeError> {
+) -> Result<VolumeReport, VolumeError> {
     let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
     let source = SnapshotSource::find(contents, store, identities).await?;
     let bytes = match &source {
@@ -99,30 +122,36 @@ pub async fn probe_source(
         SnapshotSource::Point(..) => source.bytes(),
     };
     let work = VolumeBuilder { request, contents, source, identities, stop };
-    let VolumeTarget::Member { name, data_dir } = &request.target else { return Ok(None) };
+    let VolumeTarget::Member { name, data_dir } = &request.target else {
+        return Ok(VolumeReport::default());
+    };
     let cluster = work.restored_cluster()?;
     let destination =
         Destination::Member { name: name.clone(), data_dir: data_dir.clone(), wal_dir: None };
-    let needed = |bytes| destination.bytes(&cluster, bytes);
+    let needed = |bytes| VolumeReport {
+        volume_bytes: Some(destination.bytes(&cluster, bytes)),
+        ..VolumeReport::default()
+    };
     let rooms = Room::of(&[(spool.to_owned(), bytes)])?;
     // A pod without the volume may lack the space for a snapshot that the volume has space for.
     if rooms.iter().any(|room| room.check().is_err()) {
-        return Ok(Some(needed(bytes)));
+        return Ok(needed(bytes));
     }
     let snapshot = match work.fetch_snapshot(spool).await {
         Err(
             VolumeError::Fetch(FetchError::Spool(_) | FetchError::Write { .. })
             | VolumeError::History(HistoryError::Spool { .. } | HistoryError::Build(_)),
         ) => {
-            return Ok(Some(needed(bytes)));
+            return Ok(needed(bytes));
         }
         fetched => work.check_snapshot(fetched?)?,
     };
-    let bytes = needed(snapshot.database_bytes());
+    let has_auth = snapshot.survey().auth_enabled;
+    let report = VolumeReport { has_auth, ..needed(snapshot.database_bytes()) };
     let target = work.target_version(&snapshot)?;
     RestorePlan::new(&snapshot, cluster, destination, target, contents.bump)?;
     snapshot.prove(DigestRule::Required, &mut |_| {})?;
-    Ok(Some(bytes))
+    Ok(report)
 }
 
 /// Where the snapshot comes from.
@@ -182,16 +211,23 @@ struct VolumeBuilder<'a> {
 impl VolumeBuilder<'_> {
     async fn build_member(&self, swap: &DataDirSwap, name: &str) -> Result<BuiltData, VolumeError> {
         swap.create_data_dir()?;
-        let _lock = swap.lock()?;
-        match swap.state()? {
-            SwapState::Untouched => {}
-            SwapState::Built => return hash_member(&swap.new_data()),
-            state @ (SwapState::Swapping
-            | SwapState::Swapped
-            | SwapState::Undoing
-            | SwapState::RolledBack) => {
-                return Err(swap.out_of_order("build new data", state).into());
+        let DataToBuild { highest_revision, restore_key, may_repeat, .. } = self.contents;
+        let is_copy = |marker: &RestoreMarker| Some(&marker.restore) == restore_key.as_ref();
+        if !may_repeat && RestoreMarker::read_all(swap).iter().any(is_copy) {
+            return Err(VolumeError::AlreadyRestored);
+        }
+        if swap.state()? == SwapState::Built {
+            let built = describe_built(swap, &swap.new_data())?;
+            if highest_revision.is_none_or(|highest| built.is_bumped_past(highest)) {
+                return Ok(built);
             }
+            // One of the volumes had a higher revision than was known during the first build.
+            swap.roll_back()?;
+        }
+        let _lock = swap.lock()?;
+        let state = swap.state()?;
+        if state != SwapState::Untouched {
+            return Err(swap.out_of_order("build new data", state).into());
         }
         let building = swap.build_dir();
         // The folder appears by one rename, so it is complete. An earlier run may already have moved its content.
@@ -204,9 +240,14 @@ impl VolumeBuilder<'_> {
             };
             self.restore_into(destination, swap.data_dir()).await?;
         }
-        swap.stage(&building.join("member"))?;
+        let member = building.join("member");
+        let built = describe_built(swap, &member)?;
+        if let Some(restore) = restore_key.clone() {
+            RestoreMarker { restore, revision: built.revision }.write(&member)?;
+        }
+        swap.stage(&member)?;
         fs::remove_dir(&building).map_err(io_error("remove", &building))?;
-        hash_member(&swap.new_data())
+        Ok(built)
     }
 
     async fn build_all_members(&self, folder: &Path) -> Result<(), VolumeError> {
@@ -277,7 +318,7 @@ impl VolumeBuilder<'_> {
         }
     }
 
-    /// The version of etcd to build for: the requested one, or else the one of the backup.
+    /// The version of etcd to build for: the requested one, or else the one at the point.
     fn target_version(
         &self,
         snapshot: &Snapshot<snapshot::Walked>,
@@ -286,9 +327,11 @@ impl VolumeBuilder<'_> {
             let unknown = || RestoreError::UnknownVersion { found: asked.clone() };
             return Ok(TargetVersion::of_release(asked).ok_or_else(unknown)?);
         }
+        // etcd may have been upgraded since the base. A replayed snapshot has the later version.
         let made = self
             .source
             .chosen_point()
+            .filter(|chosen| !chosen.replays_changes())
             .and_then(|chosen| chosen.backup.manifest.etcd.version.as_deref());
         match made.and_then(TargetVersion::of_release) {
             Some(target) => Ok(target),
@@ -307,7 +350,11 @@ impl VolumeBuilder<'_> {
         Room::of(&[(spool.to_owned(), needed)])?.iter().try_for_each(Room::check)?;
         let snapshot = self.check_snapshot(self.fetch_snapshot(spool).await?)?;
         let target = self.target_version(&snapshot)?;
-        let plan = RestorePlan::new(&snapshot, cluster, destination, target, self.contents.bump)?;
+        let bump = match self.contents.highest_revision {
+            Some(highest) => bump_past(highest, snapshot.survey().revision(), BUMP_AUTO),
+            None => self.contents.bump,
+        };
+        let plan = RestorePlan::new(&snapshot, cluster, destination, target, bump)?;
         let staged = plan.build(&|_| match (self.stop)() {
             true => ControlFlow::Break(()),
             false => ControlFlow::Continue(()),
@@ -327,7 +374,11 @@ fn copy_durably(mut from: File, path: &Path) -> io::Result<()> {
 }
 
 /// Reads revision and hash from the data, so that a repeated build returns the same.
-fn hash_member(member: &Path) -> Result<BuiltData, VolumeError> {
+fn describe_built(swap: &DataDirSwap, member: &Path) -> Result<BuiltData, VolumeError> {
     let hash = restore::hash_restored(&member.join("snap/db"), None, None)?;
-    Ok(BuiltData { revision: Revision(hash.hash_revision), hash_kv: hash.hash })
+    Ok(BuiltData {
+        revision: Revision(hash.hash_revision),
+        hash_kv: hash.hash,
+        old_revision: Some(read_old_revision(swap)),
+    })
 }

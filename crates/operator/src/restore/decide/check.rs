@@ -1,20 +1,20 @@
-//! What is checked before anything is changed: the confirmation, the source, the target, and by a pod everything that a
+//! What is checked before anything is changed: the source, the target, and by a pod everything that a
 //! restore needs.
 
 use super::{
-    Checking, ClaimState, DecisionBuilder, JobProgress, POD_TIMEOUT_SECONDS, POLL_INTERVAL,
-    PhaseOutcome, ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SOURCE_REFRESH_INTERVAL,
-    SourceError, VolumeStep, forward::VOLUMES_WOULD_BE_DELETED, member_names, stay_in_phase,
-    target_kind_and_name, volumes::retain_volume_hint, wanted_replicas,
+    ClaimState, DecisionBuilder, JobProgress, POD_TIMEOUT_SECONDS, POLL_INTERVAL, PhaseOutcome,
+    ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SourceError, VolumeStep,
+    forward::VOLUMES_WOULD_BE_DELETED, member_names, stay_in_phase, target_kind_and_name,
+    volumes::retain_volume_hint, wanted_replicas,
 };
 use crate::{
     api::{
-        EtcdRestoreStatus,
+        BumpRevision,
         RestorePhase::{Building, Stopping},
         RestoreTarget, RestoredMember, StatefulSetTarget, VolumePhase, VolumeStatus,
     },
-    conditions::whole_seconds,
-    restore::{layout::StatefulSetLayout, members, startup::StartupCheck},
+    conditions,
+    restore::{layout::StatefulSetLayout, members, startup::StartupCheck, target::TargetSurvey},
 };
 use kube::ResourceExt;
 use restore::RestoreError;
@@ -23,6 +23,12 @@ use std::path::PathBuf;
 /// The annotation for volumes that can hold more than their claim says, such as folders of a node.
 const ANY_SIZE: &str = "lifeboat.dev/any-size";
 
+/// The annotation for a restore whose connection settings work only on the restored data.
+const SKIP_TARGET_CHECK: &str = "lifeboat.dev/skip-target-check";
+
+/// How long `Checking` may take. Retention protects the chosen point for as long.
+const CHECK_HOURS: i64 = 24;
+
 /// The port that etcd serves clients on by default.
 const CLIENT_PORT: u16 = 2379;
 
@@ -30,92 +36,21 @@ const CLIENT_PORT: u16 = 2379;
 const MEMBERS_FIELD: &str = "spec.target.statefulSet.members";
 
 impl DecisionBuilder<'_> {
-    /// Whether the target is still the same and confirmed.
-    pub(super) fn is_still_confirmed(&self) -> bool {
-        let name = target_kind_and_name(self.restore);
-        let same = name.map(|(kind, name)| format!("{kind}/{name}")) == self.status.target;
-        same && self.restore.spec.confirm.as_deref() == name.map(|(_, name)| name)
-    }
-
-    /// Clears what the checks have found out, to start again.
-    pub(super) fn reset_status(&mut self) {
-        let conditions = std::mem::take(&mut self.status.conditions);
-        self.status = EtcdRestoreStatus { conditions, ..EtcdRestoreStatus::default() };
-    }
-
-    pub(super) fn await_confirmation(&mut self) -> PhaseOutcome {
-        let Some((kind, name)) = target_kind_and_name(self.restore) else {
-            let text = "spec.target must have exactly one of statefulSet, pvc and files";
-            return stay_in_phase("Refused", text, None);
-        };
-        self.status.target = Some(format!("{kind}/{name}"));
-        match self.restore.spec.confirm.as_deref() {
-            Some(confirm) if confirm == name => {}
-            None => {
-                let what = describe_effect(&self.restore.spec.target, kind, name);
-                let from = self.describe_chosen_backup();
-                let text = format!("waiting until spec.confirm is {name:?}: {what}{from}");
-                return stay_in_phase("NotConfirmed", &text, Some(SOURCE_REFRESH_INTERVAL));
-            }
-            Some(other) => {
-                let text = format!(
-                    "spec.confirm is {other:?}, but the target is {kind}/{name}: set it to {name:?} to start the restore"
-                );
-                return stay_in_phase("NotConfirmed", &text, None);
-            }
-        }
-        if let Some(waits) = self.wait_for_competing_restore() {
-            return waits;
-        }
-        let uid: String = self.restore.uid().unwrap_or_default().replace('-', "");
-        self.status.run = Some(uid.chars().take(10).collect());
-        self.status.started_at = Some(whole_seconds(self.now));
-        // What was shown may be minutes old, so the point is chosen once more.
-        self.status.history = None;
-        PhaseOutcome::Go(Checking)
-    }
-
-    /// Says which backup would be restored now, or why there is none.
-    fn describe_chosen_backup(&mut self) -> String {
-        let found = match &self.seen.source {
-            Some(Ok(found)) => found.clone(),
-            Some(Err(SourceError::Temporary(failure) | SourceError::Permanent(failure))) => {
-                (self.status.backup, self.status.revision, self.status.history) =
-                    (None, None, None);
-                return format!("; the source is currently unavailable: {}", failure.text());
-            }
-            None => return String::new(),
-        };
-        self.report_fallen_revision(&found);
-        let point = found.source.store.as_ref();
-        let point = point.map_or_else(String::new, |point| {
-            format!(" of cluster {:?} in BackupStore {:?}", point.cluster, point.name)
-        });
-        let revision = found.revision.map_or_else(String::new, |at| format!(", revision {at}"));
-        let name = found.backup.clone().unwrap_or_default();
-        (self.status.backup, self.status.revision) = (found.backup, found.revision);
-        let mut text = format!("; the source is currently backup {name}{point}{revision}");
-        if let Some(history) = &found.history {
-            text.extend(
-                history.time.iter().map(|time| format!(" from history, recorded at {}", time.0)),
+    /// Ends a wait after a day, so that a forgotten restore cannot start by surprise.
+    pub(super) fn check_until_deadline(&mut self) -> PhaseOutcome {
+        if self.seconds_in_phase() > CHECK_HOURS * 3600 {
+            self.delete_running_jobs();
+            let last = conditions::get(&self.status.conditions, "Succeeded");
+            let cause = last.and_then(|last| last.message.split("; ").next()).unwrap_or_default();
+            let text = format!(
+                "the restore could not start within {CHECK_HOURS} hours: {cause}; recreate the EtcdRestore to try again"
             );
-            text.extend(history.warnings.iter().map(|warning| format!("; {warning}")));
+            return PhaseOutcome::Refuse("TimedOut", text);
         }
-        self.status.history = found.history;
-        text
+        self.check_before_stop().unwrap_or_else(|text| PhaseOutcome::Refuse("Refused", text))
     }
 
-    /// Waits while another restore holds the target.
-    fn wait_for_competing_restore(&self) -> Option<PhaseOutcome> {
-        let other = self.seen.other.as_ref()?;
-        let target = self.status.target.as_deref().unwrap_or_default();
-        let text = format!(
-            "EtcdRestore {other} is in progress on {target}: this restore starts when that one finishes; delete this one if it is no longer needed"
-        );
-        Some(stay_in_phase("Waiting", &text, Some(SLOW_POLL_INTERVAL)))
-    }
-
-    pub(super) fn check_before_stop(&mut self) -> Result<PhaseOutcome, String> {
+    fn check_before_stop(&mut self) -> Result<PhaseOutcome, String> {
         if let Some(waits) = self.wait_for_competing_restore() {
             return Ok(waits);
         }
@@ -128,12 +63,7 @@ impl DecisionBuilder<'_> {
                 return Ok(PhaseOutcome::Refuse(failure.reason.as_str(), failure.text()));
             }
             Some(Err(SourceError::Temporary(failure))) => {
-                let text = format!(
-                    "{}; nothing was changed, retrying every {} s",
-                    failure.text(),
-                    SLOW_POLL_INTERVAL.as_secs()
-                );
-                return Ok(stay_in_phase(failure.reason.as_str(), &text, Some(SLOW_POLL_INTERVAL)));
+                return Ok(retry_later(failure.reason.as_str(), &failure.text()));
             }
             None => {
                 return Ok(stay_in_phase("Checking", "looking up the source", Some(POLL_INTERVAL)));
@@ -160,10 +90,59 @@ impl DecisionBuilder<'_> {
         self.status.revision = found.revision;
         self.status.history = found.history;
         // If nothing has to be stopped, the pod that writes the volume can do this check itself.
-        match next {
-            Stopping => Ok(self.probe_source(is_same).unwrap_or(PhaseOutcome::Go(Stopping))),
-            next => Ok(PhaseOutcome::Go(next)),
+        if let Some(target) = &spec_target.stateful_set {
+            let probing = self.probe_source(is_same);
+            let outcome = match probing {
+                Some(PhaseOutcome::Refuse(..)) => probing,
+                _ => self.check_verifiable(target).or(probing),
+            };
+            if let Some(outcome) = outcome {
+                return Ok(outcome);
+            }
+            self.delete_lingering_job((VolumeStep::Probe, 0));
         }
+        if self.restore.spec.bump_revision == BumpRevision::Auto {
+            let live = self.target_survey().map(|survey| survey.revision);
+            self.status.highest_revision = live.max(Some(found.highest));
+        }
+        Ok(PhaseOutcome::Go(next))
+    }
+
+    fn target_survey(&self) -> Option<&TargetSurvey> {
+        self.seen.target.as_ref()?.as_ref().ok()
+    }
+
+    /// Waits while the restored cluster could not be verified with the target's settings.
+    fn check_verifiable(&self, target: &StatefulSetTarget) -> Option<PhaseOutcome> {
+        const FIELD: &str = "spec.target.statefulSet.cluster";
+        let survey = match self.seen.target.as_ref()? {
+            Ok(survey) => survey,
+            Err(failure) => {
+                let text = failure.text().replace("spec.cluster", FIELD);
+                return Some(retry_later(failure.reason.as_str(), &format!("{FIELD}: {text}")));
+            }
+        };
+        if self.restore.annotations().get(SKIP_TARGET_CHECK).is_some_and(|is| is == "true") {
+            return None;
+        }
+        let set = self.seen.set.as_ref()?;
+        let layout = StatefulSetLayout::read(set, target, self.member_count()).ok()?;
+        // A client certificate can name the user too.
+        let has_user = target.cluster.auth_secret_name.is_some() || target.cluster.tls.is_some();
+        let obstacle = match self.seen.jobs.get(&(VolumeStep::Probe, 0)) {
+            Some(JobProgress::Succeeded(report)) if report.has_auth && !has_user => {
+                "the backup has authentication enabled; set authSecretName".to_owned()
+            }
+            _ => survey.find_obstacle(target, set, layout.container, &self.status.volumes)?,
+        };
+        let text = format!(
+            "the restored cluster could not be verified through {FIELD}: {}; if these settings will work on the restored data: \
+             kubectl -n {} annotate etcdrestores.lifeboat.dev {} {SKIP_TARGET_CHECK}=true",
+            obstacle.replace("spec.cluster", FIELD),
+            self.restore.namespace().unwrap_or_default(),
+            self.restore.name_any()
+        );
+        Some(retry_later("TargetUnverifiable", &text))
     }
 
     /// Runs a pod with everything but the volume. If it cannot start or cannot read the source, that is found out
@@ -200,13 +179,8 @@ impl DecisionBuilder<'_> {
                 waits("checking the source in a probe pod before stopping etcd")
             }
             Some(JobProgress::Succeeded(answer)) => {
-                if let Some(text) =
-                    answer.volume_bytes.and_then(|needed| self.find_space_shortage(needed))
-                {
-                    return Some(stay_in_phase("NoSpace", &text, Some(SLOW_POLL_INTERVAL)));
-                }
-                self.delete_lingering_job(PLACE);
-                None
+                let text = self.find_space_shortage(answer.volume_bytes?)?;
+                Some(stay_in_phase("NoSpace", &text, Some(SLOW_POLL_INTERVAL)))
             }
         }
     }
@@ -223,7 +197,7 @@ impl DecisionBuilder<'_> {
         if self.restore.annotations().get(ANY_SIZE).is_some_and(|is| is == "true") {
             return None;
         }
-        let old = self.seen.database_bytes.unwrap_or(0);
+        let old = self.target_survey().map_or(0, |survey| survey.database_bytes);
         self.status.volumes.iter().find_map(|volume| {
             let size = self.seen.claims.get(&volume.claim)?.bytes?;
             let available = size.saturating_sub(old);
@@ -374,14 +348,11 @@ fn check_claim(claim: &str, seen: &ClaimState, pod: &str, namespace: &str) -> Re
     }
 }
 
-/// Says what happens to the current data of the target.
-fn describe_effect(spec_target: &RestoreTarget, kind: &str, name: &str) -> String {
-    match &spec_target.stateful_set {
-        Some(_) => format!("the current data of {kind}/{name} will be replaced by the backup"),
-        None => format!(
-            "the backup will be written to {kind}/{name}; no existing files are overwritten"
-        ),
-    }
+/// Waits for something that the user can correct while etcd keeps running.
+fn retry_later(reason: &str, cause: &str) -> PhaseOutcome {
+    let seconds = SLOW_POLL_INTERVAL.as_secs();
+    let text = format!("{cause}; nothing was changed, retrying every {seconds} s");
+    stay_in_phase(reason, &text, Some(SLOW_POLL_INTERVAL))
 }
 
 /// Chooses the members of the new cluster, in the order of the pods.

@@ -5,8 +5,12 @@ use super::{
     RestoreAction, Starting, Succeeded, Swapping, Verifying, VolumeStep, stay_in_phase,
     wanted_replicas,
 };
-use crate::{api::VolumePhase, volume::VolumeReport};
+use crate::{
+    api::{BumpRevision, VolumePhase},
+    volume::{BuiltData, VolumeReport},
+};
 use kube::ResourceExt;
+use restore::BUMP_AUTO;
 
 /// The reason if stopping etcd would delete its data.
 pub(super) const VOLUMES_WOULD_BE_DELETED: &str = "VolumesWouldBeDeleted";
@@ -138,6 +142,8 @@ impl DecisionBuilder<'_> {
                 }
                 Some(JobProgress::Running { waits_for: None, .. }) => waits.push(claim),
                 Some(JobProgress::Succeeded(answer)) => {
+                    self.status.rolled_back_revision =
+                        self.status.rolled_back_revision.max(answer.undone_revision);
                     let is_known = step != VolumeStep::Build || self.record_built_data(answer)?;
                     if is_known {
                         self.status.volumes[index].phase = done;
@@ -158,13 +164,16 @@ impl DecisionBuilder<'_> {
         }
     }
 
-    /// Records revision and hash of the new data, which must be the same for all members. Returns false if the report
-    /// is missing: the termination message can get lost, and repeating the build returns the same.
+    /// Records revision and hash of the new data, which must be the same for all members. Returns false if the build
+    /// must be repeated: its termination message was lost, or its revision is too low.
     fn record_built_data(&mut self, answer: &VolumeReport) -> Result<bool, PhaseOutcome> {
         if self.stateful_set_target().is_none() {
             return Ok(true);
         }
         let Some(built) = answer.built else { return Ok(false) };
+        if !self.accept_revision(&built) {
+            return Ok(false);
+        }
         let built = (Some(built.revision), Some(built.hash_kv));
         let known = (self.status.restored_revision, self.status.hash_kv);
         if known != (None, None) && known != built {
@@ -174,6 +183,32 @@ impl DecisionBuilder<'_> {
         }
         (self.status.restored_revision, self.status.hash_kv) = built;
         Ok(true)
+    }
+
+    /// Whether new data starts safely above the old data of all volumes so far.
+    ///
+    /// The old volumes can only be read by the builds. If one is far ahead of what the store and
+    /// the members reported, all volumes are built again, because they need the same revision.
+    fn accept_revision(&mut self, built: &BuiltData) -> bool {
+        let (BumpRevision::Auto, Some(old)) = (self.restore.spec.bump_revision, built.old_revision)
+        else {
+            return true;
+        };
+        if self.status.highest_revision.is_some_and(|highest| !built.is_bumped_past(highest)) {
+            return false;
+        }
+        // Writes until etcd was stopped use up a little of the margin.
+        if built.revision.writes_since(old) >= BUMP_AUTO / 2 {
+            return true;
+        }
+        self.status.highest_revision = Some(old);
+        (self.status.restored_revision, self.status.hash_kv) = (None, None);
+        for volume in &mut self.status.volumes {
+            if volume.phase == VolumePhase::Built {
+                volume.phase = VolumePhase::Building;
+            }
+        }
+        false
     }
 
     pub(super) fn build_data(&mut self) -> PhaseOutcome {

@@ -3,17 +3,20 @@
 //! While new data are only built beside the old, the old are untouched. If the pod that should clean up then cannot start or fails, etcd
 //! is started all the same, and a message says what was left behind. Once data were swapped, a pod must put them back, however long that
 //! takes. The final message says whether etcd serves again.
+//!
+//! Clients can write as soon as etcd starts. A restored cluster that serves and has accepted writes
+//! is therefore kept. If it cannot be queried, it is rolled back, and its writes are reported.
 
 use super::{
     DecisionBuilder, JobProgress, POLL_INTERVAL, PhaseOutcome, RestoreAction, SLOW_POLL_INTERVAL,
-    VolumeStep, wanted_replicas,
+    VolumeStep, WRITES_DISCARDED, runs_on_new_data, wanted_replicas,
 };
 use crate::{
     api::{
-        RestorePhase::{Building, Swapping},
+        RestorePhase::{Building, Starting, Swapping},
         VolumePhase,
     },
-    conditions::whole_seconds,
+    conditions::{self, ConditionStatus, whole_seconds},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -35,6 +38,9 @@ impl DecisionBuilder<'_> {
         let Some(had) = self.status.replicas else {
             return self.finish_rollback("the old data is in place");
         };
+        if let Some(outcome) = self.keep_accepted_writes() {
+            return outcome;
+        }
         let volumes = self.volumes_to_undo();
         if self.seen.set.is_none() {
             return match volumes.is_empty() && self.has_lost_volume() {
@@ -59,6 +65,7 @@ impl DecisionBuilder<'_> {
                 return waits;
             }
         }
+        self.report_discarded_writes();
         if self.has_lost_volume() {
             return self.finish_with_loss();
         }
@@ -74,6 +81,57 @@ impl DecisionBuilder<'_> {
             true => self.finish_when_serving(had),
             false => self.keep_rolling_back("restarting the cluster", POLL_INTERVAL),
         }
+    }
+
+    /// Ends the restore without a rollback if that would discard acknowledged writes.
+    fn keep_accepted_writes(&mut self) -> Option<PhaseOutcome> {
+        let writes = self.seen.served_revision?.writes_since(self.status.restored_revision?);
+        if writes == 0 || !runs_on_new_data(&self.status, self.seen) {
+            return None;
+        }
+        if let Some(scale) = self.resume_deployment() {
+            self.actions.push(scale);
+            return Some(
+                self.keep_rolling_back("resuming the suspended Deployment", POLL_INTERVAL),
+            );
+        }
+        let cause = self.status.failure.as_ref().map_or("", |failure| &failure.message);
+        let text = format!(
+            "the restore was not rolled back, because that would discard writes that the restored cluster has acknowledged ({writes} so far); \
+             etcd is serving the restored data unverified, and the old data is kept in each volume as member.lifeboat-{}; cause: {cause}",
+            self.run_name()
+        );
+        Some(PhaseOutcome::End("NotRolledBack".to_owned(), text))
+    }
+
+    /// Sets a condition if the restored cluster accepted writes, or may have.
+    fn report_discarded_writes(&mut self) {
+        let Some(first) = self.status.restored_revision else { return };
+        let was_started = self.status.failure.as_ref().is_some_and(|it| it.phase >= Starting);
+        let (is, what) = match self.status.rolled_back_revision {
+            Some(last) if last > first => (
+                ConditionStatus::True,
+                format!("the writes of revisions {} to {last}", first.saturating_add(1)),
+            ),
+            None if was_started => (ConditionStatus::Unknown, "any writes".to_owned()),
+            _ => return,
+        };
+        let text = format!(
+            "the rollback discarded {what} that the restored cluster acknowledged, so restart etcd's clients; \
+             that data is kept in each volume as member.lifeboat-{}.failed",
+            self.run_name()
+        );
+        let (conditions, generation) =
+            (&mut self.status.conditions, self.restore.metadata.generation);
+        conditions::set(
+            conditions,
+            WRITES_DISCARDED,
+            is,
+            "RolledBack",
+            &text,
+            generation,
+            self.now,
+        );
     }
 
     /// Ends the restore when etcd serves again, or after some time with the reason why it does not.
@@ -99,10 +157,10 @@ impl DecisionBuilder<'_> {
         let failure = self.status.failure.as_ref();
         let reason = failure.map_or("Failed", |failure| &failure.reason);
         let cause = failure.map_or("", |failure| &failure.message);
-        PhaseOutcome::End(
-            reason.to_owned(),
-            format!("{cause}; {what}{}", self.describe_leftovers()),
-        )
+        let mut text = format!("{cause}; {what}{}", self.describe_leftovers());
+        let discarded = conditions::get(&self.status.conditions, WRITES_DISCARDED);
+        text.extend(discarded.map(|condition| format!("; {}", condition.message)));
+        PhaseOutcome::End(reason.to_owned(), text)
     }
 
     /// Stays in this phase, and says what is waited for.

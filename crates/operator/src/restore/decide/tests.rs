@@ -155,7 +155,7 @@ impl World {
                 *job = JobProgress::Failed("no room".to_owned());
                 continue;
             }
-            let built = BuiltData { revision: Revision(1007), hash_kv: 5 };
+            let built = BuiltData { revision: Revision(1007), hash_kv: 5, old_revision: None };
             let state = match step {
                 VolumeStep::Probe => SwapState::Untouched,
                 VolumeStep::Build => SwapState::Built,
@@ -289,7 +289,7 @@ fn a_volume_must_have_room_for_the_new_data_beside_the_old() {
     world.until(Checking).turn(0);
     let answer = VolumeReport { volume_bytes: Some(600), ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Probe, 0), JobProgress::Succeeded(answer));
-    world.seen.database_bytes = Some(500);
+    world.seen.target = Some(Ok(TargetSurvey { database_bytes: 500, ..TargetSurvey::default() }));
     world.seen.claims.get_mut("data-etcd-2").unwrap().bytes = Some(1000);
     (0..5).for_each(|number| world.turn(number));
     assert_eq!((world.phase(), world.set_replicas()), (Checking, 3));
@@ -607,7 +607,7 @@ fn new_data_that_differ_are_not_put_in_place() {
     let mut world = World::of_set();
     world.until(Building);
     world.turn(0);
-    let built = Some(BuiltData { revision: Revision(9), hash_kv: 9 });
+    let built = Some(BuiltData { revision: Revision(9), hash_kv: 9, old_revision: None });
     let other = VolumeReport { built, ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Build, 1), JobProgress::Succeeded(other));
     world.run().is_as_before();
