@@ -51,8 +51,9 @@ pub struct ChosenPoint {
     pub fallen: Option<FallenRevision>,
     /// The backup to take if this one turns out to be damaged.
     pub next: Option<BackupId>,
-    /// The highest revision in history or in a backup, which clients may have seen. It is unset in
-    /// a repository without history.
+    /// The highest revision in any backup or timeline of the cluster, which clients may have seen.
+    pub highest: Revision,
+    /// The same as `highest`, but unset in a repository without history.
     pub recorded: Revision,
 }
 
@@ -86,6 +87,7 @@ impl ChosenPoint {
             skipped,
             fallen,
             next,
+            highest: backup.manifest.etcd.revision,
             recorded: Revision::UNSET,
         }
     }
@@ -207,10 +209,9 @@ impl HistoryAccess {
                 })?
             }
         };
+        chosen.highest = listing.highest_revision.max(catalog.highest_revision());
         if !catalog.timelines.is_empty() {
-            // The history of an abandoned timeline may be pruned before its backups are.
-            let backed_up = listing.backups.iter().map(|backup| backup.manifest.etcd.revision);
-            chosen.recorded = backed_up.fold(catalog.highest_revision(), Ord::max);
+            chosen.recorded = chosen.highest;
         }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);

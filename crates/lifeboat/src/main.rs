@@ -58,6 +58,7 @@ mod real_tool;
 mod recover;
 mod report;
 mod restore_args;
+mod revision_bump;
 mod serve;
 mod source_args;
 mod status;

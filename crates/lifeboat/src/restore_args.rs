@@ -11,19 +11,21 @@ use crate::{
     output::{self, Format},
     progress::ByteProgress,
     report::{Exit, Failure},
+    revision_bump::RevisionBump,
     undone::{UndoneLookup, UndoneSummary},
 };
-use history::ChosenPoint;
+use history::{ChosenPoint, RestorePoint};
 use inspect::UndoneSearch;
 use members::DEFAULT_NAME;
 pub(crate) use notes::print_alarm_notes;
 use notes::{print_notes, print_owner_note};
+use recover::find_old_data_floor;
 use restore::{
-    BUMP_AUTO, Destination, Progress, RestorePlan, RestoredCluster, Room, Staged, TargetVersion,
-    format_members, raised, release_of,
+    Destination, Progress, RestorePlan, RestoredCluster, RevisionFloor, Room, Staged,
+    TargetVersion, format_members, raised, release_of,
 };
 use snapshot::{DigestRule, Fetched, Snapshot};
-use source::PinnedPoint;
+use source::{Drift, PinnedPoint};
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 use units::Revision;
 
@@ -100,21 +102,6 @@ pub(crate) struct NewClusterArgs {
     pub(crate) has_etcdutl_defaults: bool,
 }
 
-/// The value of `--bump-revision`: how much is added to the revision.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RevisionBump(pub(crate) u64);
-
-impl std::str::FromStr for RevisionBump {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "auto" => Ok(Self(BUMP_AUTO)),
-            number => number.parse().map(Self).map_err(|_| "expected a number or `auto`"),
-        }
-    }
-}
-
 /// The value of `--target-version`: the release as it was written, and the format that it needs.
 #[derive(Clone, Debug)]
 struct TargetRelease {
@@ -183,6 +170,8 @@ pub(crate) struct PlannedCluster {
     pub(crate) pinned: Option<PinnedPoint>,
     /// Set if what the restore undoes is still to be reported, once the snapshot has been read.
     pub(crate) undone_lookup: Option<UndoneLookup>,
+    /// What the bump of a file is checked against, once its revision is known.
+    pub(crate) floor: Option<RevisionFloor>,
 }
 
 impl PlannedCluster {
@@ -290,7 +279,7 @@ impl NewClusterArgs {
         mut planned: PlannedCluster,
         snapshot: Snapshot<Fetched>,
         rule: DigestRule,
-        bump: u64,
+        mut bump: u64,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
         self.check_feasible(&planned, bump)?;
@@ -328,7 +317,14 @@ impl NewClusterArgs {
                 target
             }
         };
-        let (pinned, undone_lookup) = (planned.pinned.take(), planned.undone_lookup.take());
+        let (mut pinned, undone_lookup) = (planned.pinned.take(), planned.undone_lookup.take());
+        if planned.revision.is_none() {
+            let at = pinned.as_ref().and_then(|pinned| pinned.at.clone());
+            let revision = snapshot.survey().revision();
+            if let Some(raised) = self.raise_bump(planned.floor.take(), at, revision, bump) {
+                (bump, pinned) = (raised.bump, Some(raised));
+            }
+        }
         if planned.revision.is_none() || planned.lacks_members {
             // For a file, only now is it known who the members were.
             planned = self.plan_cluster_after(&snapshot.survey().members)?;
@@ -379,7 +375,24 @@ impl NewClusterArgs {
 
     /// The value of `--bump-revision`, if it was given.
     pub(crate) fn given_bump(&self) -> Option<u64> {
-        self.bump_revision.map(|bump| bump.0)
+        self.bump_revision.map(RevisionBump::amount)
+    }
+
+    /// Checks `bump` against `floor` and the old data next to the destination. If it must be larger,
+    /// returns the request that has the larger bump.
+    pub(crate) fn raise_bump(
+        &self,
+        floor: Option<RevisionFloor>,
+        at: Option<RestorePoint>,
+        revision: Revision,
+        bump: u64,
+    ) -> Option<PinnedPoint> {
+        if self.has_etcdutl_defaults && bump == 0 {
+            return None;
+        }
+        let floor = floor.max(find_old_data_floor(self.destination(DEFAULT_NAME).path()));
+        let bump = self.bump_revision.unwrap_or_default().check(floor, revision, bump)?;
+        Some(PinnedPoint { drift: Drift::RaisedBump, at, bump })
     }
 
     fn choose_token(&self) -> Result<String, Failure> {

@@ -12,7 +12,7 @@ use etcd_live::{Connector, Endpoint, one_line};
 use inspect::{LaterSource, LaterState, ObjectNames, Undone, UndoneSearch};
 use repository::ClusterName;
 use serde::Serialize;
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 /// The time limit if the plan is reviewed before anything happens.
 const REVIEW_LIMIT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl UndoneLookup {
         is_reviewed: bool,
     ) -> Self {
         let limit = if is_reviewed { REVIEW_LIMIT } else { UNATTENDED_LIMIT };
-        Self { live: find_live_cluster(context, repository, cluster), limit }
+        Self { live: find_live_cluster(context, repository.config.as_deref(), cluster), limit }
     }
 
     /// Fails only if it is interrupted.
@@ -75,12 +75,12 @@ impl UndoneLookup {
 }
 
 /// Uses `--endpoints`, else the cluster in the config file, else the endpoint variables.
-fn find_live_cluster(
+pub(crate) fn find_live_cluster(
     context: &CommandContext,
-    repository: &RepositoryArgs,
+    config: Option<&Path>,
     cluster: Option<&ClusterName>,
 ) -> Result<Option<(Connector, Vec<Endpoint>)>, String> {
-    let config = load_settings(repository.config.as_deref()).ok().flatten();
+    let config = load_settings(config).ok().flatten();
     let config = config.filter(|_| !context.connection.names_endpoints());
     let name = require_cluster_name(cluster, config.as_ref()).ok();
     let options = match config.as_ref().zip(name).and_then(|(config, name)| config.cluster(&name)) {

@@ -148,6 +148,8 @@ pub struct AgentAnswer {
     pub probed: Option<Revision>,
     /// The newest revision in the data directory of a member that is not healthy.
     pub disk_revision: Option<Revision>,
+    /// The highest revision on the host's disk, including data that was set aside.
+    pub old_revision: Option<Revision>,
     /// What the data directory of a member holds that is not healthy.
     pub held: Option<DataDirContents>,
 }

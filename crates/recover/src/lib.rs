@@ -20,6 +20,7 @@ mod facts;
 mod guard;
 mod journal;
 mod lineage;
+mod old_data;
 mod plan;
 pub mod platform;
 mod replace;
@@ -52,6 +53,7 @@ pub use journal::{
     RunState, RunStore, StepTime,
 };
 pub use lineage::DataLineage;
+pub use old_data::find_old_data_floor;
 pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, PreflightFindings, PullSettings, RecoveryPlan,
     RevisionBump,

@@ -79,12 +79,15 @@ impl DataLineage {
 
     /// Counts the learners that a database file lists.
     pub(crate) fn count_learners(path: &Path) -> Option<usize> {
+        Some(Self::read_members(path)?.iter().filter(|member| member.is_learner).count())
+    }
+
+    pub(crate) fn read_members(path: &Path) -> Option<Vec<Member>> {
         let mapped = bolt::Mapped::open(&File::open(path).ok()?).ok()?;
         let db = bolt::Db::open(&mapped).ok()?;
         let members = db.bucket(bucket::MEMBERS).ok()??;
         let members = members.iter().map_while(Result::ok);
-        let members = members.filter_map(|(_, value)| Member::parse(value).ok());
-        Some(members.filter(|member| member.is_learner).count())
+        Some(members.filter_map(|(_, value)| Member::parse(value).ok()).collect())
     }
 
     /// Finds out whether the revisions of two sets of data can be compared.

@@ -104,6 +104,9 @@ pub struct ChosenBackup {
     /// The highest revision that the repository's history had recorded, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recorded: Option<Revision>,
+    /// The highest revision in the repository. A stored plan has it in [`RevisionBump::stored`].
+    #[serde(skip)]
+    pub highest: Option<Revision>,
     /// Whether the repository lacks the requested point, and this is the nearest one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_before_point: bool,
@@ -145,6 +148,9 @@ pub struct RevisionBump {
     /// The highest revision that history has recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recorded: Option<Revision>,
+    /// The highest revision in the repository or on a host's disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stored: Option<Revision>,
 }
 
 /// The `lifeboat` that runs on the hosts.
@@ -189,7 +195,7 @@ impl RevisionBump {
 
     /// What must be added to a backup of this revision. It is more than the margin if a later revision was seen or recorded.
     pub fn amount_above(&self, backup_revision: Revision) -> u64 {
-        let highest = self.last_seen.max(self.recorded).unwrap_or_default();
+        let highest = self.last_seen.max(self.recorded).max(self.stored).unwrap_or_default();
         restore::bump_past(highest, backup_revision, self.margin)
     }
 }
@@ -397,6 +403,7 @@ hosts:
                 version: Some("3.5.16".to_owned()),
                 replay: None,
                 recorded: None,
+                highest: None,
                 is_before_point: false,
                 keys: None,
                 undone: Vec::new(),
@@ -404,6 +411,7 @@ hosts:
             request: None,
             bump: RevisionBump {
                 margin: 1000,
+                stored: None,
                 recorded: None,
                 last_seen: Some(Revision(150)),
                 seen_at: Some("m1".to_owned()),

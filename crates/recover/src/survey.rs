@@ -120,21 +120,25 @@ impl ClusterSurvey {
         Ok(())
     }
 
-    /// Raises the revision by `margin` above the newest one that any member reports.
-    pub fn revision_bump(&self, margin: u64) -> RevisionBump {
+    /// Raises the revision by `margin` above the newest one that any member reports, and above old
+    /// data on the hosts and everything in the repository of `backup`.
+    pub fn revision_bump(&self, margin: u64, backup: &ChosenBackup) -> RevisionBump {
+        let on_hosts = self.answers.iter().filter_map(|(_, answer)| answer.old_revision);
+        let (stored, recorded) = (on_hosts.chain(backup.highest).max(), backup.recorded);
         let revision =
             |answer: &AgentAnswer| answer.revision.max(answer.disk_revision.unwrap_or_default());
         let newest = self.answers.iter().max_by_key(|(label, answer)| (revision(answer), label));
         let Some((label, answer)) = newest.filter(|(_, answer)| revision(answer) > Revision::UNSET)
         else {
-            return RevisionBump { margin, ..RevisionBump::default() };
+            return RevisionBump { margin, recorded, stored, ..RevisionBump::default() };
         };
         let on_disk = answer.held.iter().flat_map(|held| held.members.iter().copied());
         RevisionBump {
             margin,
             last_seen: Some(revision(answer)),
             seen_at: Some(label.clone()),
-            recorded: None,
+            recorded,
+            stored,
             members: answer.members.iter().map(|(id, ..)| *id).chain(on_disk).collect(),
         }
     }
@@ -272,6 +276,27 @@ mod tests {
         assert!(!electing(&[gone, serves, serves]) && !electing(&[serves; 3]));
         assert!(!electing(&[gone, gone, waits]), "too few to agree");
         assert!(!electing(&[refuses; 3]) && !electing(&[gone; 3]) && !electing(&[]));
+    }
+
+    #[test]
+    fn the_bump_passes_members_old_data_and_later_backups() {
+        let (seen, silent) = (Revision(900), AgentAnswer::default);
+        for (answer, highest) in [
+            (AgentAnswer { revision: seen, ..silent() }, None),
+            (AgentAnswer { disk_revision: Some(seen), ..silent() }, None),
+            (AgentAnswer { revision: Revision(200), old_revision: Some(seen), ..silent() }, None),
+            (silent(), Some(seen)),
+        ] {
+            let survey = ClusterSurvey {
+                run: "r1".to_owned(),
+                facts: BTreeMap::new(),
+                answers: vec![("m1".to_owned(), answer)],
+                surviving_data: Vec::new(),
+            };
+            let bump =
+                survey.revision_bump(5, &ChosenBackup { highest, ..ChosenBackup::default() });
+            assert_eq!(bump.amount_above(Revision(100)), 805, "{bump:?}");
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ use std::{
     path::{Path, PathBuf},
 };
 use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
+use units::Revision;
 use window::SearchWindow;
 
 mod find;
@@ -56,6 +57,9 @@ pub struct Listing {
     pub rollbacks: Vec<BackupId>,
     /// The records of verifications, oldest first.
     pub checks: Vec<CheckRecord>,
+    /// The highest revision of any backup, usable or not. A backup whose manifest was not read
+    /// counts with the revision in its name.
+    pub highest_revision: Revision,
 }
 
 /// A backup in the repository, with all that is known of it.
@@ -379,7 +383,24 @@ impl Repository {
         orphans.sort_by_key(|orphan| orphan.id);
         unreadable.sort_by_key(|folder| folder.id);
         let cluster = cluster.clone();
-        Ok(Listing { cluster, backups, orphans, unreadable, pins, began_anew, rollbacks, checks })
+        let is_manifest =
+            |it: &StoredObject| manifest_generation(object_name_of(&it.path)).is_some();
+        unread.retain(|_, objects| objects.iter().any(is_manifest));
+        let highest_revision = (unread.into_keys().chain(unreadable.iter().map(|it| it.id)))
+            .filter_map(|id| Revision::UNSET.checked_add(id.at_least()))
+            .chain(backups.iter().map(|backup| backup.manifest.etcd.revision))
+            .fold(Revision::UNSET, Ord::max);
+        Ok(Listing {
+            cluster,
+            backups,
+            orphans,
+            unreadable,
+            pins,
+            began_anew,
+            rollbacks,
+            checks,
+            highest_revision,
+        })
     }
 
     /// Says what a folder is, by its manifest of the highest generation that is one.

@@ -22,6 +22,7 @@ mod execute;
 /// second makes in a week, so more than clients can have seen after any backup that is worth restoring.
 pub const BUMP_AUTO: u64 = 1_000_000_000;
 
+mod floor;
 mod hash;
 mod owner;
 mod plan;
@@ -34,6 +35,7 @@ pub use cluster::{ClusterError, check_advertised, find_member, format_members, p
 pub use error::RestoreError;
 pub use etcd_raftfiles::restore::RestoredCluster;
 pub use execute::{Progress, RestoreReport, Staged};
+pub use floor::RevisionFloor;
 pub use hash::hash_restored;
 pub use owner::DirectoryOwner;
 pub use plan::{Destination, RestorePlan};

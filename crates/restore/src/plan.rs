@@ -37,7 +37,7 @@ impl Destination {
     }
 
     /// The directory that the user named.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         match self {
             Self::Member { data_dir, .. } => data_dir,
             Self::AllMembers { dir } => dir,

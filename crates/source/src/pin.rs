@@ -26,6 +26,8 @@ pub enum Drift {
     NewFile,
     /// Each member's data directory ends at its own revision.
     OwnDataDir,
+    /// The bump was increased to pass a revision that another host may not find.
+    RaisedBump,
 }
 
 impl Drift {
@@ -44,6 +46,7 @@ impl fmt::Display for Drift {
             Self::RecentBackup => {
                 "this backup is less than an hour old, so another host may have restored the previous one"
             }
+            Self::RaisedBump => "another host may find a different revision to bump past",
             Self::NewFile => "each host uses the latest snapshot file, and a new one may be added",
             Self::OwnDataDir => "each member's data directory ends at its own revision",
         })
@@ -55,7 +58,7 @@ impl fmt::Display for Drift {
 pub struct PinnedPoint {
     /// Why the original request can give different data.
     pub drift: Drift,
-    /// The point to request instead. It is `None` if the snapshot file must be named instead.
+    /// The point to request instead. It is `None` if no other point helps.
     pub at: Option<RestorePoint>,
     /// The revision bump to request with it.
     pub bump: u64,
@@ -84,7 +87,7 @@ impl RepositoryPoint {
             _ => return None,
         };
         let at = RestorePoint::Fixed(backup.id, chosen.revision());
-        Some(PinnedPoint { drift, at: Some(at), bump: self.bump(given_bump) })
+        Some(PinnedPoint { drift, at: Some(at), bump: self.stable_bump(given_bump) })
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::{RepositoryPoint, SourceError};
 use backup::Watcher;
 use history::RestorePoint;
-use restore::{BUMP_AUTO, bump_past};
+use restore::{BUMP_AUTO, RevisionFloor, bump_past};
 use snapshot::{DigestRule, Fetched, Snapshot};
 use units::Revision;
 
@@ -60,19 +60,42 @@ impl ResolvedPoint {
 }
 
 impl RepositoryPoint {
-    /// Returns what to add to the revision. `given` is the user's margin above the highest recorded
-    /// revision. With `BACKUP@REVISION` it is the whole bump instead, so that it cannot move.
+    /// Returns what to add to the revision. `given` is the user's margin above every backup and all
+    /// history. With `BACKUP@REVISION` it is the whole bump instead, so that it cannot move.
     pub fn bump(&self, given: Option<u64>) -> u64 {
+        self.bump_above(self.chosen.highest, given)
+    }
+
+    /// Like [`bump`](Self::bump), but without history, a new backup does not change the result.
+    /// Hosts that restore separately then agree on it. Check it against [`floor`](Self::floor).
+    pub fn stable_bump(&self, given: Option<u64>) -> u64 {
+        self.bump_above(self.chosen.recorded, given)
+    }
+
+    /// Returns the highest revision that the repository has for the cluster.
+    pub fn floor(&self) -> RevisionFloor {
+        RevisionFloor { revision: self.chosen.highest, source: "the repository".to_owned() }
+    }
+
+    fn bump_above(&self, highest: Revision, given: Option<u64>) -> u64 {
         match (given, &self.requested) {
             (Some(bump), RestorePoint::Fixed(..)) => bump,
-            _ => {
-                bump_past(self.chosen.recorded, self.chosen.revision(), given.unwrap_or(BUMP_AUTO))
-            }
+            _ => bump_past(highest, self.chosen.revision(), given.unwrap_or(BUMP_AUTO)),
         }
     }
 }
 
 impl LoadedPoint {
+    /// Returns the highest revision of a source that has more than one state.
+    pub fn floor(&self) -> Option<RevisionFloor> {
+        match self.origin {
+            Origin::File | Origin::LatestFile => None,
+            Origin::Chain { highest, .. } | Origin::DataDir { highest, .. } => {
+                Some(RevisionFloor { revision: highest, source: "the source".to_owned() })
+            }
+        }
+    }
+
     /// Returns what to add to the revision. `given` is the whole bump; the default also covers the
     /// later revisions that the source knows.
     pub fn bump(&self, given: Option<u64>) -> u64 {

@@ -11,7 +11,7 @@ use crate::{
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
-    restore_args::RevisionBump,
+    revision_bump::RevisionBump,
     source_args::SourceArgs,
 };
 use backup::{

@@ -9,11 +9,12 @@ use crate::{
     quiet::is_quiet,
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
+    revision_bump::find_live_floor,
     source_args::SourceArgs,
     undone::{UndoneLookup, UndoneSummary},
 };
 use backup::{fetch::FetchError, include::check_absent_or_empty};
-use history::{ChosenPoint, HistoryError};
+use history::{ChosenPoint, HistoryError, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use plan::Plan;
@@ -128,6 +129,8 @@ impl RestoreArgs {
         let (at, given_bump) = (&self.source_args.at(), self.new_cluster.given_bump());
         planned.pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
         planned.undone_lookup = self.undone_lookup(context, None);
+        let config = self.source_args.repository.config.as_deref();
+        planned.floor = find_live_floor(context, config, None)?.max(point.floor());
         let bump = point.bump(given_bump);
         self.new_cluster.restore(context, planned, point.snapshot, point.rule, bump, interrupt)
     }
@@ -151,7 +154,14 @@ impl RestoreArgs {
         let files = context.block_on(interrupt.cut_short(choosing))?;
         let rooms = self.rooms(&planned, chosen, &files.manifest, &mut problems)?;
         let is_relative = is_relative_time(&self.source_args.at().text);
-        let pinned = point.pin(given_bump, is_relative, Timestamp::now());
+        let config = self.source_args.repository.config.as_deref();
+        let floor =
+            find_live_floor(context, config, Some(&access.cluster))?.max(Some(point.floor()));
+        let (revision, bump) = (chosen.revision(), point.stable_bump(given_bump));
+        let fixed = RestorePoint::Fixed(manifest.id, revision);
+        let pinned = (self.new_cluster.raise_bump(floor, Some(fixed), revision, bump))
+            .or_else(|| point.pin(given_bump, is_relative, Timestamp::now()));
+        let bump = pinned.as_ref().map_or(bump, |pinned| pinned.bump);
         if planned.lacks_members {
             planned.pinned = pinned;
         } else {
@@ -168,6 +178,7 @@ impl RestoreArgs {
             point,
             chosen,
             planned: &planned,
+            bump,
             rooms,
             undone,
         };
@@ -201,14 +212,7 @@ impl RestoreArgs {
             ),
             (None, None) => {}
         }
-        self.new_cluster.restore(
-            context,
-            planned,
-            snapshot,
-            rule,
-            point.bump(given_bump),
-            interrupt,
-        )
+        self.new_cluster.restore(context, planned, snapshot, rule, bump, interrupt)
     }
 
     /// The room that it takes; and all that speaks against it before anything is fetched.

@@ -586,10 +586,10 @@ impl BackupArgs {
         chosen: ChosenSource,
         agent: AgentProgram,
     ) -> Result<RecoveryPlan, Failure> {
-        let mut bump = survey.revision_bump(self.bump_margin()?);
+        let margin = self.bump_margin()?;
         let pull = self.pull_settings(&spec)?;
         let ChosenSource { backup, rescue, other_backup } = chosen;
-        bump.recorded = other_backup.as_ref().unwrap_or(&backup).recorded;
+        let bump = survey.revision_bump(margin, other_backup.as_ref().unwrap_or(&backup));
         let request = Some(self.to_request(&spec));
         let plan = survey.into_plan(spec, agent);
         Ok(RecoveryPlan { backup, request, rescue, other_backup, bump, pull, ..plan })

@@ -70,6 +70,7 @@ pub(super) fn to_planned(point: &RepositoryPoint) -> ChosenBackup {
         version: manifest.etcd.version.clone(),
         replay: chosen.replay.as_ref().map(|replay| replay.describe_way(manifest)),
         recorded: Some(chosen.recorded).filter(|recorded| *recorded > Revision::UNSET),
+        highest: Some(chosen.highest),
         keys: describe_keys(point),
         undone: Vec::new(),
         is_before_point: !chosen.is_exact,

@@ -3,7 +3,7 @@
 use super::{NewClusterArgs, PlannedCluster};
 use crate::report::{Exit, Failure};
 use recover::quote;
-use source::PinnedPoint;
+use source::{Drift, PinnedPoint};
 
 /// Flags that are left out of the printed command: the first two are replaced, and the others can
 /// hold a password that `restore` does not use.
@@ -21,30 +21,39 @@ impl NewClusterArgs {
             return Ok(());
         };
         let problem = format!("members restored one by one may get different data: {drift}");
-        let Some(at) = at.filter(|_| drift.must_refuse()) else {
+        if !drift.must_refuse() {
             stderr_line!(
                 "warning: {problem}; restore every member from the same one, or use --all-members DIR"
             );
             return Ok(());
-        };
+        }
         let arguments = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-        let command = omit_flags(arguments).join(" ");
+        let omitted = if at.is_some() { &OMITTED_FLAGS[..] } else { &OMITTED_FLAGS[1..] };
+        let command = omit_flags(arguments, omitted).join(" ");
+        let at = at.map(|at| format!(" --at {at}")).unwrap_or_default();
+        let late_member = match drift {
+            Drift::RaisedBump => {
+                "if that revision is from members of this same restore, pass the bump that they \
+                 got as --bump-revision N; otherwise "
+            }
+            _ => "",
+        };
         let help = format!(
-            "restore all members at once with --all-members DIR, or run this on every host, \
-             including any that you have already restored, changing only the member's own flags:\n  \
-             {command} --at {at} --bump-revision {bump}"
+            "{late_member}restore all members at once with --all-members DIR, or run this on \
+             every host, including any that you have already restored, changing only the \
+             member's own flags:\n  {command}{at} --bump-revision {bump}"
         );
         Err(Failure::new(Exit::Refused, problem, help))
     }
 }
 
-/// Returns the shell-quoted arguments without [`OMITTED_FLAGS`] and their values.
-fn omit_flags(mut arguments: impl Iterator<Item = String>) -> Vec<String> {
+/// Returns the shell-quoted arguments without the `omitted` flags and their values.
+fn omit_flags(mut arguments: impl Iterator<Item = String>, omitted: &[&str]) -> Vec<String> {
     let mut kept = Vec::new();
     while let Some(word) = arguments.next() {
         match word.split_once('=') {
-            Some((flag, _)) if OMITTED_FLAGS.contains(&flag) => {}
-            None if OMITTED_FLAGS.contains(&word.as_str()) => _ = arguments.next(),
+            Some((flag, _)) if omitted.contains(&flag) => {}
+            None if omitted.contains(&word.as_str()) => _ = arguments.next(),
             _ => kept.push(quote(&word)),
         }
     }
@@ -58,7 +67,7 @@ mod tests {
     #[test]
     fn the_printed_command_has_no_old_point_and_no_password() {
         let line = "lifeboat|restore|--at=latest|--user|root:secret|--repo|a b|--password=secret|--bump-revision|auto|--name=m1";
-        let kept = omit_flags(line.split('|').map(str::to_owned));
+        let kept = omit_flags(line.split('|').map(str::to_owned), &OMITTED_FLAGS);
         assert_eq!(kept.join(" "), "lifeboat restore --repo 'a b' --name=m1");
     }
 }

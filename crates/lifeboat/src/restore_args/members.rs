@@ -130,6 +130,7 @@ impl NewClusterArgs {
             notes,
             pinned: None,
             undone_lookup: None,
+            floor: None,
         })
     }
 }

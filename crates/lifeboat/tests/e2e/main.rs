@@ -20,6 +20,7 @@ mod releases;
 mod repair_safety;
 mod restore_forms;
 mod round_trip;
+mod second_restore;
 mod versions;
 
 use std::path::Path;

@@ -1,7 +1,9 @@
 //! The half of the agent that runs on a host: it asks the member there, and looks at its data if it is not healthy.
 
 use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe};
-use crate::{divergence::DataHash, replace::find_added_member, rescue::DataDirContents};
+use crate::{
+    divergence::DataHash, find_old_data_floor, replace::find_added_member, rescue::DataDirContents,
+};
 use etcd_live::{
     AlarmKind, ConnectOptions, Connection, Connector, Credentials, Endpoint, Identity, LiveError,
     Refusal, TlsOptions, one_line,
@@ -27,6 +29,9 @@ impl AgentQuestion {
             answer.held = data_dir.and_then(|data_dir| DataDirContents::inspect(data_dir, wal_dir));
             answer.disk_revision = answer.held.as_ref().and_then(|held| held.revision);
         }
+        let old_data = self.data_dir.as_deref().and_then(find_old_data_floor);
+        let in_wal = answer.held.as_ref().and_then(DataDirContents::greatest_revision);
+        answer.old_revision = old_data.map(|floor| floor.revision).max(in_wal);
         answer
     }
 

@@ -2,13 +2,18 @@
 
 use super::{ExportArgs, ExportedJson, SourceFiles, print_snapshot};
 use crate::{
-    commands::findings::print_finding, context::CommandContext, interrupt::Interrupt, output,
-    report::Failure, restore_args::print_alarm_notes,
+    commands::findings::print_finding,
+    context::CommandContext,
+    interrupt::Interrupt,
+    output,
+    report::Failure,
+    restore_args::print_alarm_notes,
+    revision_bump::{RevisionBump, find_live_floor},
 };
 use backup::scratch::Scratch;
 use export::{DistributionFiles, ExportContent, FileTree};
 use recover::platform::Platform;
-use source::{RepositoryPoint, ResolvedPoint};
+use source::ResolvedPoint;
 use std::path::Path;
 use units::Revision;
 
@@ -51,17 +56,24 @@ impl ExportArgs {
         let interrupt =
             if self.is_for_stdout() { Interrupt::default() } else { Interrupt::watch()? };
         let (mut files, _scratch) = self.find_files(context, included, spool_dir)?;
-        let given_bump = self.bump_revision.map(|bump| bump.0);
-        let (bump, etcd_version, fetched) = match point {
-            ResolvedPoint::Repository(mut point) => (
-                context.block_on(interrupt.cut_short(bump_past_backups(&mut point, given_bump)))?,
+        let given_bump = self.bump_revision.map(RevisionBump::amount);
+        let (bump, floor, etcd_version, fetched) = match point {
+            ResolvedPoint::Repository(point) => (
+                point.bump(given_bump),
+                Some(point.floor()),
                 point.chosen.backup.manifest.etcd.version.clone(),
                 context.block_on(interrupt.cut_short(self.fetch_point(&point, None)))?,
             ),
-            ResolvedPoint::Loaded(point) => (point.bump(given_bump), None, (*point).into()),
+            ResolvedPoint::Loaded(point) => {
+                (point.bump(given_bump), point.floor(), None, (*point).into())
+            }
         };
         let source =
             fetched.snapshot.verify(fetched.rule, &mut |finding| print_finding(&finding))?;
+        let config = self.source_args.repository.config.as_deref();
+        let floor = floor.max(find_live_floor(context, config, fetched.cluster.as_ref())?);
+        let requested = self.bump_revision.unwrap_or_default();
+        let bump = requested.check(floor, source.survey().revision(), bump).unwrap_or(bump);
         if let Some(format) = self.format {
             // The token may have been rotated between the base backup and a point in history.
             let mut scratch = None;
@@ -119,18 +131,4 @@ impl ExportArgs {
         trees.extend(self.files_from.as_deref().map(FileTree::of_host));
         Ok((DistributionFiles::find(format, &trees)?, scratch))
     }
-}
-
-/// Without history, `restore` counts only the chosen backup, so that each host gets the same bump.
-/// An export is restored once, so it can count all backups.
-async fn bump_past_backups(
-    point: &mut RepositoryPoint,
-    given: Option<u64>,
-) -> Result<u64, Failure> {
-    if point.chosen.recorded == Revision::UNSET {
-        let listing = point.access.repository.backups(&point.access.cluster).await?;
-        let revisions = listing.backups.iter().map(|backup| backup.manifest.etcd.revision);
-        point.chosen.recorded = revisions.fold(Revision::UNSET, Ord::max);
-    }
-    Ok(point.bump(given))
 }

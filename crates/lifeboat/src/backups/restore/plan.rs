@@ -27,6 +27,7 @@ pub(super) struct Plan<'a> {
     pub(super) point: &'a RepositoryPoint,
     pub(super) chosen: &'a ChosenPoint,
     pub(super) planned: &'a PlannedCluster,
+    pub(super) bump: u64,
     pub(super) rooms: Vec<Room>,
     pub(super) undone: UndoneSummary,
 }
@@ -120,7 +121,7 @@ impl Plan<'_> {
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
     fn restored_revision(&self) -> Revision {
-        self.chosen.revision().saturating_add(self.point.bump(self.args.new_cluster.given_bump()))
+        self.chosen.revision().saturating_add(self.bump)
     }
 
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {

@@ -1,0 +1,84 @@
+//! A second restore starts above the revisions that clients saw after the first one.
+
+use crate::lifeboat;
+use testbed::{Cluster, Etcd, Run, Security};
+
+const MARGIN: i64 = 1_000_000_000;
+const MEMBERS: &str = "--initial-cluster a=http://127.0.0.1:1,b=http://127.0.0.1:2";
+
+#[test]
+fn the_live_cluster_old_data_and_later_backups_each_raise_the_revision() {
+    for version in [Etcd::V3_4, Etcd::V3_5, Etcd::V3_7] {
+        restore_twice(version);
+    }
+}
+
+fn restore_twice(version: Etcd) {
+    let mut cluster = Cluster::builder(version).members(1).security(Security::Plain).start();
+    let (dir, live) = (cluster.folder().to_owned(), format!("--endpoints {}", cluster.endpoints()));
+    let run = |line: &str| Run::of(lifeboat().command(line.split(' ')).current_dir(&dir));
+    let revision_of = |line: &str| {
+        let result = run(&format!("{line} -w json")).ok().json();
+        result.get("restored_revision").unwrap_or(&result["revision"]).as_i64().unwrap()
+    };
+    let back_up = || run(&format!("backup --repo repo --cluster prod {live}")).ok();
+    cluster.put("key", "old");
+    let original = cluster.revision();
+    back_up();
+    let exported = run("export good.db --repo repo -w json").ok().json();
+    let good = format!("--repo repo --at {}", exported["name"].as_str().unwrap());
+    let restore = |cluster: &mut Cluster| {
+        cluster.kill_all();
+        cluster.set_data_aside();
+        run(&format!("restore {good} --all-members data")).ok();
+        cluster.start_all();
+        cluster.revision()
+    };
+
+    // Ordinary writes and backups do not move the bump, so separate hosts need no pinned command.
+    cluster.put("key", "new");
+    back_up();
+    let one_host = format!("restore {good} {MEMBERS} --name a");
+    assert_eq!(revision_of(&format!("{one_host} {live} -n")), original + MARGIN);
+    assert_eq!(restore(&mut cluster), original + MARGIN);
+    cluster.put("key", "newer");
+    // A snapshot makes etcd commit its database.
+    run(&format!("snapshot save flushed.db {live}")).ok();
+    let seen = cluster.revision();
+
+    let from_repository =
+        [format!("restore {good} -n"), format!("export x.db --force {good} --bump-revision auto")];
+    let from_file = [
+        "restore good.db -n --quiet",
+        "snapshot restore good.db -n --bump-revision auto",
+        "export x.db --force --from good.db --bump-revision auto",
+    ];
+    for line in from_repository.iter().map(String::as_str).chain(from_file) {
+        assert_eq!(revision_of(&format!("{line} {live}")), seen + MARGIN, "{line}");
+    }
+    let too_low = format!("restore good.db -n {live} --bump-revision {MARGIN}");
+    run(&too_low).ok().stderr_has(&["warning: the live cluster", "is not above it"]);
+    assert_eq!(revision_of(&too_low), original + MARGIN);
+
+    // The pinned command gives the same revision on a host that cannot see the cluster.
+    for source in [&good, "good.db"] {
+        let refused = run(&format!("restore {source} {MEMBERS} -n --name a {live}")).code_is(5);
+        let pinned = refused.stderr.lines().last().unwrap().split_once(" restore ").unwrap().1;
+        let elsewhere = pinned.replace(&format!("--name a {live}"), "--name b");
+        assert_eq!(revision_of(&format!("restore {elsewhere}")), seen + MARGIN);
+    }
+
+    assert_eq!(restore(&mut cluster), seen + MARGIN, "only the old data has that revision");
+
+    cluster.put("key", "newest");
+    back_up();
+    for line in &from_repository {
+        assert_eq!(revision_of(line), cluster.revision() + MARGIN, "{line}");
+    }
+    run(&one_host).code_is(5);
+
+    // No client has seen a directory that etcd never ran on.
+    for name in ["out", "out.2"] {
+        assert_eq!(revision_of(&format!("restore good.db --data-dir {name}")), original + MARGIN);
+    }
+}
