@@ -102,10 +102,10 @@ pub(crate) async fn run_attempt<A: BackupAttempt>(
 ) -> Result<Action, Failure> {
     let context = attempt.context();
     let permit = match context.backups.try_acquire() {
-        Ok(permit) => Some(permit),
-        Err(_) => {
+        Some(permit) => Some(permit),
+        None => {
             attempt.record_queued(&mut status).await?;
-            context.acquire_backup_permit().await
+            context.acquire_backup_permit(&attempt.object().namespace().unwrap_or_default()).await
         }
     };
     if permit.is_none() || *context.stopping.borrow() {

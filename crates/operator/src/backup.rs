@@ -37,7 +37,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
     Api, Resource, ResourceExt,
     api::{DeleteParams, Preconditions},
-    runtime::{Controller, controller::Action, watcher},
+    runtime::controller::Action,
 };
 use repository::{ClusterName, Manifest, Repository};
 use std::sync::Arc;
@@ -166,13 +166,10 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let api: Api<EtcdBackup> = scope.api(&context.client);
-    let jobs: Api<k8s_openapi::api::batch::v1::Job> = scope.api(&context.client);
-    let ours = watcher::Config::default().labels(&format!("{}=backup", job::JOB_LABEL));
-    let (backups, changed) =
-        context.cache(scope.0.as_deref().unwrap_or_default()).watch_backups(api);
-    let controller = Controller::for_stream(changed, backups)
-        .owns(jobs, ours.page_size(500))
+    let controller = context
+        .cache(scope.0.as_deref().unwrap_or_default())
+        .watch_backups(&context, &scope)
+        .owns_stream(scope.watch_jobs(&context, &format!("{}=backup", job::JOB_LABEL)))
         .graceful_shutdown_on(stop);
     crate::controller::drive_controller(controller, context, "EtcdBackup", reconcile).await;
 }

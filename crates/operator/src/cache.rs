@@ -2,13 +2,16 @@
 
 use crate::{
     api::{BackupStore, EtcdBackup, EtcdBackupSchedule},
+    context::OperatorContext,
+    controller::WatchScope,
+    decode::Decoded,
     failure::{ConditionReason, Failure},
 };
 use futures::{Stream, TryStreamExt, channel::mpsc};
 use kube::{
     Api, Resource, ResourceExt,
     runtime::{
-        WatchStreamExt,
+        Controller, WatchStreamExt,
         reflector::{ObjectRef, Store, store::Writer},
         watcher::{self, Event, watcher},
     },
@@ -46,12 +49,41 @@ where
     }
 
     /// Keeps the cache current while the stream is polled. An event is yielded after it is applied.
+    /// This is for kinds that are only observed: objects are cached without their invalid fields.
     pub(crate) fn watch(
         self: Arc<Self>,
-        api: Api<K>,
+        api: Api<Decoded<K>>,
         config: watcher::Config,
     ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
-        watcher(api, config.page_size(500))
+        self.follow(watcher(api, config.page_size(500)), Decoded::into_partial)
+    }
+
+    /// Applies `events`. An object that `accept` rejects leaves the cache, so that its previous
+    /// version is not acted on.
+    pub(crate) fn follow(
+        self: Arc<Self>,
+        events: impl Stream<Item = watcher::Result<Event<Decoded<K>>>> + Send,
+        accept: fn(Decoded<K>) -> Option<K>,
+    ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
+        let objects = self.objects.clone();
+        let convert = move |event: Event<Decoded<K>>| {
+            let find_cached = |object: &Decoded<K>| {
+                objects.get(&ObjectRef::new(&object.name_any()).within(&object.namespace()?))
+            };
+            let delete = |cached| Event::Delete(Arc::unwrap_or_clone(cached));
+            match event {
+                Event::Apply(object) => {
+                    let cached = find_cached(&object);
+                    accept(object).map(Event::Apply).or_else(|| cached.map(delete))
+                }
+                Event::Delete(object) => find_cached(&object).map(delete),
+                Event::InitApply(object) => accept(object).map(Event::InitApply),
+                Event::Init => Some(Event::Init),
+                Event::InitDone => Some(Event::InitDone),
+            }
+        };
+        events
+            .try_filter_map(move |event| std::future::ready(Ok(convert(event))))
             .modify(|object| object.meta_mut().managed_fields = None)
             .inspect_ok(move |event| self.apply(event))
     }
@@ -113,15 +145,14 @@ impl ScopeCache {
         Arc::new(Self { backups, stores: OnceLock::new(), schedule_trigger: OnceLock::new() })
     }
 
-    /// The cached EtcdBackups, and a stream of changed ones. Each change also triggers its
-    /// schedule.
+    /// Creates the controller of EtcdBackups. Each change also triggers the backup's schedule.
     pub(crate) fn watch_backups(
         self: Arc<Self>,
-        api: Api<EtcdBackup>,
-    ) -> (Store<EtcdBackup>, impl Stream<Item = watcher::Result<EtcdBackup>> + Send) {
-        let objects = self.backups.objects.clone();
-        let events = self.backups.clone().watch(api, watcher::Config::default());
-        let events = events.inspect_ok(move |event| match event {
+        context: &Arc<OperatorContext>,
+        scope: &WatchScope,
+    ) -> Controller<EtcdBackup> {
+        let cache = self.backups.clone();
+        scope.controller_with(context, "EtcdBackup", cache, move |event| match event {
             Event::Apply(backup) | Event::Delete(backup) => self.trigger_owners(backup),
             Event::InitDone => {
                 for backup in self.backups.objects.state() {
@@ -129,8 +160,7 @@ impl ScopeCache {
                 }
             }
             Event::Init | Event::InitApply(_) => {}
-        });
-        (objects, events.applied_objects())
+        })
     }
 
     fn trigger_owners(&self, backup: &EtcdBackup) {

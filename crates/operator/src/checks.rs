@@ -19,6 +19,7 @@ use crate::{
     backup::job::{JOB_LABEL, POLL_INTERVAL, delete_job, list_pods},
     conditions::{self, whole_seconds},
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     metrics::ObjectLabels,
     schedule::{SCHEDULE_LABEL, open_repository, short_name},
@@ -127,8 +128,8 @@ pub(crate) async fn reconcile(
     // The cache may be older than the last status. The operator may list schedules, not get them.
     let api: Api<EtcdBackupSchedule> = context.api_beside(&*cached);
     let by_name = ListParams::default().fields(&format!("metadata.name={}", cached.name_any()));
-    let found = match api.list(&by_name).await {
-        Ok(mut found) => found.items.pop(),
+    let found = match decode::list_valid(&api, &by_name).await {
+        Ok(mut found) => found.pop(),
         Err(error) => {
             let (namespace, schedule) = (cached.namespace(), cached.name_any());
             let error = Failure::from(error).text();
@@ -295,7 +296,7 @@ impl CheckRunner<'_> {
         let jobs: Api<Job> = self.context.api_beside(self.schedule);
         let (kind, schedule) = (self.kind.field(), short_name(&self.schedule.name_any()));
         let labels = format!("{JOB_LABEL}={kind},{SCHEDULE_LABEL}={schedule}");
-        for job in jobs.list(&ListParams::default().labels(&labels)).await? {
+        for job in decode::list_partial(&jobs, &ListParams::default().labels(&labels)).await? {
             if self.owns(&job) && !decide::is_kept(&job, status) {
                 delete_job(&jobs, &job.name_any()).await?;
             }

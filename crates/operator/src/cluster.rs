@@ -9,6 +9,7 @@
 use crate::{
     api::{ClusterAccess, MembersRef, UrlScheme},
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     help::in_objects,
     secrets,
@@ -136,8 +137,8 @@ async fn find_service_addresses(
 ) -> Result<Option<Vec<ServiceAddress>>, Failure> {
     let slices: Api<EndpointSlice> = Api::namespaced(context.client.clone(), namespace);
     let of_service = ListParams::default().labels(&format!("{SERVICE_NAME}={service}"));
-    match slices.list(&of_service).await {
-        Ok(found) if !found.items.is_empty() => return Ok(Some(addresses_in_slices(&found.items))),
+    match decode::list_partial(&slices, &of_service).await {
+        Ok(found) if !found.is_empty() => return Ok(Some(addresses_in_slices(&found))),
         // EndpointSlices exist since Kubernetes 1.21, and an older Role of the operator does not allow to read them.
         Err(kube::Error::Api(told)) if !matches!(told.code, 403 | 404) => {
             return Err(kube::Error::Api(told).into());
@@ -218,6 +219,9 @@ fn urls_of_service(
     Ok(urls.unwrap_or_else(|| vec![format!("{scheme}://{name}.{namespace}.svc:{port}")]))
 }
 
+/// Bounds the work for one StatefulSet, which can have billions of replicas in its spec.
+pub(crate) const REPLICAS_MAX: i32 = 255;
+
 fn urls_of_stateful_set(
     namespace: &str,
     set: &MembersRef,
@@ -239,6 +243,10 @@ fn urls_of_stateful_set(
                 "scale it up: no etcd member is running",
             )
         }),
+        replicas if replicas > REPLICAS_MAX => Err(Failure::settings(
+            format!("StatefulSet {name:?} has {replicas} replicas, too many for an etcd cluster"),
+            "check its name and its replicas",
+        )),
         replicas => Ok((first..first.saturating_add(replicas))
             .map(|n| format!("{scheme}://{name}-{n}.{service}.{namespace}.svc:{port}"))
             .collect()),

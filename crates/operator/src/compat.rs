@@ -24,16 +24,14 @@ use crate::{
     conditions::{self, ConditionStatus},
     context::{OperatorContext, set_finalizer},
     controller::{WatchScope, requeue_at},
+    decode,
     failure::{ConditionReason, Failure},
 };
 use attempt::PlainFileAttempt;
-use decide::{CoreosStep, THEIR_FINALIZER, next_step};
+pub(crate) use decide::THEIR_FINALIZER;
+use decide::{CoreosStep, next_step};
 use jiff::Timestamp;
-use kube::{
-    Api, Client, Resource, ResourceExt,
-    api::ListParams,
-    runtime::{Controller, controller::Action, watcher},
-};
+use kube::{Api, Client, Resource, ResourceExt, api::ListParams, runtime::controller::Action};
 use std::sync::Arc;
 
 /// Follows all CoreOS EtcdBackups in `scope` until `stop`.
@@ -42,9 +40,7 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let api: Api<CoreosBackup> = scope.api(&context.client);
-    let controller =
-        Controller::new(api, watcher::Config::default().page_size(500)).graceful_shutdown_on(stop);
+    let controller = scope.controller(&context, "EtcdBackup of CoreOS").graceful_shutdown_on(stop);
     crate::controller::drive_controller(controller, context, "EtcdBackup of CoreOS", reconcile)
         .await;
 }
@@ -52,7 +48,7 @@ pub async fn run_controller(
 /// Checks that the operator may read these objects. The flag `--coreos-compat` needs additional rights.
 pub(crate) async fn check_rights(client: &Client, scope: &WatchScope) -> Result<(), Failure> {
     let api: Api<CoreosBackup> = scope.api(client);
-    match api.list(&ListParams::default().limit(1)).await {
+    match decode::list_partial(&api, &ListParams::default().limit(1)).await {
         Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if status.code == 403 => Err(Failure {
             reason: ConditionReason::Kubernetes,

@@ -4,6 +4,7 @@ use crate::{
     cache::ScopeCache,
     captures::RunningCaptures,
     failure::Failure,
+    fair_queue::FairQueue,
     files::SecretFiles,
     limits::ObjectLimits,
     metrics::Metrics,
@@ -28,7 +29,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
 };
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{SemaphorePermit, watch};
 
 /// The field manager of everything that the operator applies.
 pub const FIELD_MANAGER: &str = "lifeboat";
@@ -78,7 +79,7 @@ pub struct OperatorContext {
     /// Stores to check again soon, because a backup failed there.
     pub store_rechecks: StoreRechecks,
     /// One permit for each backup that may run in the operator.
-    pub backups: Arc<Semaphore>,
+    pub backups: FairQueue,
     /// The cache of each watched namespace, or one for all.
     caches: Mutex<HashMap<String, Arc<ScopeCache>>>,
     /// The captures of history.
@@ -115,7 +116,7 @@ impl OperatorContext {
             files: SecretFiles::default(),
             watches: WatchFailures::default(),
             store_rechecks: StoreRechecks::default(),
-            backups: Arc::new(Semaphore::new(settings.parallel_backups.max(1))),
+            backups: FairQueue::new(settings.parallel_backups.max(1)),
             caches: Mutex::default(),
             captures: RunningCaptures::default(),
             listings: StoreListings::default(),
@@ -155,12 +156,12 @@ impl OperatorContext {
     }
 
     /// Waits for permission to run one more backup. None if the operator is about to stop.
-    pub async fn acquire_backup_permit(&self) -> Option<SemaphorePermit<'_>> {
+    pub async fn acquire_backup_permit(&self, namespace: &str) -> Option<SemaphorePermit<'_>> {
         let mut stopping = self.stopping.clone();
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => None,
-            permit = self.backups.acquire() => permit.ok(),
+            permit = self.backups.acquire(namespace) => Some(permit),
         }
     }
 

@@ -1,24 +1,62 @@
 //! What the controllers of all kinds have in common.
 
 use crate::{
-    context::OperatorContext, failure::Failure, metrics::KindLabels, watch_failures::WatchBackoff,
+    cache::IndexedCache,
+    context::OperatorContext,
+    decode::{DecodeReporter, Decoded},
+    failure::{ConditionReason, Failure},
+    metrics::KindLabels,
+    watch_failures::WatchBackoff,
 };
-use futures::StreamExt;
+use futures::{
+    FutureExt, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::{NamespaceResourceScope, api::batch::v1::Job};
 use kube::{
     Api, Client, Resource, ResourceExt,
-    runtime::{Controller, controller, controller::Action, reflector::ObjectRef},
+    api::PartialObjectMeta,
+    runtime::{
+        Controller, WatchStreamExt, controller,
+        controller::Action,
+        reflector::ObjectRef,
+        watcher::{self, Event, watcher},
+    },
 };
 use serde::de::DeserializeOwned;
 use std::{
     collections::HashMap,
     fmt::Debug,
     hash::Hash,
+    panic::AssertUnwindSafe,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
+
+/// A namespaced kind that a controller watches.
+pub(crate) trait ManagedKind:
+    Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+    + Clone
+    + Debug
+    + DeserializeOwned
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<K> ManagedKind for K where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + DeserializeOwned
+        + Send
+        + Sync
+        + 'static
+{
+}
 
 /// The objects that a controller follows: those of one namespace, or all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +72,67 @@ impl WatchScope {
             Some(namespace) => Api::namespaced(client.clone(), namespace),
             None => Api::all(client.clone()),
         }
+    }
+
+    /// Creates a controller for the valid objects of a kind. The others are reported as invalid.
+    pub(crate) fn controller<K: ManagedKind>(
+        &self,
+        context: &Arc<OperatorContext>,
+        kind: &'static str,
+    ) -> Controller<K> {
+        self.controller_with(context, kind, IndexedCache::new(|_| Vec::new()), |_| {})
+    }
+
+    /// The same with an existing cache. `on_event` is called after each update of it.
+    pub(crate) fn controller_with<K: ManagedKind>(
+        &self,
+        context: &Arc<OperatorContext>,
+        kind: &'static str,
+        cache: Arc<IndexedCache<K>>,
+        on_event: impl Fn(&Event<K>) + Send + 'static,
+    ) -> Controller<K> {
+        let reporter = DecodeReporter::<K>::start(context.clone(), kind);
+        let events = self.watch(context, watcher::Config::default());
+        let events = events.inspect_ok(move |event| reporter.observe(event)).boxed();
+        let objects = cache.objects.clone();
+        let listed = objects.clone();
+        // A list replaces the cache when it is complete, so its objects are not reconciled earlier.
+        let changed = cache.follow(events, Decoded::into_valid).map_ok(move |event| {
+            on_event(&event);
+            let changed = match event {
+                Event::Apply(object) => vec![Arc::new(object)],
+                Event::InitDone => listed.state(),
+                Event::Init | Event::InitApply(_) | Event::Delete(_) => Vec::new(),
+            };
+            stream::iter(changed).map(|object| Ok(Arc::unwrap_or_clone(object)))
+        });
+        Controller::for_stream(changed.try_flatten().boxed(), objects)
+    }
+
+    /// Streams the changed Jobs that have these labels, to trigger their owners.
+    pub(crate) fn watch_jobs(
+        &self,
+        context: &Arc<OperatorContext>,
+        labels: &str,
+    ) -> BoxStream<'static, watcher::Result<Decoded<PartialObjectMeta<Job>>>> {
+        self.watch(context, watcher::Config::default().labels(labels)).touched_objects().boxed()
+    }
+
+    fn watch<K: ManagedKind>(
+        &self,
+        context: &Arc<OperatorContext>,
+        config: watcher::Config,
+    ) -> BoxStream<'static, watcher::Result<Event<Decoded<K>>>> {
+        let events = watcher(self.api(&context.client), config.page_size(500));
+        let (context, mut listing) = (context.clone(), None);
+        let events = events.inspect_ok(move |event| match event {
+            Event::Init if listing.is_none() => {
+                listing = Some(context.watches.start_list(&K::plural(&()), Instant::now()));
+            }
+            Event::InitDone => listing = None,
+            _ => {}
+        });
+        events.boxed()
     }
 }
 
@@ -80,7 +179,7 @@ pub(crate) async fn drive_controller<K, F, R>(
             async move {
                 let _counted = counted;
                 let Some(work) = work else { return Ok(Action::await_change()) };
-                let done = work.await;
+                let done = contain_panic(work).await;
                 if done.is_ok() {
                     failed.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
                 }
@@ -120,6 +219,16 @@ pub(crate) async fn drive_controller<K, F, R>(
     }
 }
 
+/// A panic fails one object's reconciliation instead of ending the controller.
+async fn contain_panic(
+    work: impl Future<Output = Result<Action, Failure>>,
+) -> Result<Action, Failure> {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_| {
+        let remedy = "report this bug, with the operator's log";
+        Err(Failure::new(ConditionReason::Internal, "the reconciliation panicked", remedy))
+    })
+}
+
 /// Waits until the operator is stopping and no reconciliation is running. The controller itself would also wait for
 /// objects that are due in minutes or hours.
 fn wait_until_idle(
@@ -154,4 +263,15 @@ pub(crate) fn requeue_at(now: Timestamp, until: Timestamp) -> Action {
     let wait = until.duration_since(now).max(SignedDuration::ZERO);
     // The decision compares whole seconds, so do not come back a moment early.
     Action::requeue(Duration::try_from(wait).unwrap_or_default() + Duration::from_millis(50))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_is_a_failure_of_one_object() {
+        let failure = contain_panic(async { panic!("overflow") }).await.unwrap_err();
+        assert_eq!(failure.reason, ConditionReason::Internal);
+    }
 }

@@ -24,8 +24,8 @@ pub use reference::build_page as reference_page;
 /// The annotation with the schema version of a definition.
 pub const SCHEMA_ANNOTATION: &str = "lifeboat.dev/schema";
 
-/// The schema version of this program. It is raised when a definition changes in any way but a new field: missing
-/// fields are found by comparison.
+/// The schema version of this program. It is raised when a definition changes in a way that the
+/// operator depends on, except for a new field: missing fields are found by comparison.
 pub const SCHEMA: u32 = 1;
 
 /// The first line of every file with the definitions.

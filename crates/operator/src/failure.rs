@@ -100,6 +100,7 @@ impl From<kube::Error> for Failure {
                 "renew the credentials in KUBECONFIG, or check that the pod's ServiceAccount still exists"
             }
             kube::Error::Api(_) => "",
+            kube::Error::SerdeError(_) => "correct that value in the object",
             _ => {
                 "check that the API server is running and reachable from the pod or through KUBECONFIG"
             }
@@ -108,6 +109,7 @@ impl From<kube::Error> for Failure {
             kube::Error::Api(status) => {
                 format!("Kubernetes rejected the request: {}", status.message)
             }
+            kube::Error::SerdeError(error) => format!("cannot decode a Kubernetes object: {error}"),
             _ => format!("Kubernetes did not respond: {}", one_line(&error)),
         };
         Self {

@@ -3,7 +3,7 @@
 //! | path | answer |
 //! | --- | --- |
 //! | `/healthz` | 200 while the process works |
-//! | `/readyz` | 200 while it leads or waits to lead; 503 before, while stopping, and while Kubernetes refuses its watches |
+//! | `/readyz` | 200 while it leads or waits to lead; 503 before, while stopping, and while its watches do not work |
 //! | `/metrics` | metrics for Prometheus |
 //!
 //! Connections are limited in number and time, like those of the daemon.
@@ -72,7 +72,7 @@ impl Drop for HttpServer {
 
 async fn readyz(State(served): State<HttpState>) -> (StatusCode, String) {
     let is_ready = served.ready.load(Ordering::Acquire);
-    match (is_ready, served.context.watches.current_refusal(Instant::now())) {
+    match (is_ready, served.context.watches.current_problem(Instant::now())) {
         (true, None) => (StatusCode::OK, "ok\n".to_owned()),
         (true, Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
         (false, _) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned()),

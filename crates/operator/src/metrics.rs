@@ -317,6 +317,17 @@ impl Metrics {
         self.tracked_objects().is_there.push((kind, Box::new(is_there)));
     }
 
+    /// Shows an undecodable store or schedule as not ready.
+    pub(crate) fn show_undecodable(&self, kind: &'static str, object: &ObjectLabels) {
+        let ready = match kind {
+            STORE => &self.store_up,
+            SCHEDULE => &self.schedule_ready,
+            _ => return,
+        };
+        self.tracked_objects().objects.insert((kind, object.clone()));
+        set_gauge(ready, object, Some(0));
+    }
+
     /// Sets the metrics of a store. `key_fits` is none if there are no keys to compare.
     pub(crate) fn show_store(
         &self,

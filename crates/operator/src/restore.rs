@@ -53,7 +53,7 @@ use k8s_openapi::api::{
 use kube::{
     Api, Resource, ResourceExt,
     api::{DeleteParams, Patch, PatchParams, PostParams},
-    runtime::{Controller, controller, watcher},
+    runtime::controller,
 };
 use layout::StatefulSetLayout;
 use serde_json::json;
@@ -78,11 +78,9 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let restores: Api<EtcdRestore> = scope.api(&context.client);
-    let jobs: Api<Job> = scope.api(&context.client);
-    let ours = watcher::Config::default().labels("lifeboat.dev/job=restore").page_size(500);
-    let controller = Controller::new(restores, watcher::Config::default().page_size(500))
-        .owns(jobs, ours)
+    let controller = scope
+        .controller(&context, "EtcdRestore")
+        .owns_stream(scope.watch_jobs(&context, "lifeboat.dev/job=restore"))
         .graceful_shutdown_on(stop);
     crate::controller::drive_controller(controller, context, "EtcdRestore", reconcile).await;
 }

@@ -21,7 +21,9 @@ use crate::{
     conditions::{self, whole_seconds},
     context::OperatorContext,
     controller::{WatchScope, requeue_at},
+    decode::list_valid,
     failure::{ConditionReason, Failure},
+    fair_queue::FairQueue,
     metrics,
     names::short_hash,
 };
@@ -32,10 +34,10 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
     Api, Resource, ResourceExt,
+    api::ListParams,
     runtime::{
-        Controller,
-        controller::{self, Action},
-        watcher,
+        controller::Action,
+        reflector::{ObjectRef, Store},
     },
 };
 pub use retention::RetentionRules;
@@ -254,7 +256,10 @@ pub(crate) fn short_name(name: &str) -> String {
 
 /// How many schedules are reconciled at the same time. With hundreds that are due in the same second, the API server
 /// must still answer requests for the Lease.
-const CONCURRENCY: u16 = 16;
+const CONCURRENCY: usize = 16;
+
+/// A reconciliation that takes longer, usually because of its store, no longer counts to that limit.
+const TURN: Duration = Duration::from_secs(5);
 
 /// Follows all schedules in `scope` until `stop`.
 pub async fn run_controller(
@@ -262,25 +267,43 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let api: Api<EtcdBackupSchedule> = scope.api(&context.client);
-    let jobs: Api<k8s_openapi::api::batch::v1::Job> = scope.api(&context.client);
     let (trigger, triggered) = mpsc::unbounded();
     context.cache(scope.0.as_deref().unwrap_or_default()).schedule_trigger.get_or_init(|| trigger);
-    let controller = Controller::new(api, watcher::Config::default().page_size(500))
+    let controller = scope
+        .controller(&context, "EtcdBackupSchedule")
         .reconcile_on(triggered)
-        .owns(jobs, watcher::Config::default().labels(&checks::job_selector()).page_size(500))
-        .with_config(controller::Config::default().concurrency(CONCURRENCY))
+        .owns_stream(scope.watch_jobs(&context, &checks::job_selector()))
         .graceful_shutdown_on(stop);
     let schedules = controller.store();
+    let (queue, cached) = (Arc::new(FairQueue::new(CONCURRENCY)), schedules.clone());
     let following = crate::controller::drive_controller(
         controller,
         context.clone(),
         "EtcdBackupSchedule",
-        reconcile,
+        move |schedule, context| {
+            reconcile_in_turn(queue.clone(), cached.clone(), schedule, context)
+        },
     )
     .boxed()
     .shared();
     futures::join!(following.clone(), capture::run_captures(context, scope, schedules, following));
+}
+
+async fn reconcile_in_turn(
+    queue: Arc<FairQueue>,
+    schedules: Store<EtcdBackupSchedule>,
+    queued: Arc<EtcdBackupSchedule>,
+    context: Arc<OperatorContext>,
+) -> Result<Action, Failure> {
+    let work = async {
+        // The schedule may have changed while it waited.
+        let current = schedules.get(&ObjectRef::from_obj(&*queued));
+        match current.filter(|_| !*context.stopping.borrow()) {
+            Some(schedule) => Box::pin(reconcile(schedule, context)).await,
+            None => Ok(Action::await_change()),
+        }
+    };
+    queue.run(&queued.namespace().unwrap_or_default(), TURN, work).await
 }
 
 async fn reconcile(
@@ -331,7 +354,8 @@ async fn list_backups(
     if let Some(active) = schedule.status.as_ref().and_then(|status| status.active.as_ref())
         && !children.iter().any(|child| child.name_any() == *active)
     {
-        let active = api.get_opt(active).await?;
+        let by_name = ListParams::default().fields(&format!("metadata.name={active}"));
+        let active = list_valid(api, &by_name).await?.pop();
         children.extend(active.filter(|child| is_made_by(child, schedule)));
     }
     Ok(children)

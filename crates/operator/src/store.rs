@@ -25,11 +25,8 @@ use crate::{
     metrics, secrets,
 };
 use jiff::Timestamp;
-use keys::{DECRYPTABLE, DecryptionKeys};
-use kube::{
-    Api, Resource, ResourceExt,
-    runtime::{Controller, controller::Action, watcher},
-};
+use keys::DecryptionKeys;
+use kube::{Resource, ResourceExt, runtime::controller::Action};
 use repository::{ClusterName, Repository, RepositoryError, listing::Listing};
 use std::{
     collections::HashMap,
@@ -99,8 +96,8 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let api: Api<BackupStore> = scope.api(&context.client);
-    let controller = Controller::new(api, watcher::Config::default().page_size(500))
+    let controller = scope
+        .controller(&context, "BackupStore")
         .reconcile_all_on(context.store_rechecks.watch_requests())
         .graceful_shutdown_on(stop);
     context.cache(scope.0.as_deref().unwrap_or_default()).stores.get_or_init(|| controller.store());

@@ -1,4 +1,5 @@
-//! Failed watches. Each cause is logged once in a while, and a refusal by Kubernetes makes the operator not ready.
+//! Failed watches. Each cause is logged once in a while, and the operator is not ready while
+//! Kubernetes refuses a watch, watches keep failing, or a list does not complete.
 //!
 //! A failed watch is repeated within seconds. Its success is not reported, so a refusal counts until it has not occurred for
 //! some time.
@@ -7,12 +8,18 @@ use crate::failure::Failure;
 use kube::runtime::{utils::Backoff, watcher};
 use std::{
     collections::HashMap,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::{Duration, Instant},
 };
 
 /// Longer than it takes to try a watch twice.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(75);
+
+/// How long watches may fail, or a list may take, before the operator is not ready.
+const GRACE: Duration = Duration::from_secs(15);
+
+/// An outage is over after this time without a failure. It exceeds the connect timeout and a pause.
+const OUTAGE_GAP: Duration = Duration::from_secs(40);
 
 /// How often the same failure is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
@@ -50,7 +57,26 @@ impl Backoff for WatchBackoff {
 
 /// The failures of watches in the last minutes.
 #[derive(Debug, Default)]
-pub struct WatchFailures(Mutex<HashMap<String, WatchFailure>>);
+pub struct WatchFailures {
+    failures: Mutex<HashMap<String, WatchFailure>>,
+    outage: Mutex<Option<Outage>>,
+    lists: Mutex<Vec<Weak<PendingList>>>,
+}
+
+/// A series of failures of the controllers' watches.
+#[derive(Debug)]
+struct Outage {
+    first: Instant,
+    last: Instant,
+    message: String,
+}
+
+/// A list that counts as incomplete until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct PendingList {
+    resource: String,
+    started: Instant,
+}
 
 #[derive(Debug)]
 struct WatchFailure {
@@ -63,7 +89,39 @@ impl WatchFailures {
     /// Logs a failed watch, unless the same failure was logged lately.
     pub(crate) fn log_failure(&self, error: watcher::Error, now: Instant) {
         let Some((failure, is_refusal)) = classify_error(error) else { return };
+        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        let ongoing = outage.take().filter(|outage| now - outage.last < OUTAGE_GAP);
+        let first = ongoing.map_or(now, |outage| outage.first);
+        *outage = Some(Outage { first, last: now, message: failure.message.clone() });
+        drop(outage);
         self.log_classified(failure, is_refusal, now);
+    }
+
+    pub(crate) fn start_list(&self, resource: &str, started: Instant) -> Arc<PendingList> {
+        let list = Arc::new(PendingList { resource: resource.to_owned(), started });
+        let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        lists.retain(|list| list.strong_count() > 0);
+        lists.push(Arc::downgrade(&list));
+        list
+    }
+
+    /// Returns why the operator does not see the current objects, if it does not.
+    pub(crate) fn current_problem(&self, now: Instant) -> Option<String> {
+        self.current_refusal(now)
+            .or_else(|| self.current_outage(now))
+            .or_else(|| self.slow_list(now))
+    }
+
+    fn current_outage(&self, now: Instant) -> Option<String> {
+        let outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        let Outage { first, last, message } = outage.as_ref()?;
+        (*last - *first >= GRACE && now - *last < OUTAGE_GAP).then(|| message.clone())
+    }
+
+    fn slow_list(&self, now: Instant) -> Option<String> {
+        let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        let slow = lists.iter().filter_map(Weak::upgrade).find(|it| now - it.started >= GRACE)?;
+        Some(format!("Kubernetes has not listed the {} yet", slow.resource))
     }
 
     /// The same for a result of [`classify_error`].
@@ -75,7 +133,7 @@ impl WatchFailures {
     }
 
     fn record_failure(&self, message: &str, is_refusal: bool, now: Instant) -> bool {
-        let mut failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.retain(|_, failure| now.duration_since(failure.logged) < LOG_INTERVAL);
         let is_new = !failures.contains_key(message);
         let kept = failures.entry(message.to_owned());
@@ -84,8 +142,8 @@ impl WatchFailures {
     }
 
     /// The refusal by Kubernetes that keeps the operator from being ready, if there is one.
-    pub fn current_refusal(&self, now: Instant) -> Option<String> {
-        let failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn current_refusal(&self, now: Instant) -> Option<String> {
+        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let is_now = |failure: &WatchFailure| {
             failure.is_refusal && now.duration_since(failure.last) < REFUSAL_LIFETIME
         };
@@ -133,6 +191,21 @@ mod tests {
             watches.record_failure("x", true, later(700)),
             "who reads the log later wants to know too"
         );
+    }
+
+    #[test]
+    fn lasting_failures_and_incomplete_lists_make_the_operator_unready() {
+        let (watches, start) = (WatchFailures::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let is_ready = |seconds| watches.current_problem(at(seconds)).is_none();
+        for (seconds, expected) in [(0, true), (100, true), (110, true), (120, false)] {
+            watches.log_failure(refused(500), at(seconds));
+            assert_eq!(is_ready(seconds), expected, "{seconds}");
+        }
+        let list = watches.start_list("jobs", at(200));
+        assert!(is_ready(201) && !is_ready(220));
+        drop(list);
+        assert!(is_ready(220));
     }
 
     #[test]

@@ -21,6 +21,10 @@ use std::time::Duration;
 /// How late a start is no longer called punctual; then it is a missed run, and caught up only if that is wanted.
 const PUNCTUAL: SignedDuration = SignedDuration::from_mins(5);
 
+/// The year 4948. croner searches up to the year 5000, so an expression that never matches is
+/// cheap to detect from here, and every combination of date and weekday still occurs.
+const LAST_DECADES: Timestamp = Timestamp::constant(94_000_000_000, 0);
+
 /// The instants at which a cron expression is due, and how they are kept.
 #[derive(Clone, Debug)]
 pub struct Schedule {
@@ -86,7 +90,11 @@ impl Schedule {
         let found = TimeZone::get(zone);
         let zone = found.map_err(|source| ScheduleError::Zone { zone: zone.to_owned(), source })?;
         let schedule = Self { slots, zone, jitter: Duration::ZERO, catch_up: true };
-        match schedule.after(Timestamp::UNIX_EPOCH) {
+        let from = match schedule.slots {
+            Slots::Cron(_) => LAST_DECADES,
+            Slots::Every(_) => Timestamp::UNIX_EPOCH,
+        };
+        match schedule.after(from) {
             Some(_) => Ok(schedule),
             None => Err(ScheduleError::Never(expression.to_owned())),
         }

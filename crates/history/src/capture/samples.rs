@@ -39,13 +39,14 @@ impl Recording<'_> {
         let (options, mut progress) = (&self.capture.job.options, HashProgress::new());
         let every = || options.hash_every.min(Pace::current().stretch(COMPACTION_EVERY));
         // The first answer comes early, for what an earlier capture has left unproved.
-        let (mut pause, mut due) = (every().min(options.segment_age), Instant::now());
+        let (mut pause, mut hashed) = (every().min(options.segment_age), None::<Instant>);
         loop {
             sleep(std::mem::replace(&mut pause, every())).await;
-            let is_due = Instant::now() >= due && !self.watched.borrow().is_empty();
+            let is_due = hashed.is_none_or(|at| at.elapsed() >= options.hash_every)
+                && !self.watched.borrow().is_empty();
             self.ask_hashes(is_due.then(|| self.last_revision()), &mut progress).await;
             if is_due {
-                due = Instant::now() + options.hash_every;
+                hashed = Some(Instant::now());
             }
         }
     }

@@ -94,7 +94,8 @@ fn members_of_3_5_come_back_by_sudo_from_a_repository_and_a_rollback_undoes_it()
 
     Run::of(scene.recover("run", ["--backup"]).arg(&repository)).ok();
     scene.assert_serves_backup();
-    assert!(scene.cluster.client().revision() > last_seen + 1_000_000);
+    let recovered = scene.cluster.client().revision();
+    assert!(recovered > last_seen + 1_000_000);
     scene.assert_clients_run();
     assert_started_in_order(&scene);
     assert_old_data_kept(&scene);
@@ -146,6 +147,11 @@ fn members_of_3_5_come_back_by_sudo_from_a_repository_and_a_rollback_undoes_it()
     }
     scene.assert_serves_old_data("after the backup");
     scene.assert_clients_run();
+
+    // Only the data that the rollback has set aside shows what clients have seen.
+    scene.lose_all_members();
+    Run::of(scene.recover("run", ["--backup"]).arg(&repository)).ok();
+    assert!(scene.cluster.client().revision() > recovered + 1_000_000);
 }
 
 /// Whenever etcd is started, somebody's script puts the data there that the rollback has just taken away. Returns where.

@@ -25,6 +25,7 @@ use crate::{
     api::{EtcdBackup, EtcdBackupStatus},
     attempt::{end_with_failure, end_with_success},
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
 };
@@ -311,7 +312,7 @@ pub(crate) async fn list_pods(
 ) -> Result<Vec<Pod>, Failure> {
     let pods: Api<Pod> = context.api_beside(owner);
     let ours = ListParams::default().labels(&format!("job-name={job}"));
-    Ok(pods.list(&ours).await?.items)
+    Ok(decode::list_partial(&pods, &ours).await?)
 }
 
 /// Why the pod of a failed Job has failed.

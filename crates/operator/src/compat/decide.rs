@@ -23,7 +23,7 @@ pub(super) const ATTEMPTS: u32 = 3;
 
 /// The finalizer that the CoreOS operator puts on objects with an interval. When that operator is gone, nobody else
 /// removes it.
-pub(super) const THEIR_FINALIZER: &str = "backup-operator-periodic";
+pub(crate) const THEIR_FINALIZER: &str = "backup-operator-periodic";
 
 /// What the controller does next about an object.
 #[derive(Clone, Debug, PartialEq, Eq)]

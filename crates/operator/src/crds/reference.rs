@@ -189,7 +189,12 @@ fn type_name(name: &str, schema: &Value) -> String {
 }
 
 fn number_range(schema: &Value) -> String {
-    match (&schema["minimum"], &schema["maximum"]) {
+    // The limits of the integer types themselves would only clutter the page.
+    let limit = |name| match schema[name].as_i64() {
+        Some(limit) if limit.abs() >= i32::MAX.into() => &Value::Null,
+        _ => &schema[name],
+    };
+    match (limit("minimum"), limit("maximum")) {
         (Value::Null, _) => String::new(),
         (from, Value::Null) if *from == 0 => String::new(),
         (from, Value::Null) => format!(", at least {from}"),

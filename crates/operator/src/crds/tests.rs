@@ -92,6 +92,35 @@ fn of_several_ways_to_say_a_thing_exactly_one_is_wanted() {
 }
 
 #[test]
+fn every_integer_is_limited_to_its_rust_type() {
+    for derived in [
+        BackupStore::crd(),
+        EtcdBackup::crd(),
+        EtcdBackupSchedule::crd(),
+        EtcdRestore::crd(),
+        CoreosBackup::crd(),
+    ] {
+        let built = build_definition(&derived, ValidationRules::Structural);
+        let mut limits = std::collections::HashMap::new();
+        each("", schema_of(&built), &mut |path, schema| {
+            let minimum = schema["minimum"].as_i64().unwrap_or(i64::MIN);
+            limits
+                .insert(path.to_owned(), [minimum, schema["maximum"].as_i64().unwrap_or(i64::MAX)]);
+        });
+        each("", schema_of(&json!(derived)), &mut |path, schema| {
+            let fits = |limit| match schema["format"].as_str() {
+                Some("uint16") => u16::try_from(limit).is_ok(),
+                Some("uint32") => u32::try_from(limit).is_ok(),
+                Some("uint64") => u64::try_from(limit).is_ok(),
+                Some("int32") => i32::try_from(limit).is_ok(),
+                other => other == Some("int64"),
+            };
+            assert!(schema["type"] != "integer" || limits[path].into_iter().all(fits), "{path}");
+        });
+    }
+}
+
+#[test]
 fn cel_is_there_only_when_asked_for() {
     assert!(!crds_yaml(ValidationRules::Structural).contains("x-kubernetes-validations"));
     let with: Vec<_> = definitions(ValidationRules::Cel)

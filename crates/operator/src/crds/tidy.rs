@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | `nullable: true` on all optional fields | removed | `null` would count as a given field in a rule of exactly one |
 //! | `format: uint32`, `maximum: 20.0` | `format: int64`, `maximum: 20` | newer servers warn about unknown formats |
+//! | an integer without limits | the limits of its Rust type | the operator could not decode it |
 //! | line breaks as in the source | one line | `kubectl explain` wraps lines itself |
 //! | "Auto-generated derived type …" | the kind's own description | |
 
@@ -21,6 +22,7 @@ fn tidy_fields(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else { return };
     fields.remove("nullable");
     fields.remove("title");
+    bound_integer(fields);
     plain_numbers(fields);
     if let Some(Value::String(text)) = fields.get_mut("description") {
         *text = first_paragraph(text);
@@ -40,6 +42,19 @@ fn tidy_fields(schema: &mut Value) {
             tidy_fields(below);
         }
     }
+}
+
+/// Limits an integer to its Rust type. API servers enforce only the range of `int64` by themselves.
+fn bound_integer(fields: &mut Map<String, Value>) {
+    let (minimum, maximum): (i64, i64) = match fields.get("format").and_then(Value::as_str) {
+        Some("uint8") => (0, u8::MAX.into()),
+        Some("uint16") => (0, u16::MAX.into()),
+        Some("uint32") => (0, u32::MAX.into()),
+        Some("int32") => (i32::MIN.into(), i32::MAX.into()),
+        _ => return,
+    };
+    fields.entry("minimum").or_insert(json!(minimum));
+    fields.entry("maximum").or_insert(json!(maximum));
 }
 
 /// Replaces numbers and formats that only Rust and JSON schema know.

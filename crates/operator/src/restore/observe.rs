@@ -14,6 +14,7 @@ use super::{
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, StorePoint},
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     pods::{self, pending_reason},
     secrets::{self, SecretContent},
@@ -25,10 +26,7 @@ use k8s_openapi::api::{
     core::v1::{PersistentVolumeClaim, Pod, Service},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::{
-    Api, ResourceExt,
-    api::{ListParams, ObjectList},
-};
+use kube::{Api, ResourceExt, api::ListParams};
 use std::collections::BTreeMap;
 
 /// The exit code of a pod that does not understand its arguments because its image has another version.
@@ -54,7 +52,7 @@ pub(super) async fn observe_state(
     }
     // Claims are read in every phase: anybody may delete one, and they record earlier restores.
     let claims: Api<PersistentVolumeClaim> = context.api_beside(restore);
-    let found = claims.list(&ListParams::default()).await?;
+    let found = decode::list_partial(&claims, &ListParams::default()).await?;
     seen.claims = found.iter().map(|claim| (claim.name_any(), claim.into())).collect();
     if !is_active(phase) || seen.other.is_some() {
         return Ok(seen);
@@ -117,7 +115,7 @@ pub(super) async fn find_competing_restore(
     status: &EtcdRestoreStatus,
 ) -> Result<Option<String>, Failure> {
     let restores: Api<EtcdRestore> = context.api_beside(restore);
-    let all = restores.list(&ListParams::default()).await?;
+    let all = decode::list_partial(&restores, &ListParams::default()).await?;
     let ours = target_kind_and_name(restore).map(|(kind, name)| format!("{kind}/{name}"));
     let mut claims: Vec<&str> = status.volumes.iter().map(|volume| &*volume.claim).collect();
     claims.extend(
@@ -159,7 +157,8 @@ async fn list_set_pods(
     let labels = set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone());
     let labels: Vec<_> =
         labels.into_iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
-    let found = pods.list(&ListParams::default().labels(&labels.join(","))).await?;
+    let found =
+        decode::list_partial(&pods, &ListParams::default().labels(&labels.join(","))).await?;
     let is_ours = |pod: &Pod| {
         pod.owner_references().iter().any(|owner| Some(&owner.uid) == set.uid().as_ref())
     };
@@ -185,7 +184,7 @@ async fn list_claim_users(
                 volume.persistent_volume_claim.as_ref().is_some_and(|of| of.claim_name == claim)
             })
     };
-    let found = pods.list(&ListParams::default()).await?;
+    let found = decode::list_partial(&pods, &ListParams::default()).await?;
     Ok(found.into_iter().filter(uses).map(|pod| format!("pod {}", pod.name_any())).collect())
 }
 
@@ -291,8 +290,8 @@ async fn observe_jobs(
     let ours = ListParams::default().labels(&ours);
     let jobs: Api<Job> = context.api_beside(restore);
     let pods: Api<Pod> = context.api_beside(restore);
-    let jobs = jobs.list(&ours).await?;
-    let pods = pods.list(&ours).await?;
+    let jobs = decode::list_partial(&jobs, &ours).await?;
+    let pods = decode::list_partial(&pods, &ours).await?;
     let place = |labels: &BTreeMap<String, String>| {
         let steps = [VolumeStep::Probe, VolumeStep::Build, VolumeStep::Swap, VolumeStep::Undo];
         let step = steps
@@ -318,7 +317,7 @@ async fn observe_jobs(
 
 /// Reads the progress of a Job. Also returns whether it must be deleted because it has nothing more to do but will not
 /// end by itself.
-fn read_job_progress(job: &Job, pods: &ObjectList<Pod>) -> (JobProgress, bool) {
+fn read_job_progress(job: &Job, pods: &[Pod]) -> (JobProgress, bool) {
     let status = job.status.clone().unwrap_or_default();
     let mut own: Vec<&Pod> = pods
         .iter()

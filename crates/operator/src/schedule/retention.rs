@@ -5,6 +5,7 @@ use crate::{
     api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleSpec, EtcdBackupSpec, RetentionSpec},
     backup::earliest_unlock,
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     metrics,
     store::known,
@@ -42,7 +43,7 @@ impl RetentionRules {
             Some(schedule) => all.fields(&format!("metadata.name={}", schedule.name)),
             None => all.match_any(),
         };
-        Ok(Self::choose_for(backup, &schedules.list(&wanted).await?.items))
+        Ok(Self::choose_for(backup, &decode::list_valid(&schedules, &wanted).await?))
     }
 
     /// Chooses the rules of the schedule that created the backup. For a manual backup it chooses a schedule of the same

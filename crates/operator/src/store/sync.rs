@@ -9,6 +9,7 @@ use crate::{
     backup::{SYNCED_LABEL, delete_object, live, stored},
     conditions,
     context::write_status,
+    decode,
     error::OperatorError,
     failure::Failure,
     secrets,
@@ -113,7 +114,7 @@ async fn apply_changes(
 ) -> Result<SyncReport, Failure> {
     let namespace = store.namespace().unwrap_or_default();
     let api: Api<EtcdBackup> = Api::namespaced(client.clone(), &namespace);
-    let objects = api.list(&ListParams::default()).await?.items;
+    let objects = decode::list_partial(&api, &ListParams::default()).await?;
     let changes = plan_changes(store, as_.is_some(), backups, &objects);
     let synced = SyncReport { made: changes.create.len(), removed: changes.remove.len() };
     for object in changes.remove {

@@ -5,6 +5,7 @@ use crate::{
     api::{EtcdBackup, VolumeSnapshotStatus},
     backup::job,
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
     security::PodSecurity,
 };
@@ -131,7 +132,7 @@ pub(in crate::backup) async fn explain_unbound_claim(
 ) -> Result<Option<Failure>, Failure> {
     let claims: Api<PersistentVolumeClaim> = context.api_beside(pod);
     let ours = ListParams::default().labels(&format!("{}=backup", job::JOB_LABEL));
-    let claims = claims.list(&ours).await?.items;
+    let claims = decode::list_partial(&claims, &ours).await?;
     let unbound =
         claims.iter().find(|claim| job::is_owned_by(*claim, pod) && !plan::is_bound(claim));
     Ok(unbound.map(|claim| {

@@ -129,7 +129,8 @@ fn files_in_stateful_set(
     leader: usize,
 ) -> Result<MemberFiles, Failure> {
     let uncertain = |text| Failure::invalid(text, "");
-    let replicas = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1).max(1);
+    let replicas = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+    let replicas = replicas.clamp(1, crate::cluster::REPLICAS_MAX);
     let data = read_layout(options, set, replicas).map_err(uncertain)?;
     let wal = data.wal_layout(options.wal_dir.as_deref(), replicas).map_err(uncertain)?;
     // The claims of a StatefulSet that was scaled down still exist. etcd has at most nine members.

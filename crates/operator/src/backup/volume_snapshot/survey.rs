@@ -9,6 +9,7 @@ use crate::{
     api::{EtcdBackup, VolumeSnapshotStatus},
     cluster::{ResolvedCluster, resolve_cluster},
     context::{OperatorContext, is_gone},
+    decode,
     failure::{ConditionReason, Failure},
     schedule::SCHEDULE_LABEL,
 };
@@ -39,7 +40,7 @@ pub(super) async fn plan_attempt(
     let snapshot_classes = Api::all_with(client.clone(), &resource("VolumeSnapshotClass"));
     let mut survey = StorageSurvey {
         set: find_stateful_set(context, backup).await?,
-        claims: claims.list(&ListParams::default()).await?.items,
+        claims: decode::list_partial(&claims, &ListParams::default()).await?,
         storage_classes: list_if_allowed(Api::all(client.clone())).await?,
         snapshot_classes: list_if_allowed(snapshot_classes).await?,
         imported: Vec::new(),
@@ -90,10 +91,10 @@ async fn require_snapshot_api(context: &OperatorContext) -> Result<(), Failure> 
 /// Lists cluster-scoped objects, which an operator with only a Role may not read.
 async fn list_if_allowed<K>(api: Api<K>) -> Result<Option<Vec<K>>, Failure>
 where
-    K: Clone + Debug + DeserializeOwned,
+    K: kube::Resource + Clone + Debug + DeserializeOwned,
 {
-    match api.list(&ListParams::default()).await {
-        Ok(list) => Ok(Some(list.items)),
+    match decode::list_partial(&api, &ListParams::default()).await {
+        Ok(list) => Ok(Some(list)),
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
         Err(error) => Err(error.into()),
     }

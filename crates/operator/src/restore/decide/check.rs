@@ -281,6 +281,11 @@ impl DecisionBuilder<'_> {
                 "StatefulSet {name:?} has no replicas; set spec.target.statefulSet.replicas to the number of members"
             ));
         }
+        if replicas > crate::cluster::REPLICAS_MAX {
+            return Err(format!(
+                "StatefulSet {name:?} has {replicas} replicas, too many for an etcd cluster; check spec.target.statefulSet.name"
+            ));
+        }
         if target.suspend_deployment.is_some() {
             let seen = self.seen.deployment.ok_or_else(|| {
                 let name = target.suspend_deployment.as_deref().unwrap_or_default();

@@ -10,11 +10,7 @@ fn look(job: Value, pods: Vec<Pod>) -> (JobProgress, bool) {
         pod.metadata.owner_references = serde_json::from_value(owner.clone()).unwrap();
         pod
     });
-    let pods: ObjectList<Pod> = ObjectList {
-        types: Default::default(),
-        metadata: Default::default(),
-        items: own.collect(),
-    };
+    let pods: Vec<Pod> = own.collect();
     read_job_progress(&job, &pods)
 }
 

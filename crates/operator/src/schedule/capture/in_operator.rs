@@ -87,7 +87,7 @@ impl ScheduleCapture {
             connector: reached.connector,
             endpoints: reached.endpoints,
             is_backup_pending: Default::default(),
-            backup_slots: Some(context.backups.clone()),
+            backup_slots: Some(context.backups.permits.clone()),
             target: backup::Target {
                 name: spec.store_name.clone(),
                 store: place.store,
