@@ -59,6 +59,9 @@ pub enum DialError {
         to: String,
         source: io::Error,
     },
+    /// The endpoint is a socket file, which the options do not allow.
+    #[error("Unix sockets are not allowed as endpoints")]
+    UnixSocket,
     /// The two sides do not agree on TLS.
     #[error(transparent)]
     Tls(TlsFault),
@@ -85,6 +88,7 @@ impl DialError {
         match self {
             Self::Name { .. } | Self::ServerName { .. } => advise!("check the host name"),
             Self::Connect { .. } => advise!("check that etcd is running on that host and port"),
+            Self::UnixSocket => advise!("use http://HOST:PORT or https://HOST:PORT"),
             Self::Tls(fault) => fault.advice(),
             Self::Setup(error) => error.advice(),
             Self::Handshake(_) => {
@@ -218,6 +222,9 @@ impl Connector {
     async fn connect(self) -> Result<Stream, DialError> {
         let socket: Box<dyn Socket> = match &self.target {
             Target::Tcp { host, port } => Box::new(connect_tcp(host, *port).await?),
+            Target::Unix(_) if !self.dialer.options.allow_unix_sockets => {
+                return Err(DialError::UnixSocket);
+            }
             Target::Unix(path) => Box::new(connect_unix(path).await?),
         };
         let Some(name) = self.server_name else {

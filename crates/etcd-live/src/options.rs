@@ -16,6 +16,8 @@ pub struct ConnectOptions {
     pub tls: TlsOptions,
     /// An endpoint without a scheme is plain, unless [`tls`](Self::tls) names a file.
     pub insecure_transport: bool,
+    /// Whether `unix:` endpoints may be used, including those that members advertise.
+    pub allow_unix_sockets: bool,
     /// Who we are, where authentication is on.
     pub credentials: Option<Credentials>,
     /// The longest time to connect to one endpoint: name, TCP, TLS and HTTP/2.
@@ -66,6 +68,7 @@ impl Default for ConnectOptions {
         Self {
             tls: TlsOptions::default(),
             insecure_transport: true,
+            allow_unix_sockets: true,
             credentials: None,
             dial_timeout: Duration::from_secs(2),
             command_timeout: Duration::from_secs(5),

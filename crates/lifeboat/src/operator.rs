@@ -58,7 +58,7 @@ pub(crate) struct OperatorArgs {
     #[arg(long)]
     coreos_compat: bool,
 
-    /// Reject BackupStores without credentials, which would use the operator's cloud identity
+    /// Never use the operator's cloud identity, region or endpoint for a store; require a Secret
     #[arg(long)]
     no_ambient_credentials: bool,
 

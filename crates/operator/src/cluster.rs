@@ -45,7 +45,7 @@ pub async fn resolve_cluster(
         None => TlsOptions::default(),
     };
     let credentials = secrets::read_user(context, namespace, cluster).await?;
-    let options = ConnectOptions { tls, credentials, ..ConnectOptions::unattended() };
+    let options = ConnectOptions { tls, credentials, ..context.settings.limits.connect_options() };
     let connector = Connector::new(options)
         .map_err(|error| {
             Failure::of_setting("spec.cluster.tls", &error, in_objects(&error.advice()))

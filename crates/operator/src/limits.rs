@@ -2,67 +2,95 @@
 //!
 //! | an object asks for | allowed |
 //! | --- | --- |
-//! | store options that name files or variables of the operator | never; Secrets are for that |
+//! | a store option | if listed here; none names a file or variable of the operator |
 //! | a store of `file://` | below a folder given with `--file-stores` |
 //! | a store without credentials | unless `--no-ambient-credentials` is given |
+//! | the operator's default region and endpoint, or its Unix sockets | likewise |
 
-use crate::{
-    api::BackupStoreSpec,
-    failure::{ConditionReason, Failure},
+use crate::failure::{ConditionReason, Failure};
+use etcd_live::ConnectOptions;
+use std::{
+    collections::BTreeMap,
+    path::{Component, PathBuf},
 };
-use std::path::{Path, PathBuf};
+use stores::AmbientAccess;
 
 /// What the operator's flags allow objects to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectLimits {
-    /// Refuse stores without credentials.
+    /// Build stores only from their spec and Secrets.
     pub no_ambient_credentials: bool,
     /// The folders below which stores of `file://` are allowed.
     pub file_stores: Vec<PathBuf>,
 }
 
-/// Store options that name something of the operator, with what to use instead.
-const OPERATOR_OPTIONS: [(&str, &str); 4] = [
-    ("ca", "store the certificate in a Secret and reference it in spec.ca"),
-    ("credential-file", "store the file in a Secret and reference it in spec.credentials"),
-    ("sse-key-file", "remove the option; use spec.encryption to encrypt with your own keys"),
-    ("sse-key-env", "remove the option; use spec.encryption to encrypt with your own keys"),
+/// The store options that an object may set.
+const STORE_OPTIONS: [&str; 16] = [
+    "account",
+    "anonymous",
+    "as-of",
+    "checksum",
+    "endpoint",
+    "external-id",
+    "path-style",
+    "profile",
+    "region",
+    "retries",
+    "role-arn",
+    "show-deleted",
+    "sse",
+    "sse-kms-key",
+    "storage-class",
+    "timeout",
 ];
 
 impl ObjectLimits {
-    /// Refuses a store that asks for more than is allowed.
-    pub fn check_store(&self, spec: &BackupStoreSpec) -> Result<(), Failure> {
-        if let Some((option, instead)) =
-            OPERATOR_OPTIONS.iter().find(|(option, _)| spec.options.contains_key(*option))
-        {
-            let text = format!(
-                "spec.options.{option} is not allowed: it refers to a file or environment variable of the operator"
-            );
-            return Err(not_allowed(text, *instead));
+    /// Returns what a store may take from the operator's environment, or rejects the store.
+    pub(crate) fn check_store(
+        &self,
+        url: &str,
+        options: &BTreeMap<String, String>,
+        has_secret: bool,
+    ) -> Result<AmbientAccess, Failure> {
+        if url.contains('?') {
+            return Err(not_allowed(
+                "the store URL has a query",
+                "move the options to spec.options",
+            ));
         }
-        if spec.url.starts_with("file:") {
-            return self.check_folder(&spec.url);
+        if let Some(option) = options.keys().find(|name| !STORE_OPTIONS.contains(&name.as_str())) {
+            return Err(reject_option(option));
         }
-        let is_anonymous = spec.options.get("anonymous").is_some_and(|value| value == "true");
-        self.check_identity(spec.credentials.is_some() || is_anonymous)
-    }
-
-    /// Refuses the operator's own cloud identity if it would be needed but is not allowed.
-    pub fn check_identity(&self, has_credentials: bool) -> Result<(), Failure> {
-        match has_credentials || !self.no_ambient_credentials {
-            true => Ok(()),
-            false => Err(not_allowed(
+        if !matches!(url.split_once("://"), Some(("s3" | "gcs" | "azblob" | "oss", _))) {
+            return self.check_folder(url).map(|()| AmbientAccess::Nothing);
+        }
+        let is_anonymous = options.get("anonymous").is_some_and(|value| value == "true");
+        match (has_secret || is_anonymous, self.no_ambient_credentials) {
+            (true, true) => Ok(AmbientAccess::Nothing),
+            (true, false) => Ok(AmbientAccess::Location),
+            (false, false) => Ok(AmbientAccess::Credentials),
+            (false, true) => Err(not_allowed(
                 "the store has no credentials, and this operator does not allow use of its own cloud identity (--no-ambient-credentials)",
                 "reference a Secret in spec.credentials",
             )),
         }
     }
 
+    /// The options for connections from the operator's process to an object's etcd.
+    pub(crate) fn connect_options(&self) -> ConnectOptions {
+        ConnectOptions {
+            allow_unix_sockets: !self.no_ambient_credentials,
+            ..ConnectOptions::unattended()
+        }
+    }
+
+    /// Checks the parsed path, because a URL has many ways to spell `..`.
     fn check_folder(&self, url: &str) -> Result<(), Failure> {
-        let path = url.strip_prefix("file://").map(Path::new).filter(|path| is_plain(path));
-        let is_within =
-            |path: &Path| self.file_stores.iter().any(|folder| path.starts_with(folder));
-        match path.is_some_and(is_within) {
+        let is_within = |path: PathBuf| {
+            path.components().all(|part| part != Component::ParentDir)
+                && self.file_stores.iter().any(|folder| path.starts_with(folder))
+        };
+        match stores::directory_of(url).is_some_and(is_within) {
             true => Ok(()),
             false => Err(not_allowed(
                 format!("{url} is not in a directory that this operator allows for stores"),
@@ -72,65 +100,80 @@ impl ObjectLimits {
     }
 }
 
-/// Whether a path is absolute and has no `..` or escapes.
-fn is_plain(path: &Path) -> bool {
-    let text = path.to_string_lossy();
-    path.is_absolute() && !text.contains('%') && !text.split('/').any(|part| part == "..")
+fn reject_option(option: &str) -> Failure {
+    let remedy = match option {
+        "ca" => "store the certificate in a Secret and reference it in spec.ca",
+        "credential-file" => "store the file in a Secret and reference it in spec.credentials",
+        "sse-key-file" | "sse-key-env" => {
+            "remove the option; use spec.encryption to encrypt with your own keys"
+        }
+        _ => {
+            let remedy = format!("use one of {}", STORE_OPTIONS.join(", "));
+            return Failure::settings(
+                format!("spec.options has the unknown option {option:?}"),
+                remedy,
+            );
+        }
+    };
+    let reason = "it refers to a file or environment variable of the operator";
+    not_allowed(format!("spec.options.{option} is not allowed: {reason}"), remedy)
 }
 
-fn not_allowed(text: impl Into<String>, remedy: impl Into<String>) -> Failure {
+pub(crate) fn not_allowed(text: impl Into<String>, remedy: impl Into<String>) -> Failure {
     Failure { reason: ConditionReason::NotAllowed, ..Failure::settings(text, remedy) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
-    fn spec(url: &str, more: serde_json::Value) -> BackupStoreSpec {
-        let mut spec = json!({ "url": url });
-        spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        serde_json::from_value(spec).unwrap()
-    }
+    const NO_OPTIONS: &BTreeMap<String, String> = &BTreeMap::new();
 
     #[test]
     fn folders_of_the_operator_are_for_stores_only_where_it_was_told_so() {
         let limits =
             ObjectLimits { file_stores: vec!["/backups".into()], ..ObjectLimits::default() };
-        let is_allowed = |url: &str| limits.check_store(&spec(url, json!({}))).is_ok();
+        let is_allowed = |url: &str| limits.check_store(url, NO_OPTIONS, false).is_ok();
         assert!(is_allowed("file:///backups/prod") && is_allowed("file:///backups"));
         for url in [
             "file:///spool",
             "file:///backups/../spool",
             "file:///backups-2",
             "file:///backups/%2e%2e/spool",
+            "file:///backups/..%2fspool",
+            "file:///backups/.\t./spool",
+            "file:///backups/..\\spool",
+            "file:///backups/.. ",
+            "FILE:///spool",
+            "/spool",
         ] {
             assert!(!is_allowed(url), "{url}");
         }
-        assert!(ObjectLimits::default().check_store(&spec("file:///backups", json!({}))).is_err());
+        assert!(ObjectLimits::default().check_store("file:///backups", NO_OPTIONS, false).is_err());
     }
 
     #[test]
     fn the_operators_identity_is_lent_unless_that_is_forbidden() {
         let limits = ObjectLimits { no_ambient_credentials: true, ..ObjectLimits::default() };
-        let own = spec("s3://b", json!({}));
-        assert!(ObjectLimits::default().check_store(&own).is_ok());
-        assert!(limits.check_store(&own).unwrap_err().text().contains("spec.credentials"));
-        let given = json!({ "credentials": { "secretName": "s" } });
-        assert!(limits.check_store(&spec("s3://b", given)).is_ok());
-        assert!(
-            limits
-                .check_store(&spec("s3://b", json!({ "options": { "anonymous": "true" } })))
-                .is_ok()
-        );
+        let check = |limits: &ObjectLimits, has_secret| {
+            limits.check_store("s3://b", NO_OPTIONS, has_secret)
+        };
+        assert_eq!(check(&ObjectLimits::default(), false), Ok(AmbientAccess::Credentials));
+        assert_eq!(check(&ObjectLimits::default(), true), Ok(AmbientAccess::Location));
+        assert!(check(&limits, false).unwrap_err().text().contains("spec.credentials"));
+        assert_eq!(check(&limits, true), Ok(AmbientAccess::Nothing));
+        let anonymous = [("anonymous".to_owned(), "true".to_owned())].into();
+        assert_eq!(limits.check_store("s3://b", &anonymous, false), Ok(AmbientAccess::Nothing));
     }
 
     #[test]
     fn no_object_names_files_and_variables_of_the_operator() {
-        for option in ["ca", "credential-file", "sse-key-file", "sse-key-env"] {
-            let spec = spec("s3://b", json!({ "options": { option: "/var/run/x" } }));
-            let failure = ObjectLimits::default().check_store(&spec).unwrap_err();
+        let limits = ObjectLimits::default();
+        for option in ["ca", "credential-file", "sse-key-file", "sse-key-env", "unlisted"] {
+            let options = [(option.to_owned(), "/x".to_owned())].into();
+            let failure = limits.check_store("s3://b", &options, true).unwrap_err();
             assert!(failure.message.contains(option), "{failure:?}");
+            assert!(limits.check_store(&format!("s3://b?{option}=/x"), NO_OPTIONS, true).is_err());
         }
     }
 }

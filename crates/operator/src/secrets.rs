@@ -2,6 +2,10 @@
 //!
 //! Errors, events and statuses never have any of their content. They name only the Secrets and the keys in them.
 
+mod store_builder;
+
+pub(crate) use store_builder::StoreBuilder;
+
 use crate::{
     api::{BackupStore, BackupStoreSpec, ClusterAccess, ClusterTls, SecretKey, StoreCredentials},
     context::OperatorContext,
@@ -21,34 +25,7 @@ use std::{
     path::Path,
     sync::{Arc, PoisonError},
 };
-use stores::{Credentials, Secret, Store, StoreOptions};
-
-/// Keys of a Secret that can hold an access key id, or the name of a storage account.
-const ACCESS_KEY_ID: [&str; 6] = [
-    "access-key-id",
-    "AWS_ACCESS_KEY_ID",
-    "AZURE_STORAGE_ACCOUNT",
-    "storage-account",
-    "accessKeyID",
-    "accessKeyId",
-];
-
-/// Keys of a Secret that can hold the secret access key, or the key of a storage account.
-const SECRET_ACCESS_KEY: [&str; 6] = [
-    "secret-access-key",
-    "AWS_SECRET_ACCESS_KEY",
-    "AZURE_STORAGE_KEY",
-    "storage-key",
-    "accessKeySecret",
-    "secretAccessKey",
-];
-
-/// Keys of a Secret that can hold a session token.
-const SESSION_TOKEN: [&str; 3] = ["session-token", "AWS_SESSION_TOKEN", "AZURE_STORAGE_SAS_TOKEN"];
-
-/// Keys of a Secret that can hold the JSON file of a service account.
-const SERVICE_ACCOUNT: [&str; 4] =
-    ["credentials.json", "service-account.json", "key.json", "credential-file"];
+use stores::{Secret, Store};
 
 /// The name and the content of a Secret.
 #[derive(Hash)]
@@ -102,10 +79,11 @@ impl SecretContent {
     }
 
     /// The text under the first of these keys, without the line break that editors add.
+    /// `None` if it is blank.
     pub(crate) fn text(&self, keys: &[&str]) -> Result<Option<String>, Failure> {
         let Some(bytes) = self.bytes(keys) else { return Ok(None) };
         match userfile::decode(bytes) {
-            Ok(text) => Ok(Some(text.trim().to_owned())),
+            Ok(text) => Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty())),
             Err(defect) => Err(Failure::settings(
                 format!("{:?} in Secret {:?} is not valid text: {defect}", keys[0], self.name),
                 "store the value as UTF-8 text",
@@ -193,8 +171,7 @@ pub async fn resolve_store_spec(
     namespace: &str,
     spec: &BackupStoreSpec,
 ) -> Result<RepositoryAccess, Failure> {
-    context.settings.limits.check_store(spec)?;
-    let access = read_store_settings(context, namespace, spec).await?;
+    let store = open_store(context, namespace, spec).await?;
     let mut recipients = Recipients::none();
     if let Some(encryption) = &spec.encryption {
         for key in &encryption.recipients {
@@ -208,14 +185,6 @@ pub async fn resolve_store_spec(
         }
     }
     let bandwidth = shared_bandwidth(context, namespace, spec)?;
-    let options = StoreOptions {
-        settings: access.settings,
-        credentials: access.credentials,
-        ..StoreOptions::default()
-    };
-    let store = Store::open(&spec.url, &options)
-        .map_err(|error| Failure::caused_by(&error))
-        .map_err(|failure| failure.with_names_of(&context.files))?;
     Ok(RepositoryAccess {
         store,
         encoding: Encoding { level: spec.compression_level, recipients, bandwidth },
@@ -240,115 +209,27 @@ fn shared_bandwidth(
     Ok(Some(known.entry(key).or_insert(parsed).clone()))
 }
 
-/// Options and credentials to open a store with.
-pub struct StoreSettings {
-    /// The options of the store.
-    pub settings: BTreeMap<String, String>,
-    /// Its credentials. None: the cloud identity of this process.
-    pub credentials: Option<Credentials>,
-}
-
-/// Reads options and credentials from a store's spec and its Secrets.
-pub async fn read_store_settings(
+/// Opens a store in the operator's process, from its spec and its Secrets.
+async fn open_store(
     context: &OperatorContext,
     namespace: &str,
     spec: &BackupStoreSpec,
-) -> Result<StoreSettings, Failure> {
-    let mut access = StoreSettings { settings: spec.options.clone(), credentials: None };
+) -> Result<Store, Failure> {
+    let limits = &context.settings.limits;
+    let mut store =
+        StoreBuilder::in_operator(limits, &spec.url, &spec.options, spec.credentials.is_some())?;
     if let Some(StoreCredentials { secret_name }) = &spec.credentials {
         let secret = SecretContent::read(context, namespace, secret_name).await?;
-        add_credentials(&context.files, &secret, &mut access)?;
+        store.add_credentials(&context.files, &secret)?;
     }
     if let Some(ca) = &spec.ca {
         let secret = SecretContent::read(context, namespace, &ca.secret_name).await?;
         secret.require_key(&[&ca.key])?;
-        let path = store_as_file(&context.files, &secret, &[&ca.key])?;
-        access.settings.extend(path.map(|path| ("ca".to_owned(), path)));
-    }
-    Ok(access)
-}
-
-/// Adds the credentials in a Secret, in any of the known forms.
-pub fn add_credentials(
-    files: &SecretFiles,
-    secret: &SecretContent,
-    access: &mut StoreSettings,
-) -> Result<(), Failure> {
-    if let Some(json) = store_as_file(files, secret, &SERVICE_ACCOUNT)? {
-        access.settings.insert("credential-file".to_owned(), json);
-        return Ok(());
-    }
-    if let Some(config) = secret.text(&["config"])? {
-        let profile = AwsProfile::from_settings(access);
-        if let Some(region) = profile.get(&config, "region") {
-            access.settings.entry("region".to_owned()).or_insert(region);
+        if let Some(path) = store_as_file(&context.files, &secret, &[&ca.key])? {
+            store.set_option("ca", path);
         }
     }
-    let found = match secret.text(&["credentials"])? {
-        Some(file) => {
-            let profile = AwsProfile::from_settings(access);
-            let found = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"]
-                .map(|key| profile.get(&file, key));
-            // The profile was applied here. The store reads no such file.
-            access.settings.remove("profile");
-            found
-        }
-        None => [
-            secret.text(&ACCESS_KEY_ID)?,
-            secret.text(&SECRET_ACCESS_KEY)?,
-            secret.text(&SESSION_TOKEN)?,
-        ],
-    };
-    let [id, key, token] = found;
-    match (id, key, token) {
-        (Some(access_key_id), Some(key), token) => {
-            access.credentials = Some(Credentials {
-                access_key_id,
-                secret_access_key: Secret::new(key),
-                session_token: token.map(Secret::new),
-            });
-            Ok(())
-        }
-        // Azure accepts a SAS token in place of the account's key.
-        (Some(access_key_id), None, Some(token)) => {
-            access.credentials = Some(Credentials {
-                access_key_id,
-                secret_access_key: Secret::new(""),
-                session_token: Some(Secret::new(token)),
-            });
-            Ok(())
-        }
-        _ => Err(Failure::settings(
-            format!("Secret {:?} has no store credentials", secret.name),
-            "add `access-key-id` and `secret-access-key`, or a `credentials` file as in ~/.aws",
-        )),
-    }
-}
-
-/// The name of a profile in the files of `~/.aws`.
-struct AwsProfile(String);
-
-impl AwsProfile {
-    fn from_settings(access: &StoreSettings) -> Self {
-        Self(access.settings.get("profile").cloned().unwrap_or_else(|| "default".to_owned()))
-    }
-
-    /// The value of `key` below `[profile]`, or below `[profile NAME]` as in the file `config`.
-    fn get(&self, file: &str, key: &str) -> Option<String> {
-        let mut is_ours = false;
-        for line in file.lines().map(str::trim) {
-            if let Some(section) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-                let section = section.trim();
-                is_ours = section.strip_prefix("profile ").unwrap_or(section).trim() == self.0;
-            } else if let Some((found, value)) = line.split_once('=')
-                && is_ours
-                && found.trim() == key
-            {
-                return Some(value.trim().to_owned());
-            }
-        }
-        None
-    }
+    store.open().map_err(|failure| failure.with_names_of(&context.files))
 }
 
 /// Reads private keys from a Secret.
@@ -465,20 +346,4 @@ fn store_as_file(
         )
     })?;
     Ok(Some(path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_profile_is_found_in_both_of_the_files_that_aws_has() {
-        let credentials = "[default]\naws_access_key_id = A\n\n[prod]\naws_access_key_id=B\n";
-        let config = "[default]\nregion = r1\n[profile prod]\nregion = r2\n";
-        let profile = |name: &str| AwsProfile(name.to_owned());
-        assert_eq!(profile("default").get(credentials, "aws_access_key_id").as_deref(), Some("A"));
-        assert_eq!(profile("prod").get(credentials, "aws_access_key_id").as_deref(), Some("B"));
-        assert_eq!(profile("prod").get(config, "region").as_deref(), Some("r2"));
-        assert_eq!(profile("other").get(config, "region"), None);
-    }
 }

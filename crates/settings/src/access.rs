@@ -71,9 +71,9 @@ impl RepositoryAccess {
         let bandwidth = settings.bandwidth_limit.as_ref().map(|limit| limit.parse()).transpose()?;
         let options = StoreOptions {
             settings: settings.options.clone(),
-            credentials: None,
             credential_files: read_credential_files(settings)?,
             while_waiting,
+            ..StoreOptions::default()
         };
         Ok(Self {
             store: Store::open(&settings.url, &options)?,

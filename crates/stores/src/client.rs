@@ -10,11 +10,15 @@
 use super::{
     StoreError,
     contact::{QUIET, StoreContact},
+    destinations::{BlockedHosts, METADATA_HOSTS},
     options::BucketLocation,
 };
 use opendal::{Buffer, Error, ErrorKind, HttpBody, HttpTransport, HttpTransporter};
 use opendal_http_transport_reqwest::ReqwestTransport;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{
+    dns::{Addrs, Name, Resolve, Resolving},
+    redirect::Policy,
+};
 use std::{
     cell::RefCell,
     net::ToSocketAddrs,
@@ -41,17 +45,6 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a metadata service that did not answer is not asked again.
 const METADATA_PAUSE: Duration = Duration::from_secs(60);
 
-/// Where providers tell machines their credentials.
-const METADATA_HOSTS: [&str; 7] = [
-    "169.254.169.254",
-    "169.254.170.2",
-    "169.254.170.23",
-    "[fd00:ec2::254]",
-    "[fd00:ec2::23]",
-    "metadata.google.internal",
-    "100.100.100.200",
-];
-
 tokio::task_local! {
     static LAST_HEADERS: RefCell<http::HeaderMap>;
 }
@@ -71,11 +64,17 @@ pub(super) fn build_transport(
     location: &BucketLocation,
     patience: Duration,
     contact: Arc<StoreContact>,
+    blocked: BlockedHosts,
 ) -> Result<HttpTransporter, StoreError> {
+    let redirects = Policy::custom(move |attempt| match blocked.check_url(attempt.url()) {
+        Ok(()) => Policy::default().redirect(attempt),
+        Err(error) => attempt.error(error),
+    });
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(build_tls_config(location)?)
         .http1_only()
-        .dns_resolver(Arc::new(BoundedResolver(Arc::new(Semaphore::new(2)))))
+        .dns_resolver(Arc::new(BoundedResolver { lookups: Arc::new(Semaphore::new(2)), blocked }))
+        .redirect(redirects)
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(patience)
         .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
@@ -86,18 +85,22 @@ pub(super) fn build_transport(
     Ok(HttpTransporter::new(StoreTransport {
         inner: ReqwestTransport::new(client),
         contact,
+        blocked,
         metadata_failed: Mutex::new(None),
     }))
 }
 
 /// Limits lookups, per store and in total. One that hangs keeps its thread in the blocking pool.
-struct BoundedResolver(Arc<Semaphore>);
+struct BoundedResolver {
+    lookups: Arc<Semaphore>,
+    blocked: BlockedHosts,
+}
 
 impl Resolve for BoundedResolver {
     fn resolve(&self, name: Name) -> Resolving {
         static ALL_STORES: Semaphore = Semaphore::const_new(8);
         // In a task, because a request that is not being polled would keep its permit.
-        let (store, mut task) = (self.0.clone(), JoinSet::new());
+        let (store, mut task) = (self.lookups.clone(), JoinSet::new());
         task.spawn(async move {
             let turn = (store.acquire_owned().await, ALL_STORES.acquire().await);
             let lookup = spawn_blocking(move || {
@@ -106,8 +109,12 @@ impl Resolve for BoundedResolver {
             });
             lookup.await?
         });
+        let blocked = self.blocked;
         Box::pin(async move {
             let addresses = task.join_next().await.expect("one task was spawned")??;
+            for address in addresses.as_slice() {
+                blocked.check_address(address.ip())?;
+            }
             let addresses: Addrs = Box::new(addresses);
             Ok(addresses)
         })
@@ -144,6 +151,7 @@ fn build_tls_config(location: &BucketLocation) -> Result<rustls::ClientConfig, S
 struct StoreTransport {
     inner: ReqwestTransport,
     contact: Arc<StoreContact>,
+    blocked: BlockedHosts,
     metadata_failed: Mutex<Option<Instant>>,
 }
 
@@ -152,6 +160,12 @@ impl HttpTransport for StoreTransport {
         &self,
         request: http::Request<Buffer>,
     ) -> opendal::Result<http::Response<HttpBody>> {
+        // The client parses the address in the same way, and sends nothing if that fails.
+        if let Ok(url) = request.uri().to_string().parse()
+            && let Err(error) = self.blocked.check_url(&url)
+        {
+            return Err(Error::new(ErrorKind::ConfigInvalid, error.to_string()));
+        }
         let host = request.uri().host().unwrap_or_default();
         if METADATA_HOSTS.contains(&host) {
             return self.send_to_metadata_service(request).await;

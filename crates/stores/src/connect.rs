@@ -5,6 +5,9 @@
 //! They are [reloaded](cache) while the store is open.
 //! Variables of the AWS SDKs for the endpoint (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`), and
 //! `STORAGE_EMULATOR_HOST` of Google's, are heeded too.
+//!
+//! Without [`AmbientAccess::Credentials`], no chain is built, and the signing library has no access
+//! to files or identity variables. OpenDAL's own chains are never used.
 
 mod aws_credentials;
 mod azblob;
@@ -20,17 +23,19 @@ mod s3;
 mod signing;
 
 use super::{
-    CredentialFiles, Credentials, StoreError,
+    AmbientAccess, CredentialFiles, Credentials, GoogleKey, StoreError,
     client::build_transport,
     contact::{FIRST_CONTACT, StoreContact},
+    destinations::BlockedHosts,
     options::{BucketKind, BucketLocation, StoreOptions},
     remote::VersionView,
+    variables::IDENTITY_NEUTRAL,
 };
 use opendal::{
     Builder, HttpTransporter, OperationContext, Operator,
     layers::{RetryLayer, TimeoutLayer},
 };
-use reqsign_core::{Context, OsEnv};
+use reqsign_core::{Context, OsEnv, StaticEnv};
 use std::{env, sync::Arc, time::Duration};
 
 /// How long a silent store is waited for unless `timeout` says otherwise.
@@ -99,16 +104,25 @@ pub(super) fn connect_to_bucket(
             None => FIRST_CONTACT,
         });
     let contact = Arc::new(StoreContact::new(options.while_waiting.clone(), first_contact));
-    let endpoint = choose_endpoint(location)?;
+    let (environment, blocked) = match options.ambient {
+        AmbientAccess::Credentials => (Context::new().with_env(OsEnv), BlockedHosts::NONE),
+        AmbientAccess::Location => {
+            (Context::new().with_env(location_variables()), BlockedHosts::NONE)
+        }
+        AmbientAccess::Nothing => (Context::new(), BlockedHosts::METADATA),
+    };
+    let endpoint = choose_endpoint(location, &environment)?;
     let files = options.credential_files.as_ref();
     let parts = OperatorParts {
         location,
         endpoint: endpoint.as_deref(),
         credentials: files.map(|files| &files.credentials).or(options.credentials.as_ref()),
         credential_files: files,
-        environment: Context::new().with_env(OsEnv),
+        google_key: options.google_key.as_ref(),
+        ambient: options.ambient,
+        environment,
         is_anonymous: location.bool_setting("anonymous")? == Some(true),
-        transport: build_transport(location, patience, contact.clone())?,
+        transport: build_transport(location, patience, contact.clone(), blocked)?,
         patience,
         retries,
     };
@@ -153,6 +167,8 @@ struct OperatorParts<'a> {
     credentials: Option<&'a Credentials>,
     /// The files that `credentials` came from.
     credential_files: Option<&'a CredentialFiles>,
+    google_key: Option<&'a GoogleKey>,
+    ambient: AmbientAccess,
     /// The variables and the home directory in which credentials are looked up.
     environment: Context,
     is_anonymous: bool,
@@ -165,6 +181,14 @@ struct OperatorParts<'a> {
 impl OperatorParts<'_> {
     fn root(&self) -> String {
         format!("/{}", self.location.prefix)
+    }
+
+    fn has_ambient_credentials(&self) -> bool {
+        self.ambient == AmbientAccess::Credentials
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        read_variable(&self.environment, name)
     }
 
     /// The environment, with access to token and metadata services.
@@ -214,7 +238,10 @@ fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
 }
 
 /// Where requests go, if not to the provider's own place.
-fn choose_endpoint(location: &BucketLocation) -> Result<Option<String>, StoreError> {
+fn choose_endpoint(
+    location: &BucketLocation,
+    environment: &Context,
+) -> Result<Option<String>, StoreError> {
     if let Some(endpoint) = location.setting("endpoint") {
         return Ok(Some(endpoint.trim_end_matches('/').to_owned()));
     }
@@ -223,7 +250,8 @@ fn choose_endpoint(location: &BucketLocation) -> Result<Option<String>, StoreErr
         BucketKind::Gcs => &["STORAGE_EMULATOR_HOST"],
         BucketKind::Azblob | BucketKind::Oss => &[],
     };
-    let Some((name, value)) = names.iter().find_map(|name| Some((*name, read_variable(name)?)))
+    let Some((name, value)) =
+        names.iter().find_map(|name| Some((*name, read_variable(environment, name)?)))
     else {
         return Ok(None);
     };
@@ -236,8 +264,13 @@ fn choose_endpoint(location: &BucketLocation) -> Result<Option<String>, StoreErr
     Ok(Some(value.trim_end_matches('/').to_owned()))
 }
 
-fn read_variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
+fn location_variables() -> StaticEnv {
+    let read = |name: &str| Some((name.to_owned(), env::var(name).ok()?));
+    StaticEnv { home_dir: None, envs: IDENTITY_NEUTRAL.into_iter().filter_map(read).collect() }
+}
+
+fn read_variable(environment: &Context, name: &str) -> Option<String> {
+    environment.env_var(name).filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]
@@ -326,6 +359,8 @@ mod tests {
             endpoint: location.setting("endpoint"),
             credentials: Some(&keys),
             credential_files: None,
+            google_key: None,
+            ambient: AmbientAccess::Nothing,
             environment: Context::new(),
             is_anonymous: false,
             transport: HttpTransporter::new(RequestRecorder(Arc::clone(&recorded))),

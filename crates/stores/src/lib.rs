@@ -21,7 +21,10 @@ mod connect;
 #[cfg_attr(not(feature = "buckets"), allow(dead_code, reason = "a folder is never waited for"))]
 mod contact;
 mod credential_files;
+#[cfg(feature = "buckets")]
+mod destinations;
 mod error;
+mod google_key;
 mod local;
 mod options;
 mod path;
@@ -36,7 +39,8 @@ mod variables;
 pub use contact::{WaitingForStore, WhileWaiting};
 pub use credential_files::CredentialFiles;
 pub use error::{ErrorSource, StoreError, StoreOperation, StoreRequest};
-pub use options::{Credentials, StoreOptions};
+pub use google_key::GoogleKey;
+pub use options::{AmbientAccess, Credentials, StoreOptions, directory_of};
 pub use userfile::Secret;
 pub use variables::{
     credential_variables, identity_variables, portable_credential_variables, redirecting_variables,

@@ -30,7 +30,7 @@
 //! Settings stand in the URL's query or in [`StoreOptions`]; the URL wins. A setting that a store has not is refused.
 //! Secrets stand in neither: they come from the provider's standard chain or from [`StoreOptions::credentials`].
 
-use super::{CredentialFiles, StoreError, WhileWaiting, path::check_path};
+use super::{CredentialFiles, GoogleKey, StoreError, WhileWaiting, path::check_path};
 use std::{collections::BTreeMap, path::PathBuf};
 use userfile::Secret;
 
@@ -43,8 +43,35 @@ pub struct StoreOptions {
     pub credentials: Option<Credentials>,
     /// Like `credentials`, but renewed when the files change. They take precedence.
     pub credential_files: Option<CredentialFiles>,
+    /// Credentials for gcs. They take precedence over `credential-file`.
+    pub google_key: Option<GoogleKey>,
+    /// What the store may take from the environment of this process.
+    pub ambient: AmbientAccess,
     /// Who is told when the store does not answer and is waited for.
     pub while_waiting: WhileWaiting,
+}
+
+/// What a store may take from the environment of this process without being configured to.
+///
+/// The system CAs and the proxy variables always apply, as do `ca`, `sse-key-file` and
+/// `sse-key-env`. A caller that accepts settings from others must check their names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AmbientAccess {
+    /// The provider's credential chain: variables, files, programs and metadata services.
+    #[default]
+    Credentials,
+    /// Only the variables that set a default region or endpoint.
+    Location,
+    /// Nothing. The store also cannot connect to a metadata service.
+    Nothing,
+}
+
+/// Returns the directory that a store at `url` uses, or `None` for a bucket or an invalid URL.
+pub fn directory_of(url: &str) -> Option<PathBuf> {
+    match StoreLocation::parse(url, &StoreOptions::default()) {
+        Ok(StoreLocation::Folder(path)) => Some(path),
+        _ => None,
+    }
 }
 
 /// Credentials from the config file.

@@ -84,7 +84,7 @@ const OSS: ProviderVariables = ProviderVariables {
 };
 
 /// Variables that locate a store or a token service, and so work with anyone's credentials.
-const IDENTITY_NEUTRAL: [&str; 19] = [
+pub(crate) const IDENTITY_NEUTRAL: [&str; 19] = [
     "AWS_REGION",
     "AWS_DEFAULT_REGION",
     "AWS_ENDPOINT_URL",

@@ -34,7 +34,7 @@ fn install_rights(world: &World) {
 }
 
 /// One with the definition, the rights, and a Secret as that operator took it.
-async fn world() -> World {
+pub(crate) async fn world() -> World {
     let world = World::ready().await;
     install(&world);
     world.wait_until_served(crds::coreos_crd_name()).await;
@@ -65,7 +65,7 @@ fn operator(world: &World) -> Operator {
 }
 
 /// What an object says of a file in SeaweedFS.
-fn spec(world: &World, endpoints: &str, path: &str, more: Value) -> Value {
+pub(crate) fn spec(world: &World, endpoints: &str, path: &str, more: Value) -> Value {
     let endpoints: Vec<_> = endpoints.split(',').collect();
     let mut spec = json!({
         "etcdEndpoints": endpoints, "storageType": "S3",
@@ -75,7 +75,7 @@ fn spec(world: &World, endpoints: &str, path: &str, more: Value) -> Value {
     spec
 }
 
-async fn until(
+pub(crate) async fn until(
     world: &World,
     name: &str,
     what: &str,

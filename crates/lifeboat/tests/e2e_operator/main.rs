@@ -19,6 +19,7 @@ mod restores;
 mod schedules;
 mod stores;
 mod targets;
+mod tenants;
 mod undecodable;
 mod volume_snapshots;
 mod waiting;

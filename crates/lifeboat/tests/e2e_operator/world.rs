@@ -260,7 +260,7 @@ impl World {
         self.spawn("a", command)
     }
 
-    fn args(&self, flags: &[&str]) -> Vec<String> {
+    pub(crate) fn args(&self, flags: &[&str]) -> Vec<String> {
         let folder = self.folder.path().to_str().unwrap();
         let mut args = vec!["operator", "--spool", folder, "--file-stores", folder];
         if !flags.contains(&"--listen") {

@@ -296,7 +296,8 @@ impl PlainFileAttempt<'_> {
                 read.map_err(prefix_field("spec.clientTLSSecret"))?
             }
         };
-        let connector = Connector::new(ConnectOptions { tls, ..ConnectOptions::unattended() });
+        let allowed = self.context.settings.limits.connect_options();
+        let connector = Connector::new(ConnectOptions { tls, ..allowed });
         let connector = connector.map_err(|error| {
             Failure::of_setting("spec.clientTLSSecret", &error, in_objects(&error.advice()))
         })?;

@@ -11,10 +11,10 @@ use crate::{
     api::coreos::{AbsSource, CoreosBackupSpec, GcsSource, OssSource, S3Source},
     context::OperatorContext,
     failure::Failure,
-    secrets::{self, SecretContent, StoreSettings},
+    secrets::{SecretContent, StoreBuilder},
 };
 use std::{collections::BTreeMap, net::IpAddr};
-use stores::{Store, StoreOptions};
+use stores::Store;
 
 /// The endpoint of Alibaba Cloud that the CoreOS operator used by default.
 const OSS_ENDPOINT: &str = "https://oss-cn-hangzhou.aliyuncs.com";
@@ -68,7 +68,7 @@ impl BackupDestination {
         let whole = path.split_once('/').filter(|(bucket, key)| {
             !bucket.is_empty()
                 && key.split('/').all(|part| !matches!(part, "" | "." | ".."))
-                && !key.contains(|c: char| c.is_control() || matches!(c, '?' | '#' | '\\'))
+                && !path.contains(|c: char| c.is_control() || matches!(c, '?' | '#' | '\\'))
         });
         let Some((bucket, key)) = whole else {
             return Err(invalid_spec(
@@ -115,43 +115,34 @@ impl BackupDestination {
         context: &OperatorContext,
         namespace: &str,
     ) -> Result<Store, Failure> {
-        let has_credentials = self.secret.is_some();
-        context
-            .settings
-            .limits
-            .check_identity(has_credentials)
-            .map_err(prefix_field(self.field))?;
-        let mut access = StoreSettings { settings: self.options.clone(), credentials: None };
+        let limits = &context.settings.limits;
+        let mut store =
+            StoreBuilder::in_operator(limits, &self.url, &self.options, self.secret.is_some())
+                .map_err(prefix_field(self.field))?;
         if let Some((field, name)) = &self.secret {
             let read = async {
                 let secret = SecretContent::read(context, namespace, name).await?;
-                self.apply_secret(&secret, &mut access)?;
-                secrets::add_credentials(&context.files, &secret, &mut access)
+                self.apply_secret(&secret, &mut store)?;
+                store.add_credentials(&context.files, &secret)
             };
             read.await.map_err(prefix_field(field))?;
         }
-        self.check_region(&access)?;
-        let options = StoreOptions {
-            settings: access.settings,
-            credentials: access.credentials,
-            ..StoreOptions::default()
-        };
-        let opened = Store::open(&self.url, &options);
-        opened.map_err(|error| Failure::caused_by(&error)).map_err(prefix_field(self.field))
+        self.check_region(&store)?;
+        store.open().map_err(prefix_field(self.field))
     }
 
     /// Applies what only the Secrets of the CoreOS operator have.
     fn apply_secret(
         &self,
         secret: &SecretContent,
-        access: &mut StoreSettings,
+        store: &mut StoreBuilder<'_>,
     ) -> Result<(), Failure> {
         match self.field {
             "spec.abs" => {
                 let account = secret.text(&["storage-account"])?.unwrap_or_default();
                 if let Some(cloud) = secret.text(&["cloud"])? {
                     let endpoint = azure_endpoint(&account, &cloud)?;
-                    access.settings.insert("endpoint".to_owned(), endpoint);
+                    store.set_option("endpoint", endpoint);
                 }
                 Ok(())
             }
@@ -164,13 +155,8 @@ impl BackupDestination {
     }
 
     /// Reports a missing region here, where the message can say in which file the CoreOS operator looked for it.
-    fn check_region(&self, access: &StoreSettings) -> Result<(), Failure> {
-        let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !value.is_empty());
-        let is_known = self.field != "spec.s3"
-            || ["region", "endpoint"].iter().any(|name| access.settings.contains_key(*name))
-            || is_set("AWS_REGION")
-            || is_set("AWS_DEFAULT_REGION");
-        match is_known {
+    fn check_region(&self, store: &StoreBuilder<'_>) -> Result<(), Failure> {
+        match self.field != "spec.s3" || store.has_region() {
             true => Ok(()),
             false => Err(Failure::settings(
                 "cannot determine the region of the bucket in spec.s3.path",
@@ -266,7 +252,17 @@ mod tests {
         let is = |url: &str, file: &str, other: &str| (url.into(), file.into(), other.into());
         assert_eq!(at("bucket/etcd.backup"), is("s3://bucket", "etcd.backup", "bucket/x"));
         assert_eq!(at("b/a/c/etcd"), is("s3://b/a/c", "etcd", "b/a/c/x"));
-        for bad in ["", "bucket", "bucket/", "/key", "b//k", "b/a/../k", "b/k?region=x", "b/k#x"] {
+        for bad in [
+            "",
+            "bucket",
+            "bucket/",
+            "/key",
+            "b//k",
+            "b/a/../k",
+            "b/k?region=x",
+            "b/k#x",
+            "b?ca=/x/k",
+        ] {
             let failure = destination("S3", "s3", json!({ "path": bad })).unwrap_err();
             assert!(failure.message.starts_with("spec.s3.path is"), "{bad}: {failure}");
             assert!(!failure.retryable);

@@ -5,7 +5,7 @@ use crate::{
     failure::Failure,
     files::SecretFiles,
     help::in_objects,
-    secrets::{self, SecretContent, StoreSettings},
+    secrets::{SecretContent, StoreBuilder},
 };
 use advice::Explain;
 use codec::Identities;
@@ -15,7 +15,7 @@ use std::{
     io,
     path::{Path, PathBuf},
 };
-use stores::{Store, StoreOptions};
+use stores::Store;
 
 /// What a pod needs to open a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,14 +40,14 @@ pub struct StoreAccess {
 impl StoreAccess {
     /// Opens the store, and reads the keys that decrypt its backups.
     pub fn open_store(&self, files: &SecretFiles) -> Result<(Store, Identities), VolumeError> {
-        let mut access = StoreSettings { settings: self.options.clone(), credentials: None };
+        let mut store = StoreBuilder::in_pod(&self.url, &self.options, self.credentials.is_some());
         if let Some(folder) = &self.credentials {
             let secret =
                 SecretContent::read_mounted(folder).map_err(super::io_error("read", folder))?;
-            secrets::add_credentials(files, &secret, &mut access)?;
+            store.add_credentials(files, &secret)?;
         }
         if let Some(ca) = &self.ca {
-            access.settings.insert("ca".to_owned(), ca.display().to_string());
+            store.set_option("ca", ca.display().to_string());
         }
         let mut identities = Identities::none();
         if let Some(file) = &self.identities {
@@ -61,13 +61,7 @@ impl StoreAccess {
                 )
             })?;
         }
-        let options = StoreOptions {
-            settings: access.settings,
-            credentials: access.credentials,
-            ..StoreOptions::default()
-        };
-        let store = Store::open(&self.url, &options).map_err(|error| Failure::caused_by(&error))?;
-        Ok((store, identities))
+        Ok((store.open()?, identities))
     }
 }
 

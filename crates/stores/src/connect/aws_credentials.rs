@@ -21,19 +21,9 @@ pub(super) fn build_cache(parts: &OperatorParts<'_>, region: &str) -> Credential
             expires_in: None,
         })
     });
-    let mut standard = DefaultCredentialProvider::builder().no_process().no_ecs().no_imds();
-    if let Some(profile) = setting("profile") {
-        standard = standard.with_profile(profile);
-    }
-    let mut machine = ProvideCredentialChain::new().push(ECSCredentialProvider::default());
-    let no_metadata = context.env_var("AWS_EC2_METADATA_DISABLED");
-    if !no_metadata.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
-        machine = machine.push(IMDSv2CredentialProvider::default());
-    }
     let provider = AwsProvider {
-        user: ProvideCredentialChain::new().push(configured).push(standard.build()),
-        profile: setting("profile"),
-        machine,
+        configured,
+        ambient: parts.has_ambient_credentials().then(|| AmbientSources::new(parts)),
         role_arn: setting("role-arn"),
         external_id: setting("external-id"),
         region: region.to_owned(),
@@ -44,12 +34,45 @@ pub(super) fn build_cache(parts: &OperatorParts<'_>, region: &str) -> Credential
 /// Not a single chain, because a chain skips a source that fails: a broken `credential_process`
 /// would go unreported, and the machine's role would be used instead.
 #[derive(Debug)]
-struct AwsProvider {
-    /// Configured keys, variables, keys in the profile, SSO and web identity.
-    user: ProvideCredentialChain<Credential>,
+struct AmbientSources {
+    /// Variables, keys in the profile, SSO and web identity.
+    user: DefaultCredentialProvider,
     profile: Option<String>,
     /// The role of the container or the instance.
     machine: ProvideCredentialChain<Credential>,
+}
+
+impl AmbientSources {
+    fn new(parts: &OperatorParts<'_>) -> Self {
+        let profile = parts.location.setting("profile").map(str::to_owned);
+        let mut user = DefaultCredentialProvider::builder().no_process().no_ecs().no_imds();
+        if let Some(profile) = &profile {
+            user = user.with_profile(profile);
+        }
+        let mut machine = ProvideCredentialChain::new().push(ECSCredentialProvider::default());
+        let no_metadata = parts.variable("AWS_EC2_METADATA_DISABLED");
+        if !no_metadata.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            machine = machine.push(IMDSv2CredentialProvider::default());
+        }
+        Self { user: user.build(), profile, machine }
+    }
+
+    async fn load(&self, context: &Context) -> Result<Option<Credential>> {
+        let mut found = self.user.provide_credential(context).await?;
+        if found.is_none() {
+            found = load_from_process(context, self.profile.as_deref()).await?;
+        }
+        if found.is_none() {
+            found = self.machine.provide_credential(context).await?;
+        }
+        Ok(found)
+    }
+}
+
+#[derive(Debug)]
+struct AwsProvider {
+    configured: ConfiguredProvider<Credential>,
+    ambient: Option<AmbientSources>,
     role_arn: Option<String>,
     external_id: Option<String>,
     region: String,
@@ -59,13 +82,10 @@ impl ProvideCredential for AwsProvider {
     type Credential = Credential;
 
     async fn provide_credential(&self, context: &Context) -> Result<Option<Credential>> {
-        let mut found = self.user.provide_credential(context).await?;
-        if found.is_none() {
-            found = load_from_process(context, self.profile.as_deref()).await?;
-        }
-        if found.is_none() {
-            found = self.machine.provide_credential(context).await?;
-        }
+        let found = match (self.configured.provide_credential(context).await?, &self.ambient) {
+            (None, Some(ambient)) => ambient.load(context).await?,
+            (found, _) => found,
+        };
         match (found, &self.role_arn) {
             (Some(source), Some(arn)) => self.assume_role(context, arn, &source).await,
             (found, _) => Ok(found),

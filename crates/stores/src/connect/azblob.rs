@@ -4,7 +4,6 @@ use super::{
     OperatorParts, Operators,
     cache::CredentialCache,
     configured::ConfiguredProvider,
-    read_variable,
     signing::{SigningTransport, StoreCredential, StoreSigner},
 };
 use crate::{Secret, StoreError};
@@ -77,7 +76,7 @@ fn find_account(parts: &OperatorParts<'_>) -> Option<String> {
     let given = parts.location.setting("account").map(str::to_owned);
     given
         .or_else(|| parts.credentials.map(|given| given.access_key_id.clone()))
-        .or_else(|| read_variable("AZURE_STORAGE_ACCOUNT"))
+        .or_else(|| parts.variable("AZURE_STORAGE_ACCOUNT"))
         .or_else(in_endpoint)
 }
 
@@ -85,8 +84,8 @@ fn build_signer(parts: &OperatorParts<'_>) -> Result<Arc<StoreSigner<Credential>
     let (key, token) = match parts.credentials {
         Some(given) => (Some(given.secret_access_key.clone()), given.session_token.clone()),
         None => (
-            read_variable("AZURE_STORAGE_KEY").map(Secret::new),
-            read_variable("AZURE_STORAGE_SAS_TOKEN").map(Secret::new),
+            parts.variable("AZURE_STORAGE_KEY").map(Secret::new),
+            parts.variable("AZURE_STORAGE_SAS_TOKEN").map(Secret::new),
         ),
     };
     let key = key.filter(|key| !key.reveal().is_empty());
@@ -110,7 +109,9 @@ fn build_signer(parts: &OperatorParts<'_>) -> Result<Arc<StoreSigner<Credential>
         }
         chain = chain.push(StaticCredentialProvider::new_shared_key(&account, key.reveal()));
     }
-    let chain = chain.push(DefaultCredentialProvider::new());
+    if parts.has_ambient_credentials() {
+        chain = chain.push(DefaultCredentialProvider::new());
+    }
     let cache = CredentialCache::new(parts, parts.credential_context(), chain);
     Ok(StoreSigner::new(cache, RequestSigner::new()))
 }

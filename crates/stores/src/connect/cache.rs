@@ -26,6 +26,7 @@ pub(super) struct CredentialCache<K: SigningCredential> {
     provider: Box<dyn ProvideCredentialDyn<Credential = K>>,
     /// The `credential-files`, which are not read through the context.
     configured_files: Vec<PathBuf>,
+    may_read_files: bool,
     state: Mutex<CacheState<K>>,
 }
 
@@ -57,6 +58,7 @@ impl<K: SigningCredential> CredentialCache<K> {
             context,
             provider: Box::new(provider),
             configured_files: files.cloned().collect(),
+            may_read_files: parts.has_ambient_credentials(),
             state: Mutex::new(state),
         }
     }
@@ -96,7 +98,10 @@ impl<K: SigningCredential> CredentialCache<K> {
         for path in &self.configured_files {
             files.add(path);
         }
-        let context = self.context.clone().with_file_read(files.clone());
+        let mut context = self.context.clone();
+        if self.may_read_files {
+            context = context.with_file_read(files.clone());
+        }
         state.failure = match self.provider.provide_credential_dyn(&context).await {
             Ok(Some(loaded)) => {
                 state.current = Some(Arc::new(loaded));

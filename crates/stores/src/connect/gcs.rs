@@ -10,6 +10,7 @@ use opendal::{HttpTransporter, services::Gcs};
 use reqsign_core::ProvideCredentialChain;
 use reqsign_google::{
     Credential, DefaultCredentialProvider, FileCredentialProvider, RequestSigner,
+    StaticCredentialProvider,
 };
 use std::sync::Arc;
 
@@ -44,9 +45,11 @@ pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, St
 fn build_signer(parts: &OperatorParts<'_>) -> Arc<StoreSigner<Credential>> {
     let chain = ProvideCredentialChain::new();
     // A file that cannot be used must not be replaced by the machine's own identity.
-    let chain = match parts.location.setting("credential-file") {
-        Some(file) => chain.push(FileCredentialProvider::new(file)),
-        None => chain.push(DefaultCredentialProvider::new()),
+    let chain = match (parts.google_key, parts.location.setting("credential-file")) {
+        (Some(key), _) => chain.push(StaticCredentialProvider::new(key.0.reveal())),
+        _ if !parts.has_ambient_credentials() => chain,
+        (None, Some(file)) => chain.push(FileCredentialProvider::new(file)),
+        (None, None) => chain.push(DefaultCredentialProvider::new()),
     };
     let context = with_variable(parts.credential_context(), "GOOGLE_SCOPE", SCOPE);
     let cache = CredentialCache::new(parts, context, chain);

@@ -57,11 +57,13 @@ fn build_signer(parts: &OperatorParts<'_>, region: Option<&str>) -> Arc<StoreSig
             expires_in: None,
         })
     });
-    let mut chain = ProvideCredentialChain::new()
-        .push(configured)
-        .push(EnvCredentialProvider::new())
-        .push(AssumeRoleWithOidcCredentialProvider::new())
-        .push(EcsRamRoleCredentialProvider::new());
+    let mut chain = ProvideCredentialChain::new().push(configured);
+    if parts.has_ambient_credentials() {
+        chain = chain
+            .push(EnvCredentialProvider::new())
+            .push(AssumeRoleWithOidcCredentialProvider::new())
+            .push(EcsRamRoleCredentialProvider::new());
+    }
     if let Some(arn) = parts.location.setting("role-arn") {
         // The provider for OIDC takes its role from this variable only.
         context = with_variable(context, "ALIBABA_CLOUD_ROLE_ARN", arn);

@@ -2,7 +2,7 @@
 
 use super::{OperatorParts, build_operators, cache::RELOAD_PAUSE};
 use crate::{
-    CredentialFiles, StoreError, StoreOperation, StoreOptions, StoreRequest,
+    AmbientAccess, CredentialFiles, StoreError, StoreOperation, StoreOptions, StoreRequest,
     options::StoreLocation, refusal::classify_error,
 };
 use http::{Request, Response};
@@ -130,6 +130,8 @@ impl Machine {
             credentials: files.map(|files| &files.credentials),
             credential_files: files,
             environment: Context::new().with_env(environment),
+            google_key: None,
+            ambient: AmbientAccess::Credentials,
             is_anonymous: false,
             transport: HttpTransporter::new(self.provider.clone()),
             patience: Duration::from_secs(600),

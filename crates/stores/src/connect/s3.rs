@@ -3,10 +3,9 @@
 use super::{
     ClassOperators, OperatorParts, Operators,
     aws_credentials::build_cache,
-    read_variable,
     signing::{SigningTransport, StoreSigner},
 };
-use crate::{StoreError, options::BucketLocation};
+use crate::{AmbientAccess, StoreError, options::BucketLocation};
 use http::{HeaderValue, request::Parts};
 use opendal::{HttpTransporter, Operator, services::S3};
 use reqsign_aws_v4::RequestSigner;
@@ -19,7 +18,7 @@ pub(super) const DIRECTORY_BUCKET: &str = "--x-s3";
 
 pub(super) fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
     let location = parts.location;
-    let region = choose_region(location, parts.endpoint)?;
+    let region = choose_region(parts)?;
     let assemble = prepare_signing(parts, &region);
     let build = |class, checksum| assemble(configure_bucket(parts, &region, class, checksum)?);
     let build_pair = |class| -> Result<_, StoreError> {
@@ -97,13 +96,17 @@ fn configure_bucket(
     set_encryption(s3, location)
 }
 
-fn choose_region(location: &BucketLocation, endpoint: Option<&str>) -> Result<String, StoreError> {
-    let given = location.setting("region").map(str::to_owned);
+fn choose_region(parts: &OperatorParts<'_>) -> Result<String, StoreError> {
+    let reason = match parts.ambient {
+        AmbientAccess::Nothing => "required, because AWS_REGION does not apply to this store",
+        _ => "required unless AWS_REGION is set",
+    };
+    let given = parts.location.setting("region").map(str::to_owned);
     given
-        .or_else(|| read_variable("AWS_REGION"))
-        .or_else(|| read_variable("AWS_DEFAULT_REGION"))
-        .or_else(|| endpoint.map(|_| "us-east-1".to_owned()))
-        .ok_or_else(|| location.bad_setting("region", "required unless AWS_REGION is set"))
+        .or_else(|| parts.variable("AWS_REGION"))
+        .or_else(|| parts.variable("AWS_DEFAULT_REGION"))
+        .or_else(|| parts.endpoint.map(|_| "us-east-1".to_owned()))
+        .ok_or_else(|| parts.location.bad_setting("region", reason))
 }
 
 /// Amazon's own endpoint. China and the European Sovereign Cloud have domains of their own.
@@ -156,7 +159,9 @@ fn read_customer_key(location: &BucketLocation) -> Result<Vec<u8>, StoreError> {
             ("sse-key-file", read.to_vec())
         }
         (None, Some(name)) => {
-            let value = read_variable(name)
+            let value = std::env::var(name)
+                .ok()
+                .filter(|value| !value.is_empty())
                 .ok_or_else(|| location.bad_setting("sse-key-env", format!("{name} is not set")))?;
             ("sse-key-env", value.into_bytes())
         }
