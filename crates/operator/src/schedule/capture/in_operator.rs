@@ -123,6 +123,15 @@ impl ScheduleCapture {
         for name in names.into_iter().flatten() {
             SecretContent::read(context, &namespace, name).await?.hash(digest);
         }
+        // A capture also runs without private keys.
+        if let Some(from) = store.spec.encryption.as_ref().and_then(|it| it.identities.as_ref()) {
+            match SecretContent::read(context, &namespace, &from.secret_name).await {
+                Err(failure) if failure.reason == ConditionReason::Kubernetes => {
+                    return Err(failure);
+                }
+                keys => keys.ok().hash(digest),
+            }
+        }
         cluster::member_urls(context, &namespace, &spec.cluster, MemberChoice::Ready)
             .await?
             .hash(digest);
