@@ -75,6 +75,8 @@ class Rendered:
         check(pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, f"{self.name}: seccomp")
         env = {variable["name"]: variable.get("value") for variable in container["env"]}
         check(container["image"] == env["LIFEBOAT_IMAGE"] == image, f"{self.name}: it starts pods of its own image, {image}")
+        pull_secrets = ",".join(secret["name"] for secret in pod.get("imagePullSecrets", []))
+        check(env.get("LIFEBOAT_IMAGE_PULL_SECRETS", "") == pull_secrets, f"{self.name}: with its own pull Secrets")
         spool = next(volume for volume in pod["volumes"] if volume["name"] == "spool")
         check("sizeLimit" in spool.get("emptyDir", {"sizeLimit": 0}), f"{self.name}: the spool is bounded")
         check(env["LIFEBOAT_SPOOL_DIR"] in [mount["mountPath"] for mount in container["volumeMounts"]], f"{self.name}: and mounted")

@@ -6,7 +6,7 @@ image:
   # Image digest (sha256:…), used instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # Names of image pull Secrets.
+  # Names of image pull Secrets. Jobs and capture pods use those that also exist in their namespace.
   pullSecrets: []
 
 # One replica is the leader; the others are on standby.

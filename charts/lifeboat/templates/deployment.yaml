@@ -53,6 +53,9 @@ spec:
         {{- with .Values.extraArgs }}{{ toYaml . | nindent 8 }}{{ end }}
         env:
         - {name: LIFEBOAT_IMAGE, value: {{ include "lifeboat.image" . | quote }}}
+        {{- with .Values.image.pullSecrets }}
+        - {name: LIFEBOAT_IMAGE_PULL_SECRETS, value: {{ join "," . | quote }}}
+        {{- end }}
         - {name: LIFEBOAT_SPOOL_DIR, value: /spool}
         - {name: TMPDIR, value: /spool}
         {{- with .Values.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -120,6 +120,12 @@ impl OperatorArgs {
             lease_name: (!self.no_leader_election).then_some(self.lease),
             identity: operator::process_identity(),
             image: self.image.or_else(|| read_variable("LIFEBOAT_IMAGE")),
+            image_pull_secrets: read_variable("LIFEBOAT_IMAGE_PULL_SECRETS")
+                .unwrap_or_default()
+                .split([',', ' '])
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned)
+                .collect(),
             spool: self.spool.unwrap_or_else(|| settings::spool_folder(None)),
             parallel_backups: self.parallel_backups.into(),
             listen,

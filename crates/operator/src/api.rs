@@ -34,7 +34,7 @@ pub use backup::{
 pub use check::{CheckPoint, CheckResult, CheckSpec, CheckStatus, DrillSpec};
 pub use cluster::{ClusterAccess, ClusterTls, MembersRef, UrlScheme};
 pub use history::{HistorySpec, RestoredHistory, ScheduleHistoryStatus};
-pub use job::{JobOptions, JobUser};
+pub use job::{JobOptions, JobUser, PullSecret};
 pub use phase::BackupPhase;
 pub use restore::{
     BumpRevision, EtcdRestore, EtcdRestoreSpec, EtcdRestoreStatus, FilesTarget, PvcTarget,

@@ -50,6 +50,8 @@ pub struct OperatorSettings {
     pub identity: String,
     /// The image of the pods that the operator starts.
     pub image: Option<String>,
+    /// The names of the Secrets that pull that image, in each pod's namespace.
+    pub image_pull_secrets: Vec<String>,
     /// The folder for temporary files.
     pub spool: PathBuf,
     /// How many backups run in the operator at the same time.

@@ -37,6 +37,7 @@ pub mod limits;
 pub mod metrics;
 mod mounts;
 mod names;
+mod pod_options;
 mod pods;
 pub mod restore;
 pub mod run;

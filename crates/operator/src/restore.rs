@@ -351,7 +351,10 @@ async fn build_job(
         store: store.as_ref(),
         image,
     };
-    writer.build_job(step, index).map_err(wrong)
+    let mut job = writer.build_job(step, index).map_err(wrong)?;
+    let template = &mut job.spec.get_or_insert_default().template;
+    crate::pod_options::apply(context, restore, restore.spec.job.as_ref(), template).await?;
+    Ok(job)
 }
 
 async fn set_finalizer(

@@ -13,6 +13,16 @@ pub struct JobOptions {
     /// Container image. Default: the operator's image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    /// Secrets for pulling images. Default with the operator's image: those of the chart's
+    /// `image.pullSecrets` that exist in this namespace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_pull_secrets: Vec<PullSecret>,
+    /// Additional pod labels. Keys that Lifeboat and Kubernetes use to find the pods are ignored.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pod_labels: BTreeMap<String, String>,
+    /// Additional pod annotations. The same keys are ignored as in `podLabels`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pod_annotations: BTreeMap<String, String>,
     /// ServiceAccount of the pods. It needs no RBAC permissions; stores without credentials use its
     /// cloud identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,6 +44,14 @@ pub struct JobOptions {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<TolerationSchema>")]
     pub tolerations: Vec<Toleration>,
+}
+
+/// A Secret with registry credentials.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PullSecret {
+    /// Secret name, in the same namespace.
+    #[schemars(length(min = 1))]
+    pub name: String,
 }
 
 /// The user that pods run as. Everything else is set as the Pod Security level `restricted` demands.

@@ -27,6 +27,7 @@ use crate::{
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
+    pod_options,
     pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
 };
 pub use in_pod::{TERMINATION_LOG, run_in_pod};
@@ -108,7 +109,10 @@ async fn prepare_job(
 ) -> Result<Job, Failure> {
     let request = build_request(context, backup, snapshots).await?;
     request.check_secrets(context, &backup.namespace().unwrap_or_default()).await?;
-    build_job(context, backup, &request, name)
+    let mut job = build_job(context, backup, &request, name)?;
+    let template = &mut job.spec.get_or_insert_default().template;
+    pod_options::apply(context, backup, backup.spec_in_force().job.as_ref(), template).await?;
+    Ok(job)
 }
 
 /// Checks the Job of an attempt, and creates it if an earlier operator ended before it could.

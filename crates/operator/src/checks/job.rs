@@ -13,6 +13,7 @@ use crate::{
     context::OperatorContext,
     failure::Failure,
     mounts::SecretMounts,
+    pod_options,
     pods::CONTAINER,
     schedule::{SCHEDULE_LABEL, parse_cluster_name, short_name},
     secrets::{self, SecretContent},
@@ -115,7 +116,18 @@ pub(super) async fn prepare_job(
     let etcd = etcd.map_err(because(DrillCause::EtcdNotFound))?;
     let default_image = context.settings.image.as_deref();
     let job = CheckJob { schedule, kind, spec, store: &store, etcd, default_image };
-    job.build(name).map_err(because(DrillCause::Other))
+    let mut job = job.build(name).map_err(because(DrillCause::Other))?;
+    let template = &mut job.spec.get_or_insert_default().template;
+    let applied = pod_options::apply(context, schedule, job_options(schedule, spec), template);
+    applied.await.map_err(because(DrillCause::Other))?;
+    Ok(job)
+}
+
+fn job_options<'a>(
+    schedule: &'a EtcdBackupSchedule,
+    spec: &'a CheckSpec,
+) -> Option<&'a JobOptions> {
+    spec.job.as_ref().or(schedule.spec.template.spec.job.as_ref())
 }
 
 /// Everything that the Job of a check is built from.
@@ -135,8 +147,7 @@ impl CheckJob<'_> {
         let broken =
             |error: serde_json::Error| Failure::of_setting("cannot create the Job", &error, "");
         let defaults = JobOptions::default();
-        let options = spec.job.as_ref().or(schedule.spec.template.spec.job.as_ref());
-        let options = options.unwrap_or(&defaults);
+        let options = job_options(schedule, spec).unwrap_or(&defaults);
         let image = options.image.as_deref().or(default_image).ok_or_else(|| {
             let remedy = format!("set spec.{}.job.image, or the operator's --image", kind.field());
             Failure::settings("no image is configured for Jobs", remedy)

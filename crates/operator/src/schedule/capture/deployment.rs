@@ -10,6 +10,7 @@ use crate::{
     controller::WatchScope,
     failure::{ConditionReason, Failure},
     names::{hash, short_hash},
+    pod_options,
     schedule::{SCHEDULE_LABEL, short_name},
     secrets,
     watch_failures::classify_error,
@@ -282,9 +283,14 @@ pub(super) async fn build_deployment(
         SCHEDULE_LABEL: short_name(&schedule.name_any()),
         CAPTURE_LABEL: name,
     });
-    let mut pod_labels = labels.clone();
     let annotations = json!({ STORE_ANNOTATION: store_version(store) });
-    pod_labels[HASH_LABEL] = json!(format!("{:016x}", hash(&format!("{annotations}{pod}"))));
+    let metadata = json!({ "labels": labels, "annotations": annotations });
+    let template = serde_json::from_value(json!({ "metadata": metadata, "spec": pod }));
+    let mut template = template.map_err(broken)?;
+    pod_options::apply(context, schedule, spec.job.as_ref(), &mut template).await?;
+    let mut template = json!(template);
+    template["metadata"]["labels"][HASH_LABEL] =
+        json!(format!("{:016x}", hash(&template.to_string())));
     serde_json::from_value(json!({
         "metadata": {
             "name": name,
@@ -296,10 +302,7 @@ pub(super) async fn build_deployment(
             "revisionHistoryLimit": 0,
             "selector": { "matchLabels": { CAPTURE_LABEL: name } },
             "strategy": { "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } },
-            "template": {
-                "metadata": { "labels": pod_labels, "annotations": annotations },
-                "spec": pod,
-            },
+            "template": template,
         },
     }))
     .map_err(broken)
