@@ -17,11 +17,15 @@ use crate::{
 use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt, runtime::controller::Action};
 use std::ops::ControlFlow;
+use tokio::time::timeout;
 use units::Revision;
 
 mod retry;
 
 pub(crate) use retry::{AfterFailure, RetryPolicy};
+
+/// How long an attempt may run, and how long it may be queued before that.
+pub(crate) const ATTEMPT_TIMEOUT: SignedDuration = SignedDuration::from_hours(6);
 
 /// What one kind of object contributes to an attempt. An `Err` of any method but [`make`](Self::make) means that Kubernetes has failed,
 /// and not the backup.
@@ -105,7 +109,12 @@ pub(crate) async fn run_attempt<A: BackupAttempt>(
         Some(permit) => Some(permit),
         None => {
             attempt.record_queued(&mut status).await?;
-            context.acquire_backup_permit(&attempt.object().namespace().unwrap_or_default()).await
+            let namespace = attempt.object().namespace().unwrap_or_default();
+            let permit = context.acquire_backup_permit(&namespace);
+            match timeout(ATTEMPT_TIMEOUT.unsigned_abs(), permit).await {
+                Ok(permit) => permit,
+                Err(_) => return end_with_failure(attempt, status, queue_failure()).await,
+            }
         }
     };
     if permit.is_none() || *context.stopping.borrow() {
@@ -179,6 +188,12 @@ pub(crate) fn interrupted_failure(remedy: &str) -> Failure {
         retryable: false,
         ..Failure::settings("the operator exited during the last attempt", remedy)
     }
+}
+
+fn queue_failure() -> Failure {
+    let message = format!("the backup was queued for {ATTEMPT_TIMEOUT:#}");
+    let remedy = "check the running backups, or increase the operator's --parallel-backups";
+    Failure { retryable: false, ..Failure::new(ConditionReason::TimedOut, message, remedy) }
 }
 
 fn count_success(attempt: &impl BackupAttempt, summary: &BackupSummary) {

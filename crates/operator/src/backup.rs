@@ -21,6 +21,7 @@ pub mod job;
 pub mod live;
 pub(crate) mod stored;
 pub mod volume_snapshot;
+mod waiting;
 
 pub(crate) use deletion::earliest_unlock;
 
@@ -181,7 +182,7 @@ async fn reconcile(
     let now = Timestamp::now();
     match next_step(&cached, now) {
         BackupStep::AwaitChange => return Ok(Action::await_change()),
-        BackupStep::WaitUntil(until) => return Ok(requeue_at(now, until)),
+        BackupStep::WaitUntil(until) => return wait_until(&context, &cached, now, until).await,
         _ => {}
     }
     // The cache may be older than what this operator has just written.
@@ -194,19 +195,47 @@ async fn reconcile(
     }
     match next_step(&backup, now) {
         BackupStep::AwaitChange => Ok(Action::await_change()),
-        BackupStep::WaitUntil(until) => Ok(requeue_at(now, until)),
+        BackupStep::WaitUntil(until) => wait_until(&context, &backup, now, until).await,
         BackupStep::SetFinalizer(held) => set_finalizer(&api, &backup, held).await,
         BackupStep::StartAttempt(attempt) => {
             RepositoryAttempt { context: &context, backup: &backup }.start(attempt).await
         }
-        BackupStep::CheckJob(attempt) => {
-            let status = backup.status.clone().unwrap_or_default();
-            job::check_attempt(&context, &backup, status, attempt).await
-        }
+        BackupStep::CheckJob(attempt) => check_job(&context, &api, &backup, attempt).await,
         BackupStep::CleanUp => volume_snapshot::clean_up(&context, &backup).await,
         BackupStep::DeleteBackup => deletion::delete_with_backup(&context, &api, &backup).await,
         BackupStep::DeleteObject => delete_object(&api, &backup).await,
         BackupStep::ReportSpecChange => report_spec_change(&context, &backup, now).await,
+    }
+}
+
+async fn wait_until(
+    context: &OperatorContext,
+    backup: &EtcdBackup,
+    now: Timestamp,
+    until: Timestamp,
+) -> Result<Action, Failure> {
+    match backup.meta().deletion_timestamp {
+        Some(_) => deletion::wait_for_unlock(context, backup, now, until).await,
+        None => Ok(requeue_at(now, until)),
+    }
+}
+
+/// Checks the Job of an attempt, and reports any error in the status.
+async fn check_job(
+    context: &OperatorContext,
+    api: &Api<EtcdBackup>,
+    backup: &EtcdBackup,
+    attempt: u32,
+) -> Result<Action, Failure> {
+    let status = backup.status.clone().unwrap_or_default();
+    let failure = match job::check_attempt(context, backup, status, attempt).await {
+        Ok(action) => return Ok(action),
+        Err(failure) => failure,
+    };
+    // The check may have written the status before it failed.
+    match api.get_opt(&backup.name_any()).await?.filter(|found| found.uid() == backup.uid()) {
+        Some(ref backup) => RepositoryAttempt { context, backup }.wait_for_access(failure).await,
+        None => Ok(Action::await_change()),
     }
 }
 

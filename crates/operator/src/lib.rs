@@ -14,6 +14,7 @@
 pub mod api;
 pub mod crds;
 
+mod admission;
 mod attempt;
 pub mod backup;
 mod cache;

@@ -30,6 +30,17 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     Some(waiting.or_else(unscheduled).unwrap_or_else(|| "the pod has not started".to_owned()))
 }
 
+/// Whether kubelet is preparing the pod. Its status then shows no error, even if a mount fails.
+pub(crate) fn is_starting(pod: &Pod) -> bool {
+    matches!(pending_reason(pod).as_deref(), Some("ContainerCreating" | "PodInitializing"))
+}
+
+/// Whether the pod has ended, or will without help.
+pub(crate) fn has_stopped(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    phase == Some("Failed") || own_termination(pod).is_some() && !is_held_by_sidecar(pod)
+}
+
 /// Why our container has exited, if it has and is not running again.
 pub(crate) fn crash_reason(pod: &Pod) -> Option<String> {
     let own = own_status(pod)?;

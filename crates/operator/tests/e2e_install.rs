@@ -126,6 +126,7 @@ const ALLOWED: &[&str] = &[
     "get volumesnapshots.snapshot.storage.k8s.io",
     "create volumesnapshots.snapshot.storage.k8s.io",
     "delete volumesnapshots.snapshot.storage.k8s.io",
+    "list events.events.k8s.io",
     "create events.events.k8s.io",
     "patch events.events.k8s.io",
 ];

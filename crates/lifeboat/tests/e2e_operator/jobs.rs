@@ -1,13 +1,19 @@
 //! Backups in Jobs. No pod runs here: the test does what its Job says, and says what Kubernetes would.
 
-use crate::pods::end_job;
+use crate::pods::{end_job, patch_status};
 use crate::world::{World, backup_of, plain};
-use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use k8s_openapi::api::{
+    batch::v1::Job,
+    core::v1::{Pod, ResourceQuota},
+};
 use kube::{
     Api, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
-use operator::api::{BackupPhase, BackupStore, EtcdBackup};
+use operator::{
+    api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupStatus},
+    conditions,
+};
 use serde_json::{Value, json};
 use testbed::{Etcd, Run, Tool};
 use units::Revision;
@@ -17,6 +23,26 @@ pub(crate) async fn job(world: &World, attempt: u32) -> Job {
     let is_meant = |job: &&Job| job.name_any().ends_with(&format!("-{attempt}"));
     let there = |jobs: &[Job]| jobs.iter().find(is_meant).cloned();
     world.wait_for_listed(&format!("the Job of attempt {attempt}"), there).await
+}
+
+pub(crate) fn apply(world: &World, object: &Value) {
+    let file = world.folder().join("object.json");
+    std::fs::write(&file, object.to_string()).unwrap();
+    world.kubectl(&["apply", "-f", file.to_str().unwrap()]);
+}
+
+/// Waits until a condition of the backup has that reason, and returns the status.
+pub(crate) async fn wait_for_reason(
+    world: &World,
+    name: &str,
+    type_: &str,
+    reason: &str,
+) -> EtcdBackupStatus {
+    let has = |backup: &EtcdBackup| {
+        let found = backup.status.as_ref().and_then(|s| conditions::get(&s.conditions, type_));
+        found.is_some_and(|found| found.reason == reason)
+    };
+    world.wait_for(name, reason, has).await.status.unwrap()
 }
 
 /// Does what a Job's container does.
@@ -136,10 +162,100 @@ async fn who_is_removed_while_its_job_runs_goes_after_the_job() {
     let is_ending = |job: &Job| job.metadata.deletion_timestamp.is_some();
     let ending: Job = world.wait_for(&running, "ending", is_ending).await;
     assert_eq!(ending.metadata.finalizers.unwrap(), ["foregroundDeletion"], "its pod goes first");
-    assert!(world.all::<EtcdBackup>().get_opt("near").await.unwrap().is_some());
+    wait_for_reason(&world, "near", "Deleted", "JobStopping").await;
     // What Kubernetes does when the pod has ended.
     let patch = json!({ "metadata": { "finalizers": null } });
     let jobs: Api<Job> = world.all();
     jobs.patch(&running, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+    world.wait_until_gone::<EtcdBackup>("near").await;
+}
+
+/// Waits until the `Succeeded` condition has that reason and text.
+async fn wait_for_cause(world: &World, name: &str, reason: &str, text: &str) -> EtcdBackupStatus {
+    let has = |backup: &EtcdBackup| {
+        let found =
+            backup.status.as_ref().and_then(|s| conditions::get(&s.conditions, "Succeeded"));
+        found.is_some_and(|found| found.reason == reason && found.message.contains(text))
+    };
+    world.wait_for(name, text, has).await.status.unwrap()
+}
+
+/// Moves the start of the backup's wait into the past, until the operator ends the wait.
+pub(crate) async fn exceed_time_limit(world: &World, name: &str) {
+    let backups = world.all::<EtcdBackup>();
+    let look = async || {
+        let backup = backups.get(name).await.unwrap();
+        if backup.status.as_ref().unwrap().waiting_since.is_none() {
+            return Ok(());
+        }
+        let patch = Patch::Merge(json!({
+            "metadata": { "resourceVersion": backup.resource_version() },
+            "status": { "waitingSince": "2020-01-01T00:00:00Z" },
+        }));
+        Err(format!("{:?}", backups.patch_status(name, &PatchParams::default(), &patch).await))
+    };
+    world.poll("the wait has ended", look).await;
+}
+
+#[tokio::test]
+async fn a_rejected_job_a_rejected_pod_and_a_deleted_job_are_reported() {
+    let world = World::ready().await;
+    let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
+    world.store("s3", "rejected", json!({})).await;
+    world.kubectl(&["create", "quota", "jobs", "--hard", "count/jobs.batch=0"]);
+    let none = json!({ "count/jobs.batch": "0" });
+    let usage = json!({ "status": { "hard": none, "used": none } });
+    patch_status::<ResourceQuota>(&world, "jobs", &usage).await;
+    let options = json!({ "podLabels": { "team": "a" }, "imagePullSecrets": [{ "name": "pull" }] });
+    let more = json!({ "runAs": "Job", "attempts": 1, "job": options });
+    for name in ["late", "near"] {
+        world.make::<EtcdBackup>(name, backup_of("http://127.0.0.1:1", "s3", more.clone())).await;
+        let status = wait_for_cause(&world, name, "Forbidden", "exceeded quota").await;
+        assert_eq!((status.phase, status.attempts), (Some(BackupPhase::Pending), None));
+        world.wait_for_event(name, "BackupWaits").await;
+    }
+    exceed_time_limit(&world, "late").await;
+    world.wait_for_phase("late", BackupPhase::Failed).await;
+
+    world.kubectl(&["delete", "quota", "jobs"]);
+    let created = job(&world, 1).await;
+    let template = &json!(created)["spec"]["template"];
+    assert_eq!(template["metadata"]["labels"]["team"], "a");
+    assert_eq!(template["spec"]["imagePullSecrets"], options["imagePullSecrets"]);
+    let event = json!({
+        "apiVersion": "v1", "kind": "Event", "metadata": { "name": "rejected" },
+        "involvedObject": { "namespace": world.namespace, "uid": created.uid() },
+        "type": "Warning", "reason": "FailedCreate", "message": "violates PodSecurity",
+    });
+    apply(&world, &event);
+    wait_for_cause(&world, "near", "PodWaits", "violates PodSecurity").await;
+    world.wait_for_event("near", "PodWaits").await;
+
+    world.kubectl(&["delete", "job", &created.name_any()]);
+    let status = wait_for_cause(&world, "near", "Job", "was deleted").await;
+    assert_eq!(status.phase, Some(BackupPhase::Failed));
+}
+
+#[tokio::test]
+async fn a_missing_store_blocks_neither_a_finished_job_nor_the_namespace_forever() {
+    let mut world = World::ready().await;
+    world.namespace += "-doomed";
+    world.make_namespace(&world.namespace).await;
+    let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
+    let url = format!("file://{}/store", world.folder().display());
+    world.make::<BackupStore>("here", json!({ "url": url })).await;
+    let more = json!({ "runAs": "Job", "attempts": 1, "deletionPolicy": "Delete" });
+    world.make::<EtcdBackup>("near", backup_of("http://127.0.0.1:1", "here", more)).await;
+    let created = job(&world, 1).await;
+    world.remove::<BackupStore>("here").await;
+    end_job(&world, &created, true).await;
+    wait_for_reason(&world, "near", "Succeeded", "StoreMissing").await;
+    world.wait_for_event("near", "BackupWaits").await;
+    exceed_time_limit(&world, "near").await;
+    world.wait_for_phase("near", BackupPhase::Failed).await;
+
+    world.all::<EtcdBackup>().delete("near", &DeleteParams::default()).await.unwrap();
+    wait_for_reason(&world, "near", "Deleted", "StoreMissing").await;
+    world.kubectl(&["delete", "namespace", &world.namespace, "--wait=false"]);
     world.wait_until_gone::<EtcdBackup>("near").await;
 }

@@ -2,7 +2,7 @@
 //! ones run in `tools/kube`.
 
 use crate::{
-    jobs::job,
+    jobs::{apply, job, wait_for_reason},
     pods::{claim, run},
     world::{World, backup_of, plain},
 };
@@ -16,17 +16,11 @@ use operator::{
     conditions,
 };
 use serde_json::{Value, json};
-use std::{fs, path::Path};
+use std::path::Path;
 use testbed::{Etcd, Tool};
 use units::Revision;
 
 const GROUP: &str = "snapshot.storage.k8s.io";
-
-fn apply(world: &World, object: &Value) {
-    let file = world.folder().join("object.json");
-    fs::write(&file, object.to_string()).unwrap();
-    world.kubectl(&["apply", "-f", file.to_str().unwrap()]);
-}
 
 /// Installs schemaless snapshot CRDs, a driver's classes, and the bound claims `data` and `wal`.
 async fn install_storage(world: &World) {
@@ -94,15 +88,6 @@ fn ready(time: &str) -> Value {
 
 fn copy(from: &Path, to: &Path) {
     Tool::new("cp").run(["-r", from.to_str().unwrap(), to.to_str().unwrap()]).ok();
-}
-
-/// Waits until a condition of the backup has that reason, and returns the status.
-async fn wait_for_reason(world: &World, name: &str, type_: &str, reason: &str) -> EtcdBackupStatus {
-    let has = |backup: &EtcdBackup| {
-        let found = backup.status.as_ref().and_then(|s| conditions::get(&s.conditions, type_));
-        found.is_some_and(|found| found.reason == reason)
-    };
-    world.wait_for(name, reason, has).await.status.unwrap()
 }
 
 /// Waits until the backup has ended and cleaned up. Returns its status and its last message.

@@ -171,6 +171,13 @@ pub struct EtcdBackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub retry_at: Option<Time>,
+    /// Start of the current wait for a dependency, for access, or for cleanup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub waiting_since: Option<Time>,
+    /// The latest Job that was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_name: Option<String>,
     /// The volume snapshots that the latest attempt reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_snapshot: Option<VolumeSnapshotStatus>,

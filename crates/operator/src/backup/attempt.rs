@@ -1,41 +1,33 @@
 //! An attempt of an `EtcdBackup`, whose backup goes to a repository, and what the object's status says of it.
 
 use super::{
-    cluster_name, deletion, explain_missing_store, find_backup_of, job,
+    cluster_name, deletion, find_backup_of, job,
     live::{self, BackupTask, FinishedBackup},
     stored,
 };
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdBackupStatus},
     attempt::{
-        AfterFailure, BackupAttempt, BackupSummary, RetryPolicy, count_failure, end_with_failure,
+        AfterFailure, BackupAttempt, BackupSummary, RetryPolicy, end_with_failure,
         end_with_success, interrupted_failure, run_attempt,
     },
     conditions::{self, ConditionStatus, whole_seconds},
     context::OperatorContext,
-    controller::requeue_at,
     failure::Failure,
     metrics::BackupLabels,
     secrets,
     store::known::{self, KnownRepository},
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use kube::{Resource, ResourceExt, runtime::controller::Action};
 use repository::Manifest;
 use std::ops::ControlFlow;
 
 /// The condition that says what became of the backup.
-const SUCCEEDED: &str = "Succeeded";
+pub(super) const SUCCEEDED: &str = "Succeeded";
 
 /// The condition that says that earlier backups under this name are of another cluster.
 const CLUSTER_CHANGED: &str = "ClusterChanged";
-
-/// How long a backup waits for a missing Secret, store or Service.
-const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
-
-/// The shortest and the longest delay between two checks for it. In between, the delay is as long as the backup has waited so far.
-const RECHECK_DELAYS: [SignedDuration; 2] =
-    [SignedDuration::from_secs(5), SignedDuration::from_mins(2)];
 
 /// The current attempt of an `EtcdBackup`.
 pub(super) struct RepositoryAttempt<'a> {
@@ -79,6 +71,7 @@ impl RepositoryAttempt<'_> {
         status.begun_with.get_or_insert_with(|| self.backup.spec.for_status());
         status.started_at = Some(whole_seconds(now));
         status.retry_at = None;
+        status.waiting_since = None;
         status.observed_generation = self.backup.meta().generation;
         self.set_succeeded(status, ConditionStatus::False, "Running", message, now);
         self.write_status(status).await
@@ -94,7 +87,7 @@ impl RepositoryAttempt<'_> {
     }
 
     /// Sets the condition `Succeeded`.
-    fn set_succeeded(
+    pub(super) fn set_succeeded(
         &self,
         status: &mut EtcdBackupStatus,
         is: ConditionStatus,
@@ -106,23 +99,8 @@ impl RepositoryAttempt<'_> {
         conditions::set(&mut status.conditions, SUCCEEDED, is, reason, text, generation, now);
     }
 
-    /// Reports what a running attempt is doing, unless the status already says so.
-    pub(super) async fn report_progress(
-        &self,
-        status: &mut EtcdBackupStatus,
-        reason: &str,
-        text: &str,
-    ) -> Result<(), Failure> {
-        let current = conditions::get(&status.conditions, SUCCEEDED);
-        if current.is_some_and(|current| current.reason == reason && current.message == text) {
-            return Ok(());
-        }
-        self.set_succeeded(status, ConditionStatus::False, reason, text, Timestamp::now());
-        self.write_status(status).await
-    }
-
     /// Writes the status, with where the backup is or will be.
-    async fn write_status(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
+    pub(super) async fn write_status(&self, status: &mut EtcdBackupStatus) -> Result<(), Failure> {
         let spec = self.backup.spec_in_force();
         status.cluster = Some(spec.cluster.name.clone());
         status.store_name = Some(spec.store_name.clone());
@@ -141,55 +119,8 @@ impl RepositoryAttempt<'_> {
         Ok(resolved.store.url().to_owned())
     }
 
-    /// Waits for a Secret, a store or a Service that may still be created. That does not count as an attempt.
-    pub(super) async fn wait_for_missing(
-        &self,
-        mut status: EtcdBackupStatus,
-        failure: Failure,
-    ) -> Result<Action, Failure> {
-        let failure = explain_missing_store(self.backup, failure);
-        let now = Timestamp::now();
-        let before = conditions::get(&status.conditions, SUCCEEDED).cloned();
-        let since = before.as_ref().map_or(now, |before| before.last_transition_time.0);
-        let waited = now.duration_since(since);
-        if waited >= PATIENCE {
-            return end_with_failure(self, status, Failure { retryable: false, ..failure }).await;
-        }
-        if status.phase == Some(BackupPhase::Running) {
-            // The attempt was counted, but has not begun.
-            status.attempts = status.attempts.map(|attempts| attempts.saturating_sub(1));
-        }
-        let [soon, late] = RECHECK_DELAYS;
-        let again = now.saturating_add(waited.clamp(soon, late)).unwrap_or(now);
-        let text = failure.text();
-        let is_new = before.is_none_or(|before| before.message != text);
-        status.phase = Some(BackupPhase::Pending);
-        status.retry_at = Some(whole_seconds(again));
-        status.observed_generation = self.backup.meta().generation;
-        self.set_succeeded(
-            &mut status,
-            ConditionStatus::False,
-            failure.reason.as_str(),
-            &text,
-            now,
-        );
-        self.write_status(&mut status).await?;
-        if is_new {
-            self.request_store_check(&failure);
-            count_failure(
-                self,
-                Self::count_attempts(&status),
-                &failure,
-                "backup is waiting for a missing dependency",
-            );
-            let text = format!("waiting for up to an hour: {text}");
-            self.context.publish_warning(self.backup, "BackupWaits", &text).await;
-        }
-        Ok(requeue_at(now, again))
-    }
-
     /// Has the store checked soon if the failure may be its fault.
-    fn request_store_check(&self, failure: &Failure) {
+    pub(super) fn request_store_check(&self, failure: &Failure) {
         let BackupLabels { namespace, store, .. } = self.metric_labels();
         self.context.store_rechecks.request_after_failure(failure.reason, &namespace, &store);
     }
@@ -234,7 +165,9 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         status.phase = Some(BackupPhase::Pending);
         status.observed_generation = self.backup.meta().generation;
         self.set_succeeded(status, ConditionStatus::False, "Queued", &text, Timestamp::now());
-        self.write_status(status).await
+        self.write_status(status).await?;
+        self.context.publish_normal(self.backup, "Queued", &text).await;
+        Ok(())
     }
 
     async fn begin(
@@ -336,6 +269,8 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         let (attempts, of) = (Self::count_attempts(&status), self.backup.spec_in_force().attempts);
         status.observed_generation = generation;
         status.phase = Some(BackupPhase::Pending);
+        // The cause of a wait does not show what an attempt has stored.
+        let has_waited = status.waiting_since.take().is_some();
         let outlook = match next {
             AfterFailure::HandOver => {
                 status.attempts = Some(attempts.saturating_sub(1));
@@ -355,7 +290,7 @@ impl BackupAttempt for RepositoryAttempt<'_> {
                 explain_giving_up(attempts, of)
             }
         };
-        if deletion::leaves_nothing_stored(failure.reason) && attempts > 0 {
+        if deletion::leaves_nothing_stored(failure.reason) && attempts > 0 && !has_waited {
             status.left_nothing = Some(status.left_nothing.unwrap_or(0) + 1);
         }
         let text = format!("{} ({outlook})", failure.text());

@@ -4,12 +4,14 @@
 //! * The store is not asked if no attempt can have left a backup: the store may be gone, or may never have existed.
 //! * While an object lock in the store prevents the deletion, the object stays too and says until when.
 //! * The same holds while history cannot be restored without the backup.
+//! * In a namespace that is being deleted, the object never waits for the store: the backup stays.
 
 use super::{
     LOCKED, RETAIN_ANNOTATION, cluster_name, explain_missing_store, find_backup_of, job,
     requeue_at, set_finalizer, volume_snapshot,
 };
 use crate::{
+    admission::is_namespace_terminating,
     api::{EtcdBackup, EtcdBackupStatus},
     conditions::{self, whole_seconds},
     context::OperatorContext,
@@ -28,8 +30,18 @@ pub(super) const DELETED: &str = "Deleted";
 /// How often a locked backup is checked. An administrator may lift its lock early.
 const LOCK_RECHECK: SignedDuration = SignedDuration::from_hours(24);
 
+/// How often an object with a locked backup checks whether its namespace is being deleted.
+const NAMESPACE_RECHECK: SignedDuration = SignedDuration::from_secs(30);
+
+/// How long a Job may take to stop. The pod of a lost node never does.
+const STOP_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+
+/// The reason of the condition until then.
+const JOB_STOPPING: &str = "JobStopping";
+
 /// Reasons of failures that come before anything of a backup's manifest is sent to the store.
-const LEFT_NOTHING: [ConditionReason; 14] = [
+const LEFT_NOTHING: [ConditionReason; 15] = [
+    ConditionReason::Forbidden,
     ConditionReason::Settings,
     ConditionReason::StoreMissing,
     ConditionReason::StoreDenied,
@@ -71,18 +83,24 @@ pub(super) async fn delete_with_backup(
     api: &Api<EtcdBackup>,
     backup: &EtcdBackup,
 ) -> Result<Action, Failure> {
-    let attempts = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or(0);
-    if backup.spec_in_force().runs_in_job()
-        && attempts > 0
-        && !job::stop_attempt(context, backup, attempts).await?
-    {
-        // The end of the Job triggers the next reconcile.
-        return Ok(Action::await_change());
-    }
-    // The object may stay for a long time. If this fails, the garbage collector deletes them later.
-    let _ = volume_snapshot::delete_temporary_objects(context, backup).await;
-    let (now, why) = match delete_backup(context, backup).await {
+    let deleted = match job::stop_attempt(context, backup).await {
+        Ok(Some(since)) if Timestamp::now().duration_since(since) < STOP_TIMEOUT => {
+            let text =
+                format!("waiting for up to {STOP_TIMEOUT:#} until the Job's pod has stopped");
+            report_blocked_deletion(context, backup, JOB_STOPPING, &text, None).await?;
+            return Ok(Action::requeue(job::POLL_INTERVAL.unsigned_abs()));
+        }
+        Ok(_) => {
+            // The object may stay for a long time. If this fails, the garbage collector deletes
+            // them later.
+            let _ = volume_snapshot::delete_temporary_objects(context, backup).await;
+            delete_backup(context, backup).await
+        }
+        Err(failure) => Err(failure),
+    };
+    let (now, why) = match deleted {
         Ok(None) => return set_finalizer(api, backup, false).await,
+        _ if is_namespace_terminating(context, backup).await => return abandon(api, backup).await,
         Ok(Some(kept)) => (Timestamp::now(), kept),
         Err(failure) => {
             let failure = explain_missing_store(backup, failure);
@@ -99,7 +117,35 @@ pub(super) async fn delete_with_backup(
         retain_hint(backup)
     );
     report_blocked_deletion(context, backup, LOCKED, &text, Some(again)).await?;
-    Ok(requeue_at(now, again))
+    wait_for_unlock(context, backup, now, again).await
+}
+
+/// Waits for the end of an object lock, unless the namespace is being deleted.
+pub(super) async fn wait_for_unlock(
+    context: &OperatorContext,
+    backup: &EtcdBackup,
+    now: Timestamp,
+    until: Timestamp,
+) -> Result<Action, Failure> {
+    // Such a namespace loses its BackupStores, which the cache shows without a request.
+    let namespace = backup.namespace().unwrap_or_default();
+    let store =
+        context.cache(&namespace).find_store(&namespace, &backup.spec_in_force().store_name);
+    if store.is_none() && is_namespace_terminating(context, backup).await {
+        return abandon(&context.api_beside(backup), backup).await;
+    }
+    Ok(requeue_at(now, until.min(now + NAMESPACE_RECHECK)))
+}
+
+/// Lets the object go without its backup. Its namespace accepts no new Secret, store or event.
+async fn abandon(api: &Api<EtcdBackup>, backup: &EtcdBackup) -> Result<Action, Failure> {
+    tracing::warn!(
+        namespace = backup.namespace(),
+        backup = backup.name_any(),
+        uri = backup.status.as_ref().and_then(|status| status.uri.as_deref()),
+        "the backup stays in the store: it cannot be deleted, and its namespace is terminating"
+    );
+    set_finalizer(api, backup, false).await
 }
 
 /// Advice on how to delete the object without its backup.
@@ -125,7 +171,9 @@ async fn report_blocked_deletion(
     conditions::set(&mut status.conditions, DELETED, false, reason, text, generation, now);
     status.retry_at = again.map(whole_seconds);
     context.write_status(backup, &status).await?;
-    if is_new {
+    if is_new && reason == JOB_STOPPING {
+        context.publish_normal(backup, reason, text).await;
+    } else if is_new {
         context.publish_warning(backup, "DeletionFailed", text).await;
     }
     Ok(())

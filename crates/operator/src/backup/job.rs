@@ -12,23 +12,24 @@
 //! * Kubernetes sends no event for a pod that cannot start. Pods are therefore polled, and given up after a while.
 
 mod in_pod;
+mod progress;
 mod request;
 mod termination;
 
 use super::{
     RepositoryAttempt,
     live::FinishedBackup,
-    requeue_at,
     volume_snapshot::{self, SnapshotMounts},
 };
 use crate::{
+    admission::{DRY_RUN, explain_rejection, find_warning},
     api::{EtcdBackup, EtcdBackupStatus},
     attempt::{end_with_failure, end_with_success},
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
     pod_options,
-    pods::{has_sidecars, is_held_by_sidecar, own_termination, pending_reason},
+    pods::{has_sidecars, has_stopped, is_starting},
 };
 pub use in_pod::{TERMINATION_LOG, run_in_pod};
 use jiff::{SignedDuration, Timestamp};
@@ -36,8 +37,9 @@ use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::{
     Api, Resource, ResourceExt,
     api::{DeleteParams, ListParams, PostParams},
-    runtime::controller::Action,
+    runtime::{controller::Action, events::EventType},
 };
+use progress::{JobProgress, job_deleted, judge_job};
 pub use request::BackupRequest;
 pub(crate) use request::RequestWithSecrets;
 pub(super) use request::job_name;
@@ -55,9 +57,11 @@ pub(super) const RUNNING: &str = "backup running in a Job";
 /// How long a pod may take to start. A node or an image may have to come first.
 pub(crate) const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
-/// How long a pod may be pending before the condition reports it, and before an event does.
-const REPORT_DELAYS: [SignedDuration; 2] =
-    [SignedDuration::from_secs(10), SignedDuration::from_mins(1)];
+/// How long a pod may be pending before that is reported.
+const REPORT_DELAY: SignedDuration = SignedDuration::from_secs(10);
+
+/// How often a running Job is checked, in addition to its watch.
+const RUNNING_POLL_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 
 /// How often a pending pod is checked.
 pub(crate) const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(15);
@@ -90,11 +94,21 @@ pub(super) async fn start_attempt(
     number: u32,
 ) -> Result<Action, Failure> {
     let attempt = RepositoryAttempt { context, backup };
-    if let Err(failure) = prepare_job(context, backup, &job_name(backup, number), None).await {
-        return attempt.wait_for_missing(status, failure).await;
-    }
+    let job = match prepare_job(context, backup, &job_name(backup, number), None).await {
+        Ok(job) => job,
+        Err(failure) => return attempt.wait_for_missing(status, failure).await,
+    };
     if backup.spec_in_force().volume_snapshot.is_some() {
         return volume_snapshot::start_attempt(&attempt, status, number).await;
+    }
+    match context.api_beside(backup).create(&DRY_RUN, &job).await {
+        Ok(_) => {}
+        // Before Kubernetes 1.22, a webhook can have side effects, and then fails every dry run.
+        Err(kube::Error::Api(error))
+            if error.is_already_exists() || error.message.contains("not support dry run") => {}
+        Err(error) => {
+            return attempt.wait_for_missing(status, explain_rejection("Job", error)).await;
+        }
     }
     attempt.record_running(&mut status, number, RUNNING).await?;
     check_attempt(context, backup, status, number).await
@@ -119,48 +133,68 @@ async fn prepare_job(
 pub(super) async fn check_attempt(
     context: &OperatorContext,
     backup: &EtcdBackup,
-    status: EtcdBackupStatus,
+    mut status: EtcdBackupStatus,
     number: u32,
 ) -> Result<Action, Failure> {
     let jobs: Api<Job> = context.api_beside(backup);
     let attempt = RepositoryAttempt { context, backup };
     let name = job_name(backup, number);
     let Some(job) = jobs.get_opt(&name).await? else {
-        return create_job(&attempt, status, &name).await;
+        return match status.job_name.as_ref() == Some(&name) {
+            true => end_without_result(&attempt, status, job_deleted(&name)).await,
+            false => create_job(&attempt, status, &name).await,
+        };
     };
     if !is_owned_by(&job, backup) {
         return end_with_failure(&attempt, status, name_taken("Job", &name)).await;
     }
     let pods = list_pods(context, backup, &name).await?;
-    let is_good = match job_result(&job).or_else(|| result_despite_sidecars(&pods)) {
-        None => return check_pod_start(&attempt, status, &job, &pods).await,
-        Some(is_good) => is_good,
+    let pod = pods.iter().max_by_key(|pod| pod.creation_timestamp());
+    let result = match judge_job(&job, pod, Timestamp::now()) {
+        JobProgress::Waiting(cause, since) => {
+            return wait_for_pod(&attempt, status, &job, pod, cause, since).await;
+        }
+        JobProgress::Running => {
+            attempt.report_progress(&mut status, "Running", RUNNING).await?;
+            // No event comes when our container ends beside a running sidecar.
+            let is_watched = !pod.is_some_and(has_sidecars);
+            let interval = if is_watched { RUNNING_POLL_INTERVAL } else { SIDECAR_POLL_INTERVAL };
+            return Ok(Action::requeue(interval.unsigned_abs()));
+        }
+        JobProgress::Succeeded => attempt.find_stored_backup().await?.ok_or_else(|| {
+            let message = format!("Job {name} succeeded, but its backup is not in the store");
+            let remedy = "check whether the BackupStore changed while the Job was running";
+            Failure::new(ConditionReason::Store, message, remedy)
+        }),
+        JobProgress::Failed(failure) => Err(failure),
     };
-    // If this operator is killed after this, the next one finds the backup in the store, or creates the Job again.
-    if job_result(&job).is_none() {
+    // A Job that ends by itself is kept for its logs.
+    if job_result(&job).is_none() && !pod.is_some_and(has_stopped) {
         delete_job(&jobs, &name).await?;
     }
-    if !is_good {
-        let failure = pod_failure(&pods, &name);
-        return end_with_failure(&attempt, status, failure).await;
-    }
-    match attempt.find_stored_backup().await? {
-        Some(manifest) => {
-            let message = pods.iter().find_map(termination_message);
+    match result {
+        Ok(manifest) => {
+            let message = pod.and_then(termination_message);
             let notes =
                 message.and_then(|message| serde_json::from_str(&message).ok()).unwrap_or_default();
             end_with_success(&attempt, status, FinishedBackup { manifest, notes }).await
         }
-        None => {
-            let failure = Failure {
-                reason: ConditionReason::Store,
-                message: format!("Job {name} succeeded, but its backup is not in the store"),
-                remedy: "check whether the BackupStore changed while the Job was running"
-                    .to_owned(),
-                retryable: true,
-            };
-            end_with_failure(&attempt, status, failure).await
+        Err(failure) if failure.reason == ConditionReason::Job => {
+            end_without_result(&attempt, status, failure).await
         }
+        Err(failure) => end_with_failure(&attempt, status, failure).await,
+    }
+}
+
+/// Ends an attempt whose pod has not reported a result. It may have stored the backup anyway.
+async fn end_without_result(
+    attempt: &RepositoryAttempt<'_>,
+    status: EtcdBackupStatus,
+    failure: Failure,
+) -> Result<Action, Failure> {
+    match attempt.find_stored_backup().await {
+        Ok(Some(manifest)) => end_with_success(attempt, status, manifest.into()).await,
+        _ => end_with_failure(attempt, status, failure).await,
     }
 }
 
@@ -180,30 +214,28 @@ async fn create_job(
         return end_with_success(attempt, status, manifest.into()).await;
     }
     let has_snapshots = snapshots.is_some();
-    let failure = match prepare_job(context, backup, name, snapshots).await {
-        Ok(job) => match context.api_beside(backup).create(&PostParams::default(), &job).await {
-            Err(kube::Error::Api(status)) if status.reason == "AlreadyExists" => {
-                return Ok(Action::await_change());
-            }
-            Err(error) if has_snapshots => error.into(),
-            Err(error) => return Err(error.into()),
-            Ok(_) => return Ok(Action::await_change()),
-        },
-        Err(failure) => failure,
-    };
-    match has_snapshots {
+    let job = match prepare_job(context, backup, name, snapshots).await {
+        Ok(job) => job,
         // The attempt ends, so that its snapshots are not kept while it waits.
-        true => end_with_failure(attempt, status, failure).await,
-        false => attempt.wait_for_missing(status, failure).await,
+        Err(failure) if has_snapshots => return end_with_failure(attempt, status, failure).await,
+        Err(failure) => return attempt.wait_for_missing(status, failure).await,
+    };
+    match context.api_beside(backup).create(&PostParams::default(), &job).await {
+        Ok(_) => status.job_name = Some(name.to_owned()),
+        Err(kube::Error::Api(error)) if error.is_already_exists() => {}
+        Err(error) => {
+            let failure = explain_rejection("Job", error);
+            return match has_snapshots || failure.reason == ConditionReason::Forbidden {
+                true => end_with_failure(attempt, status, failure).await,
+                // The Job may have been created.
+                false => Err(failure),
+            };
+        }
     }
-}
-
-/// How our container has ended if only sidecars keep its pod running: whether it succeeded.
-fn result_despite_sidecars(pods: &[Pod]) -> Option<bool> {
-    pods.iter()
-        .find(|pod| is_held_by_sidecar(pod))
-        .and_then(own_termination)
-        .map(|end| end.exit_code == 0)
+    if !attempt.report_progress(&mut status, "Running", RUNNING).await? {
+        attempt.write_status(&mut status).await?;
+    }
+    Ok(Action::requeue(REPORT_DELAY.unsigned_abs()))
 }
 
 /// Deletes a Job that does not end by itself, with its pod.
@@ -214,87 +246,78 @@ pub(crate) async fn delete_job(jobs: &Api<Job>, name: &str) -> Result<(), Failur
     }
 }
 
-/// Checks whether the pod of a running Job has started, and reports it if not.
-async fn check_pod_start(
+/// Reports why a Job's pod is not running, and ends the attempt at the time limit.
+async fn wait_for_pod(
     attempt: &RepositoryAttempt<'_>,
     mut status: EtcdBackupStatus,
     job: &Job,
-    pods: &[Pod],
+    pod: Option<&Pod>,
+    mut cause: Failure,
+    since: Timestamp,
 ) -> Result<Action, Failure> {
     let RepositoryAttempt { context, backup } = *attempt;
-    let (name, now) = (job.name_any(), Timestamp::now());
-    if job.meta().deletion_timestamp.is_some() {
-        return Ok(Action::await_change());
-    }
-    let newest = pods.iter().max_by_key(|pod| pod.creation_timestamp());
-    let waits = match newest {
-        None => Some(format!("no pod was created; see `kubectl describe job {name}`")),
-        Some(pod) => pending_reason(pod),
-    };
-    let Some(why) = waits else {
-        attempt.report_progress(&mut status, "Running", RUNNING).await?;
-        // No event comes when our container ends beside a running sidecar.
-        return Ok(match newest.is_some_and(has_sidecars) {
-            true => requeue_at(now, now.saturating_add(SIDECAR_POLL_INTERVAL).unwrap_or(now)),
-            false => Action::await_change(),
-        });
-    };
-    let waited =
-        job.creation_timestamp().map_or(SignedDuration::ZERO, |since| now.duration_since(since.0));
+    let (name, waited) = (job.name_any(), Timestamp::now().duration_since(since));
     let snapshot_timeout = volume_snapshot::timeout(backup);
-    let unbound = match newest.filter(|_| snapshot_timeout.is_some()) {
-        Some(pod) => volume_snapshot::explain_unbound_claim(context, pod).await?,
-        None => None,
+    let limit = snapshot_timeout.unwrap_or(START_TIMEOUT);
+    if waited < REPORT_DELAY.min(limit) {
+        return Ok(Action::requeue((REPORT_DELAY - waited).unsigned_abs()));
+    }
+    let warning = match pod {
+        None => find_warning(context, job).await,
+        Some(pod) if is_starting(pod) => find_warning(context, pod).await,
+        Some(_) => None,
     };
-    let cause = match unbound {
-        Some(claim) => Failure { message: format!("{}: {why}", claim.message), ..claim },
-        None => Failure::new(ConditionReason::JobNotStarted, why, START_REMEDY),
-    };
-    let (why, limit) = (&cause.message, snapshot_timeout.unwrap_or(START_TIMEOUT));
+    let is_routine = warning.is_none() && pod.is_some_and(is_starting);
+    if let Some(warning) = warning {
+        cause.message += &format!(" (last warning: {warning})");
+    }
+    if let Some(pod) = pod.filter(|_| snapshot_timeout.is_some())
+        && let Some(claim) = volume_snapshot::explain_unbound_claim(context, pod).await?
+    {
+        cause = Failure { message: format!("{claim}: {cause}"), ..claim };
+    }
     if waited >= limit {
         delete_job(&context.api_beside(backup), &name).await?;
-        let message = format!("Job {name} did not start within {limit:#}: {why}");
+        let message = format!("Job {name} did not start within {limit:#}: {cause}");
         return end_with_failure(attempt, status, Failure { message, ..cause }).await;
     }
-    let [soon, late] = REPORT_DELAYS;
-    if waited < soon {
-        return Ok(requeue_at(now, now.saturating_add(soon - waited).unwrap_or(now)));
+    let text =
+        format!("Job {name} has not started, and times out after {limit:#}: {}", cause.text());
+    if attempt.report_progress(&mut status, POD_WAITS, &text).await? {
+        let type_ = if is_routine { EventType::Normal } else { EventType::Warning };
+        context.publish_event(backup, type_, POD_WAITS, &text).await;
     }
-    let text = format!("Job {name} has not started: {why}; it times out after {limit:#}");
-    attempt.report_progress(&mut status, POD_WAITS, &text).await?;
-    if waited >= late && waited < late + POLL_INTERVAL {
-        context.publish_warning(backup, POD_WAITS, &text).await;
-    }
-    Ok(requeue_at(now, now.saturating_add(POLL_INTERVAL).unwrap_or(now)))
+    Ok(Action::requeue(POLL_INTERVAL.unsigned_abs()))
 }
 
 /// The reason of the condition while a pod is pending.
 const POD_WAITS: &str = "PodWaits";
 
-/// What to do about a pod that does not start.
-const START_REMEDY: &str = "check that the image can be pulled (spec.job.image, or the operator's --image) and that the pod can be scheduled";
-
-/// Stops the Job of an attempt, whose pod then discards what it has begun. Returns whether both have ended.
+/// Stops the Job of the latest attempt, whose pod then discards what it has begun. Until both have
+/// ended, returns when the Job was deleted.
 pub(super) async fn stop_attempt(
     context: &OperatorContext,
     backup: &EtcdBackup,
-    number: u32,
-) -> Result<bool, Failure> {
+) -> Result<Option<Timestamp>, Failure> {
+    let number = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or(0);
+    if number == 0 || !backup.spec_in_force().runs_in_job() {
+        return Ok(None);
+    }
     let jobs: Api<Job> = context.api_beside(backup);
     let name = job_name(backup, number);
     let is_running = |job: &Job| is_owned_by(job, backup) && job_result(job).is_none();
     let Some(job) = jobs.get_opt(&name).await?.filter(is_running) else {
-        return Ok(true);
+        return Ok(None);
     };
-    if job.meta().deletion_timestamp.is_none() {
-        // With foreground deletion the Job exists until its pod is gone.
-        match jobs.delete(&name, &DeleteParams::foreground()).await {
-            Ok(_) => {}
-            Err(error) if crate::context::is_gone(&error) => return Ok(true),
-            Err(error) => return Err(error.into()),
-        }
+    if let Some(since) = &job.meta().deletion_timestamp {
+        return Ok(Some(since.0));
     }
-    Ok(false)
+    // With foreground deletion the Job exists until its pod is gone.
+    match jobs.delete(&name, &DeleteParams::foreground()).await {
+        Ok(_) => Ok(Some(Timestamp::now())),
+        Err(error) if crate::context::is_gone(&error) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Whether a Job that has ended was successful.
@@ -319,34 +342,10 @@ pub(crate) async fn list_pods(
     Ok(decode::list_partial(&pods, &ours).await?)
 }
 
-/// Why the pod of a failed Job has failed.
-fn pod_failure(pods: &[Pod], job: &str) -> Failure {
-    pods.iter().find_map(read_failure).unwrap_or_else(|| Failure {
-        reason: ConditionReason::Job,
-        message: format!("Job {job} failed, and its pod reported no reason"),
-        remedy: format!("see `kubectl get events | grep {job}`"),
-        retryable: true,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pods::tests::pod;
     use serde_json::{Value, json};
-
-    #[test]
-    fn a_container_beside_ours_holds_up_no_backup() {
-        let ended = |code: i32| json!({ "terminated": { "exitCode": code } });
-        let runs = json!({ "running": {} });
-        let held = |ours: Value, other: Value| {
-            result_despite_sidecars(&[pod("Running", &[("proxy", other), ("lifeboat", ours)])])
-        };
-        assert_eq!(held(ended(0), runs.clone()), Some(true));
-        assert_eq!(held(ended(3), runs.clone()), Some(false));
-        assert_eq!(held(runs.clone(), runs.clone()), None);
-        assert_eq!(held(ended(0), ended(0)), None, "Kubernetes says so itself");
-    }
 
     #[test]
     fn a_job_has_ended_when_kubernetes_says_so() {

@@ -2,6 +2,7 @@
 
 use crate::{
     api::{BackupPhase, BackupVerification, EtcdBackup, EtcdBackupStatus, HashMismatch},
+    attempt::ATTEMPT_TIMEOUT,
     cluster,
     conditions::whole_seconds,
     context::OperatorContext,
@@ -27,6 +28,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
+use tokio::time::{Instant, sleep_until};
 use units::humanize_bytes;
 
 /// How long to wait for another writer of the same cluster before the attempt fails.
@@ -141,7 +143,7 @@ pub(super) struct BackupTask {
     pub(super) known: Option<KnownRepository>,
 }
 
-/// Makes the backup, and stops if its object is deleted or the operator ends.
+/// Makes the backup, and stops if its object is deleted, the operator ends or its time is up.
 pub(super) async fn run_until_removed(
     context: &OperatorContext,
     backup: &EtcdBackup,
@@ -149,14 +151,24 @@ pub(super) async fn run_until_removed(
 ) -> Result<FinishedBackup, Failure> {
     let mut interrupt = context.interrupt.clone();
     let removed = wait_for_removal(context.api_beside(backup), backup.name_any(), backup.uid());
+    // A bandwidth limit makes a backup slow on purpose.
+    let has_deadline = task.job.targets[0].encoding.bandwidth.is_none();
+    let deadline = Instant::now() + ATTEMPT_TIMEOUT.unsigned_abs();
     let interrupted = async move {
         tokio::select! {
             // If the sender is gone, the operator has ended.
             _ = interrupt.wait_for(|interrupted| *interrupted) => {}
             () = removed => {}
+            () = sleep_until(deadline), if has_deadline => {}
         }
     };
-    make_backup(task, interrupted).await
+    make_backup(task, interrupted).await.map_err(|failure| {
+        if !has_deadline || Instant::now() < deadline {
+            return failure;
+        }
+        let message = format!("the backup did not finish within {ATTEMPT_TIMEOUT:#}");
+        Failure::new(ConditionReason::TimedOut, message, "check the speed of etcd and the store")
+    })
 }
 
 /// Makes a backup in one store.
@@ -262,6 +274,7 @@ pub fn fill_status(status: &mut EtcdBackupStatus, manifest: &Manifest, url: &str
     let hash_kv = &manifest.etcd.hash_kv;
     status.phase = Some(BackupPhase::Succeeded);
     status.retry_at = None;
+    status.waiting_since = None;
     status.backup = Some(manifest.id.to_string());
     let root = url.trim_end_matches('/');
     let (cluster, id) = (&manifest.cluster, manifest.id);

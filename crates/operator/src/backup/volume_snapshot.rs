@@ -22,6 +22,7 @@ pub(super) use mount::{SnapshotMounts, explain_unbound_claim};
 
 use super::{RepositoryAttempt, job};
 use crate::{
+    admission::explain_rejection,
     api::{BackupPhase, EtcdBackup, EtcdBackupStatus, SnapshotVolume},
     attempt::end_with_failure,
     conditions::{self, ConditionStatus},
@@ -33,7 +34,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::{
     Api, Resource, ResourceExt,
     api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, PostParams, Preconditions},
-    runtime::controller::Action,
+    runtime::{controller::Action, events::EventType},
 };
 use progress::SnapshotStep;
 use serde::de::DeserializeOwned;
@@ -82,6 +83,7 @@ pub(super) async fn start_attempt(
         // As in any other backup, an etcd that does not respond costs an attempt.
         Err(failure) if failure.reason == ConditionReason::Cluster => {
             status.attempts = Some(number);
+            status.waiting_since = None;
             status.begun_with.get_or_insert_with(|| backup.spec.for_status());
             return end_with_failure(attempt, status, failure).await;
         }
@@ -109,7 +111,6 @@ pub(super) async fn await_snapshots(
     let started = status.started_at.as_ref().map_or(now, |time| time.0);
     let failure = match progress::next_step(backup, &plan, &found, started, now) {
         SnapshotStep::Mount(ready) => {
-            attempt.report_progress(status, "Running", job::RUNNING).await?;
             let set = survey::find_stateful_set(context, backup).await?;
             let after = match ready.before {
                 Some(_) => survey::read_live_state(context, backup).await.ok(),
@@ -120,7 +121,12 @@ pub(super) async fn await_snapshots(
         }
         SnapshotStep::Wait(text) => {
             let reason = ConditionReason::SnapshotNotReady.as_str();
-            attempt.report_progress(status, reason, &text).await?;
+            if attempt.report_progress(status, reason, &text).await? {
+                let has_error =
+                    found.iter().flatten().any(|it| it.data["status"]["error"].is_object());
+                let type_ = if has_error { EventType::Warning } else { EventType::Normal };
+                context.publish_event(backup, type_, reason, &text).await;
+            }
             return Ok(ControlFlow::Break(Action::requeue(POLL_INTERVAL)));
         }
         SnapshotStep::Create(volume) => match create_snapshot(context, backup, volume).await {
@@ -148,8 +154,8 @@ async fn create_snapshot(
     snapshot.metadata.owner_references = backup.controller_owner_ref(&()).map(|owner| vec![owner]);
     snapshot.annotations_mut().insert(STATE_ANNOTATION.to_owned(), json!(before).to_string());
     let snapshot = snapshot.data(json!({ "spec": spec }));
-    snapshots_api(context, backup).create(&PostParams::default(), &snapshot).await?;
-    Ok(())
+    let created = snapshots_api(context, backup).create(&PostParams::default(), &snapshot).await;
+    created.map(drop).map_err(|error| explain_rejection("VolumeSnapshot", error))
 }
 
 /// Whether an attempt has ended, and its Job and snapshots may still exist.

@@ -37,7 +37,7 @@ pub enum ConditionReason {
     NotAllowed,
     /// The API server does not answer, or refuses.
     Kubernetes,
-    /// The API server does not allow or accept the Deployment of a capture.
+    /// The API server does not allow or accept a Job, a Deployment or a VolumeSnapshot.
     Forbidden,
     /// The store is a directory that only the operator's pod can reach.
     FileStore,

@@ -5,6 +5,7 @@ use crate::{
         BackupStore, ClusterAccess, ClusterTls, EtcdBackup, EtcdBackupSpec, HashMismatch,
         JobOptions,
     },
+    attempt::ATTEMPT_TIMEOUT,
     backup::{
         cluster_name, manifest_tool,
         volume_snapshot::{MountedSnapshot, SnapshotMounts},
@@ -24,9 +25,6 @@ use kube::{Resource, ResourceExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-
-/// No backup takes longer, and a pod that never starts must end at some time.
-const DEADLINE_SECONDS: i64 = 6 * 3600;
 
 /// How long an ended Job is kept, so that its logs can be read.
 const TTL_SECONDS: i64 = 3600;
@@ -126,7 +124,7 @@ pub(super) fn build_job(
         },
         "spec": {
             "backoffLimit": 0,
-            "activeDeadlineSeconds": DEADLINE_SECONDS,
+            "activeDeadlineSeconds": ATTEMPT_TIMEOUT.as_secs(),
             "ttlSecondsAfterFinished": TTL_SECONDS,
             "template": { "metadata": { "labels": labels }, "spec": pod },
         },

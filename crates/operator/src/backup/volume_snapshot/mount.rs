@@ -2,6 +2,7 @@
 
 use super::{GROUP, plan, progress::ReadySnapshots};
 use crate::{
+    admission::find_warning,
     api::{EtcdBackup, VolumeSnapshotStatus},
     backup::job,
     context::OperatorContext,
@@ -135,11 +136,12 @@ pub(in crate::backup) async fn explain_unbound_claim(
     let claims = decode::list_partial(&claims, &ours).await?;
     let unbound =
         claims.iter().find(|claim| job::is_owned_by(*claim, pod) && !plan::is_bound(claim));
-    Ok(unbound.map(|claim| {
-        Failure::new(
-            ConditionReason::ClaimNotBound,
-            format!("its temporary PersistentVolumeClaim {:?} is not bound", claim.name_any()),
-            "check the claim's events and the CSI provisioner's logs, or increase spec.volumeSnapshot.timeoutSeconds",
-        )
-    }))
+    let Some(claim) = unbound else { return Ok(None) };
+    let mut message =
+        format!("its temporary PersistentVolumeClaim {:?} is not bound", claim.name_any());
+    if let Some(warning) = find_warning(context, claim).await {
+        message += &format!(" (last warning: {warning})");
+    }
+    let remedy = "check the claim's events and the CSI provisioner's logs, or increase spec.volumeSnapshot.timeoutSeconds";
+    Ok(Some(Failure::new(ConditionReason::ClaimNotBound, message, remedy)))
 }

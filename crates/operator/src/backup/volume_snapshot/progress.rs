@@ -43,17 +43,21 @@ pub(super) fn next_step<'a>(
     now: Timestamp,
 ) -> SnapshotStep<'a> {
     let wait = |snapshot| wait_until_timeout(backup, snapshot, started, now);
+    // A deleted snapshot is created again with a new time limit, which must not repeat forever.
+    let may_create =
+        now.duration_since(started) < timeout(backup).unwrap_or_default() + job::START_TIMEOUT;
     let mut last_taken = None;
     for (volume, snapshot) in plan.volumes.iter().zip(found) {
         let name = &volume.name;
         let snapshot = match (snapshot, volume.claim_name.is_some()) {
-            (None, true) => return SnapshotStep::Create(volume),
+            (None, true) if may_create => return SnapshotStep::Create(volume),
             (Some(snapshot), true) if !job::is_owned_by(snapshot, backup) => {
                 return SnapshotStep::Fail(job::name_taken("VolumeSnapshot", name));
             }
             (Some(snapshot), _) if snapshot.metadata.deletion_timestamp.is_none() => snapshot,
             _ => {
-                let message = format!("VolumeSnapshot {name:?} was deleted during the backup");
+                let message =
+                    format!("VolumeSnapshot {name:?} was deleted, or not created in time");
                 return SnapshotStep::Fail(Failure::new(
                     ConditionReason::SnapshotMissing,
                     message,

@@ -186,6 +186,13 @@ fn a_snapshot_error_is_reported_until_the_time_limit_ends_the_attempt() {
 }
 
 #[test]
+fn a_snapshot_that_keeps_being_deleted_ends_the_attempt() {
+    let (backup, plan) = (backup(json!({})), plan(json!({}), &survey()).unwrap());
+    let step = next_step(&backup, &plan, &[None], START, START + SignedDuration::from_hours(1));
+    assert!(matches!(step, SnapshotStep::Fail(f) if f.reason == ConditionReason::SnapshotMissing));
+}
+
+#[test]
 fn cleanup_comes_before_a_retry_and_after_the_end() {
     for (phase, is_clean, expected) in [
         (BackupPhase::Running, false, BackupStep::CheckJob(1)),

@@ -2,6 +2,7 @@
 
 use super::in_pod::CaptureRequest;
 use crate::{
+    admission::explain_rejection,
     api::{BackupStore, EtcdBackupSchedule, HistorySpec},
     backup::job::{JOB_LABEL, RequestWithSecrets, is_owned_by},
     cache::IndexedCache,
@@ -57,9 +58,6 @@ pub(super) const STATUS_PORT: u16 = 8080;
 const EVICTION_SECONDS: i64 = 30;
 
 const GRANT_PERMISSIONS: &str = "grant the operator list, watch, create, update and delete on deployments, and list and watch on pods, as this release's role.yaml does";
-
-const CHECK_ADMISSION: &str =
-    "check the template's `job` options, and the namespace's quotas and admission policies";
 
 /// The Deployments and pods of all captures in a watch scope.
 pub(super) struct CaptureWorkloads {
@@ -193,17 +191,7 @@ impl CaptureWorkloads {
                 api.replace(&found.name_any(), &params, &updated).await
             }
         };
-        match written {
-            Ok(_) => Ok(true),
-            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
-                // Quotas and admission policies respond with 403 too, but not in these words.
-                let is_rbac = status.code == 403 && status.message.contains(" in API group ");
-                let remedy = if is_rbac { GRANT_PERMISSIONS } else { CHECK_ADMISSION };
-                let message = Failure::from(kube::Error::Api(status)).message;
-                Err(Failure::new(ConditionReason::Forbidden, message, remedy))
-            }
-            Err(error) => Err(error.into()),
-        }
+        written.map(|_| true).map_err(|error| explain_rejection("Deployment", error))
     }
 
     /// Deletes the schedule's Deployment, if it has one. After a failure it pauses for the caller.
