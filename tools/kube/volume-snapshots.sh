@@ -193,6 +193,8 @@ done
 [ "$(of interrupted attempts)" = 1 ] || fail 'killing the operator cost an attempt'
 
 # --- 6. nothing is left, although most EtcdBackups still exist
+kubectl wait etcdbackup busy-etcd busy-split --for condition=CleanedUp --timeout=120s >/dev/null
+! kubectl get volumesnapshots,persistentvolumeclaims -o name | has /busy- || fail 'CleanedUp is true too early'
 kubectl delete etcdbackup imported failing slow --ignore-not-found --timeout=240s >/dev/null
 uid=$(kubectl get volumesnapshot mine -o 'jsonpath={.metadata.uid}')
 # only_left OBJECT...: besides the volumes of etcd.

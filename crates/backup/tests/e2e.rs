@@ -228,3 +228,42 @@ fn a_cluster_that_cannot_be_reached_leaves_repositories_untouched() {
     assert_eq!(result.unwrap_err().kind(), FailureKind::ClusterUnreachable);
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
+
+#[test]
+fn an_imported_snapshot_has_only_committed_writes_and_the_time_of_its_data() {
+    let builder = Cluster::builder(Etcd::V3_5_30).members(2).security(Security::Plain);
+    let mut cluster = builder.flag("--election-timeout=3000").start();
+    let uncommitted = (0..5).find_map(|_| {
+        cluster.put("committed", "yes");
+        let is_leader = |index: &usize| {
+            let status = cluster.try_etcdctl_at(*index, ["endpoint", "status"]);
+            status.stdout.contains("true")
+        };
+        let leader = (0..2).find(is_leader)?;
+        let member = data_dir::StoppedMember::new(cluster.members()[leader].data_dir(), None);
+        let last_index = || data_dir::outline(&member).unwrap().wal.unwrap().last_index;
+        let (revision, before) = (cluster.revision(), last_index());
+        cluster.kill(1 - leader);
+        let put = ["put", "committed", "never", "--command-timeout=1s"];
+        cluster.try_etcdctl_at(leader, put);
+        cluster.kill(leader);
+        // On a busy machine, the leader can step down before it receives the write.
+        if last_index() > before {
+            return Some((member, revision));
+        }
+        cluster.start_all();
+        None
+    });
+    let (member, revision) = uncommitted.unwrap();
+    let written: jiff::Timestamp = "2026-03-01T00:00:00Z".parse().unwrap();
+    let segments = member.log_dir().read_dir().unwrap().map(|file| file.unwrap().path());
+    for path in segments.chain([member.database()]) {
+        std::fs::File::open(path).unwrap().set_modified(written.into()).unwrap();
+    }
+    let source = Source::ImportedSnapshot { member, taken_at: Some(jiff::Timestamp::now()) };
+    let (report, _) = make(&job(source, vec![target("a", cluster.folder())]));
+    let stored = manifests(report.unwrap()).remove(0);
+    assert_eq!((stored.etcd.revision.0, stored.started), (revision, written));
+    let manifest::Source::DataDir { caveat, .. } = stored.source else { panic!("{stored:?}") };
+    assert!(caveat.unwrap().contains("omitted"));
+}

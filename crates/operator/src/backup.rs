@@ -129,7 +129,13 @@ pub fn next_step(backup: &EtcdBackup, now: Timestamp) -> BackupStep {
         // The operator that ran this attempt has ended. The attempt counts, as it may have been the cause.
         BackupPhase::Running if attempts >= spec.attempts => BackupStep::StartAttempt(None),
         BackupPhase::Running => BackupStep::StartAttempt(Some(attempts + 1)),
-        BackupPhase::Succeeded | BackupPhase::Failed => step_after_end(backup, &status, now),
+        BackupPhase::Succeeded | BackupPhase::Failed => {
+            match step_after_end(backup, &status, now) {
+                BackupStep::DeleteObject => BackupStep::DeleteObject,
+                _ if volume_snapshot::has_cleanup_timed_out(&status) => BackupStep::CleanUp,
+                step => step,
+            }
+        }
     }
 }
 

@@ -17,7 +17,7 @@
 //! * From then on it uses the spec that it started with, whatever happens to the object.
 //! * An object that is being restored has a finalizer. If it is deleted, the old data are put back first.
 
-mod claims;
+pub(crate) mod claims;
 pub mod decide;
 mod job;
 pub(crate) mod layout;

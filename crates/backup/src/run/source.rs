@@ -17,7 +17,7 @@ use crate::{
     spool::{Spool, SpoolError},
 };
 use codec::Identities;
-use data_dir::{Replayed, StoppedMember, save_offline_to_file};
+use data_dir::{Replayed, StoppedMember, UseLog, save_offline_to_file};
 use etcd_live::{Candidate, Connector, Endpoint};
 use futures::{
     FutureExt, TryFutureExt,
@@ -82,11 +82,12 @@ pub enum Source {
         volume: Volume,
     },
     /// A mounted volume snapshot that was taken without Lifeboat. Unlike [`Source::DataDir`], it is
-    /// rejected unless its WAL continues its database exactly.
+    /// rejected unless its WAL continues its database exactly, and omits WAL entries that the
+    /// cluster may never have committed.
     ImportedSnapshot {
         /// The member's files in the snapshot.
         member: StoppedMember,
-        /// When the snapshot was taken, which becomes the backup's time.
+        /// The latest time that the backup may be given. The member's last write can be much older.
         taken_at: Option<Timestamp>,
     },
     /// A state that was made of an earlier backup and the history since.
@@ -175,8 +176,7 @@ pub(super) async fn prepare_source(
         }
         Source::ImportedSnapshot { member, taken_at } => {
             let (member, taken_at) = (member.clone(), *taken_at);
-            let origin = Origin::Import(taken_at);
-            let save = move |work: &BlockingWork| Ok(save_data_dir(&member, &origin, work)?.0);
+            let save = move |work: &BlockingWork| import_snapshot(member, taken_at, work);
             run_blocking(options, watcher, save).boxed()
         }
         Source::MountedSnapshot { member, before, taken_at } => {
@@ -400,6 +400,36 @@ enum Origin {
     Import(Option<Timestamp>),
 }
 
+/// Reads a volume snapshot without a cluster that could confirm its last WAL entries. Unless the
+/// member was the only voter, a new leader may have replaced those past the commit index.
+fn import_snapshot(
+    mut member: StoppedMember,
+    taken_at: Option<Timestamp>,
+    work: &BlockingWork,
+) -> Result<PreparedSource, BackupError> {
+    let data_dir::Outline { wal, store, .. } = data_dir::outline(&member)?;
+    let has_one_voter = wal.zip(store).is_some_and(|(wal, store)| {
+        let voters = store.members.iter().filter(|member| !member.is_learner);
+        voters.map(|voter| voter.id).eq([wal.member])
+            && wal.last_membership_change <= store.applied_index
+    });
+    if !has_one_voter {
+        member.log = UseLog::Committed;
+    }
+    let (mut prepared, replayed) = save_data_dir(&member, &Origin::Import(taken_at), work)?;
+    let omitted = wal.zip(replayed).map_or(0, |(wal, it)| wal.last_index.saturating_sub(it.index));
+    if omitted > 0
+        && let PreparedSource::Proved { facts, .. } = &mut prepared
+        && let manifest::Source::DataDir { caveat, .. } = &mut facts.source
+    {
+        let text = format!(
+            "WAL entries that are not known to be committed are omitted, and may have been acknowledged: {omitted}"
+        );
+        *caveat = Some(caveat.iter().fold(text, |text, other| format!("{text}; {other}")));
+    }
+    Ok(prepared)
+}
+
 fn save_data_dir(
     member: &StoppedMember,
     origin: &Origin,
@@ -429,9 +459,7 @@ fn save_data_dir(
             cut.before.check(member, replayed, &mut facts.etcd)?;
             dated = Some(cut.date(dated));
         }
-        Origin::Import(taken_at) => {
-            dated = taken_at.map(|time| time.min(work.options.clock.now())).or(dated);
-        }
+        Origin::Import(taken_at) => dated = dated.into_iter().chain(*taken_at).min(),
     }
     spool.filled(saved.snapshot.file_bytes());
     Ok((PreparedSource::Proved { spool, facts, dated, host_archive: None }, replayed))

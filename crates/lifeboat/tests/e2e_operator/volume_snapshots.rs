@@ -2,7 +2,7 @@
 //! ones run in `tools/kube`.
 
 use crate::{
-    jobs::{apply, job, wait_for_reason},
+    jobs::{apply, exceed_time_limit, job, wait_for_reason},
     pods::{claim, run},
     world::{World, backup_of, plain},
 };
@@ -140,6 +140,18 @@ async fn volume_snapshots_survive_restarts_and_only_the_operators_own_are_delete
     let created = job(&world, 1).await;
     operator.kill();
     run_job(&world, &created).await.ok();
+    let set_finalizers = |list: &str| {
+        let patch = format!(r#"{{"metadata": {{"finalizers": {list}}}}}"#);
+        world.kubectl(&["patch", "volumesnapshot", &wal, "--type=merge", "-p", &patch]);
+    };
+    set_finalizers(r#"["disk.csi/slow"]"#);
+    let operator = world.start_operator("fourth");
+    wait_for_reason(&world, "two", "CleanedUp", "Deleting").await;
+    exceed_time_limit(&world, "two").await;
+    wait_for_reason(&world, "two", "CleanedUp", "TimedOut").await;
+    world.wait_for_event("two", "CleanupFailed").await;
+    operator.kill();
+    set_finalizers("null");
     let _operator = world.start_operator("last");
     let (two, message) = wait_for_end(&world, "two").await;
     assert_eq!(two.revision, Some(Revision(cluster.revision())), "{message}");

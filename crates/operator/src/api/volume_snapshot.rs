@@ -77,7 +77,7 @@ pub struct SnapshotVolume {
     pub claim_name: Option<String>,
     /// StorageClass of the temporary claim.
     pub storage_class_name: String,
-    /// Capacity of the source claim, used if the snapshot has no `restoreSize`.
+    /// Capacity of the source claim, used unless the snapshot's `restoreSize` is larger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<String>,
 }

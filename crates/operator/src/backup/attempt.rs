@@ -20,7 +20,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt, runtime::controller::Action};
-use repository::Manifest;
+use repository::{Manifest, manifest::Source};
 use std::ops::ControlFlow;
 
 /// The condition that says what became of the backup.
@@ -205,13 +205,11 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         let began = status.started_at.as_ref().map_or(manifest.started, |time| time.0);
         live::fill_status(&mut status, manifest, &url);
         status.observed_generation = status.observed_generation.or(generation);
-        self.set_succeeded(
-            &mut status,
-            ConditionStatus::True,
-            "Stored",
-            "stored and verified",
-            now,
-        );
+        let text = match find_caveat(manifest) {
+            Some(caveat) => format!("stored and verified; {caveat}"),
+            None => "stored and verified".to_owned(),
+        };
+        self.set_succeeded(&mut status, ConditionStatus::True, "Stored", &text, now);
         set_ended(&mut status, generation, now);
         stored::set_stored_condition(&mut status.conditions, None, generation, now);
         if let Some(other) = &notes.other_cluster {
@@ -249,6 +247,9 @@ impl BackupAttempt for RepositoryAttempt<'_> {
             context
                 .publish_warning(backup, CLUSTER_CHANGED, &other.describe(&labels.cluster))
                 .await;
+        }
+        if let Some(caveat) = find_caveat(manifest) {
+            context.publish_warning(backup, "BackupInexact", caveat).await;
         }
         if let Some(room) = &notes.made_room {
             // The check of the store updates the objects whose backups were deleted.
@@ -305,6 +306,14 @@ impl BackupAttempt for RepositoryAttempt<'_> {
         self.write_status(&mut status).await?;
         self.request_store_check(failure);
         Ok(text)
+    }
+}
+
+/// How a backup of a volume snapshot may differ from the cluster.
+fn find_caveat(manifest: &Manifest) -> Option<&str> {
+    match &manifest.source {
+        Source::DataDir { caveat, .. } => caveat.as_deref(),
+        _ => None,
     }
 }
 

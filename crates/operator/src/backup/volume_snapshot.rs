@@ -12,34 +12,36 @@
 //!   collector deletes them.
 //! * VolumeSnapshots are polled, not watched, because their CRD may not exist.
 
+mod cleanup;
 mod mount;
 mod plan;
 mod progress;
 mod survey;
 
+pub(super) use cleanup::{
+    clean_up, delete_temporary_objects, has_cleanup_timed_out, needs_cleanup,
+};
 pub use mount::MountedSnapshot;
 pub(super) use mount::{SnapshotMounts, explain_unbound_claim};
 
 use super::{RepositoryAttempt, job};
 use crate::{
     admission::explain_rejection,
-    api::{BackupPhase, EtcdBackup, EtcdBackupStatus, SnapshotVolume},
+    api::{EtcdBackup, EtcdBackupStatus, SnapshotVolume},
     attempt::end_with_failure,
-    conditions::{self, ConditionStatus},
-    context::{OperatorContext, is_gone},
+    context::OperatorContext,
     failure::{ConditionReason, Failure},
 };
+use cleanup::set_cleaned_up;
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::batch::v1::Job;
 use kube::{
     Api, Resource, ResourceExt,
-    api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, PostParams, Preconditions},
+    api::{ApiResource, DynamicObject, GroupVersionKind, PostParams},
     runtime::{controller::Action, events::EventType},
 };
 use progress::SnapshotStep;
-use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::{fmt::Debug, ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, time::Duration};
 
 /// The API group of VolumeSnapshots.
 const GROUP: &str = "snapshot.storage.k8s.io";
@@ -47,10 +49,7 @@ const GROUP: &str = "snapshot.storage.k8s.io";
 /// The annotation of a VolumeSnapshot with the state that etcd reported just before it was created.
 const STATE_ANNOTATION: &str = "lifeboat.dev/etcd-state";
 
-/// The condition that reports whether the last attempt's temporary objects were deleted.
-const CLEANED_UP: &str = "CleanedUp";
-
-/// How often a snapshot that is not ready is checked.
+/// How often a snapshot that is not ready, or not gone, is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 fn resource(kind: &str) -> ApiResource {
@@ -156,74 +155,6 @@ async fn create_snapshot(
     let snapshot = snapshot.data(json!({ "spec": spec }));
     let created = snapshots_api(context, backup).create(&PostParams::default(), &snapshot).await;
     created.map(drop).map_err(|error| explain_rejection("VolumeSnapshot", error))
-}
-
-/// Whether an attempt has ended, and its Job and snapshots may still exist.
-pub(super) fn needs_cleanup(status: &EtcdBackupStatus) -> bool {
-    let condition = conditions::get(&status.conditions, CLEANED_UP);
-    status.phase != Some(BackupPhase::Running)
-        && condition.is_some_and(|condition| condition.status != ConditionStatus::True.as_str())
-}
-
-/// Deletes the last attempt's temporary objects, and reports the result in the status.
-pub(super) async fn clean_up(
-    context: &OperatorContext,
-    backup: &EtcdBackup,
-) -> Result<Action, Failure> {
-    let mut status = backup.status.clone().unwrap_or_default();
-    let deleted = delete_temporary_objects(context, backup).await;
-    match &deleted {
-        Ok(()) => set_cleaned_up(backup, &mut status, true, "Deleted", "temporary objects deleted"),
-        Err(failure) => {
-            set_cleaned_up(backup, &mut status, false, failure.reason.as_str(), &failure.text());
-        }
-    }
-    context.write_status(backup, &status).await?;
-    deleted.map(|()| Action::await_change())
-}
-
-/// Deletes the last attempt's snapshots, and its Job: even a finished pod keeps its claims.
-pub(super) async fn delete_temporary_objects(
-    context: &OperatorContext,
-    backup: &EtcdBackup,
-) -> Result<(), Failure> {
-    let Some(status) = &backup.status else { return Ok(()) };
-    let Some(plan) = &status.volume_snapshot else { return Ok(()) };
-    let jobs: Api<Job> = context.api_beside(backup);
-    delete_if_owned(&jobs, &job::job_name(backup, status.attempts.unwrap_or(0)), backup).await?;
-    for volume in plan.volumes.iter().filter(|volume| volume.claim_name.is_some()) {
-        delete_if_owned(&snapshots_api(context, backup), &volume.name, backup).await?;
-    }
-    Ok(())
-}
-
-async fn delete_if_owned<K>(api: &Api<K>, name: &str, backup: &EtcdBackup) -> Result<(), Failure>
-where
-    K: Resource + Clone + Debug + DeserializeOwned,
-{
-    let deleted = async {
-        let found = api.get(name).await?;
-        if job::is_owned_by(&found, backup) {
-            let preconditions = Some(Preconditions { uid: found.uid(), resource_version: None });
-            api.delete(name, &DeleteParams { preconditions, ..DeleteParams::background() }).await?;
-        }
-        Ok(())
-    };
-    match deleted.await {
-        Err(error) if !is_gone(&error) => Err(error.into()),
-        _ => Ok(()),
-    }
-}
-
-fn set_cleaned_up(
-    backup: &EtcdBackup,
-    status: &mut EtcdBackupStatus,
-    is: bool,
-    reason: &str,
-    text: &str,
-) {
-    let (generation, now) = (backup.meta().generation, Timestamp::now());
-    conditions::set(&mut status.conditions, CLEANED_UP, is, reason, text, generation, now);
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl From<&PersistentVolumeClaim> for ClaimState {
 }
 
 /// Parses a quantity such as `8Gi` or `500M`. For Kubernetes, `M` is a power of ten.
-fn parse_quantity(Quantity(text): &Quantity) -> Option<u64> {
+pub(crate) fn parse_quantity(Quantity(text): &Quantity) -> Option<u64> {
     const TENS: [(char, u32); 5] = [('k', 3), ('M', 6), ('G', 9), ('T', 12), ('P', 15)];
     let of_ten = |&(unit, power)| Some((text.strip_suffix(unit)?, power));
     match TENS.iter().find_map(of_ten) {

@@ -38,7 +38,7 @@ pub struct MountedSnapshot {
     /// What etcd reported before that. None for an import.
     pub before: Option<LiveState>,
     /// Whether to ignore WAL entries past the recorded commit index, because a new leader may have
-    /// replaced them.
+    /// replaced them. An import decides this by the members in the snapshot.
     pub committed_only: bool,
 }
 
@@ -126,14 +126,22 @@ impl SnapshotMounts {
     }
 }
 
+/// The temporary claims of all backups in an object's namespace.
+pub(super) async fn list_temporary_claims(
+    context: &OperatorContext,
+    object: &impl ResourceExt,
+) -> Result<Vec<PersistentVolumeClaim>, Failure> {
+    let claims: Api<PersistentVolumeClaim> = context.api_beside(object);
+    let ours = ListParams::default().labels(&format!("{}=backup", job::JOB_LABEL));
+    Ok(decode::list_partial(&claims, &ours).await?)
+}
+
 /// Explains why a pod cannot start, if one of its temporary claims is not bound.
 pub(in crate::backup) async fn explain_unbound_claim(
     context: &OperatorContext,
     pod: &Pod,
 ) -> Result<Option<Failure>, Failure> {
-    let claims: Api<PersistentVolumeClaim> = context.api_beside(pod);
-    let ours = ListParams::default().labels(&format!("{}=backup", job::JOB_LABEL));
-    let claims = decode::list_partial(&claims, &ours).await?;
+    let claims = list_temporary_claims(context, pod).await?;
     let unbound =
         claims.iter().find(|claim| job::is_owned_by(*claim, pod) && !plan::is_bound(claim));
     let Some(claim) = unbound else { return Ok(None) };

@@ -96,12 +96,17 @@ pub(super) fn build_plan(
         Some(name) => (std::iter::once(name).chain(&options.wal_name).zip(claims))
             .map(|(name, claim)| survey.plan_import(options, name, claim))
             .collect(),
-        None => (claims.into_iter().flatten().zip(["data", "wal"]))
-            .map(|(claim, part)| survey.plan_snapshot(options, format!("{job_name}-{part}"), claim))
+        None => (claims.into_iter().flatten().zip(snapshot_names(job_name)))
+            .map(|(claim, name)| survey.plan_snapshot(options, name, claim))
             .collect(),
     };
     let MemberFiles { data_dir, wal_dir, .. } = files;
     Ok(VolumeSnapshotStatus { volumes: volumes?, data_dir, wal_dir })
+}
+
+/// The names that an attempt uses for the snapshots of the database's volume and the WAL's.
+pub(super) fn snapshot_names(job_name: &str) -> [String; 2] {
+    ["data", "wal"].map(|part| format!("{job_name}-{part}"))
 }
 
 /// A path from the root of a volume.

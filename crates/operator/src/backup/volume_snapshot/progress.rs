@@ -5,9 +5,11 @@ use crate::{
     api::{EtcdBackup, SnapshotVolume, VolumeSnapshotStatus},
     backup::job,
     failure::{ConditionReason, Failure},
+    restore::claims::parse_quantity,
 };
 use backup::LiveState;
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{ResourceExt, api::DynamicObject};
 
 /// The next step of an attempt that has no Job yet.
@@ -28,7 +30,7 @@ pub(super) enum SnapshotStep<'a> {
 pub(super) struct ReadySnapshots {
     /// The size of the claim for each volume.
     pub(super) sizes: Vec<String>,
-    /// When the last snapshot was taken, which is the time of the data.
+    /// When the last snapshot was taken. The data can be older.
     pub(super) taken_at: Option<Timestamp>,
     /// What etcd reported before that. None for an import.
     pub(super) before: Option<LiveState>,
@@ -85,7 +87,9 @@ pub(super) fn next_step<'a>(
     if let Some(snapshot) = found.iter().flatten().find(|snapshot| !is_ready(snapshot)) {
         return wait(snapshot);
     }
-    let sizes = plan.volumes.iter().zip(found.iter().flatten()).map(claim_size);
+    let attempt = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or(1);
+    let sizes = (plan.volumes.iter().zip(found.iter().flatten()))
+        .map(|(volume, snapshot)| claim_size(volume, snapshot, attempt));
     let last = found.iter().flatten().last().filter(|last| job::is_owned_by(*last, backup));
     let before =
         last.and_then(|last| serde_json::from_str(last.annotations().get(STATE_ANNOTATION)?).ok());
@@ -104,11 +108,24 @@ fn taken_at(snapshot: &DynamicObject) -> Option<Timestamp> {
     time.filter(|time| *time > Timestamp::UNIX_EPOCH)
 }
 
-/// The size of a claim that can hold the snapshot. Some drivers report no `restoreSize`, or zero.
-fn claim_size((volume, snapshot): (&SnapshotVolume, &DynamicObject)) -> Result<String, Failure> {
+/// The size of a claim that can hold the snapshot. As `restoreSize`, some drivers report nothing or
+/// only the used space, and then reject a claim below the source's capacity.
+///
+/// Others accept only the exact `restoreSize`, although the source may have been expanded since an
+/// imported snapshot was taken. An import therefore tries that size in every second attempt.
+fn claim_size(
+    volume: &SnapshotVolume,
+    snapshot: &DynamicObject,
+    attempt: u32,
+) -> Result<String, Failure> {
     let size = &snapshot.data["status"]["restoreSize"];
     let size = size.as_str().map(str::to_owned).or(size.as_u64().map(|bytes| bytes.to_string()));
-    size.filter(|size| size != "0").or(volume.capacity.clone()).ok_or_else(|| {
+    let mut sizes = size.filter(|size| size != "0").into_iter().chain(volume.capacity.clone());
+    let size = match volume.claim_name.is_none() && attempt.is_multiple_of(2) {
+        true => sizes.next(),
+        false => sizes.max_by_key(|size| parse_quantity(&Quantity(size.clone()))),
+    };
+    size.ok_or_else(|| {
         Failure::invalid(
             format!("VolumeSnapshot {:?} has no restoreSize, and its claim is gone", volume.name),
             "create a claim from it manually, and run `lifeboat backup` on its data directory",

@@ -3,8 +3,13 @@ use super::{
     progress::{ReadySnapshots, next_step},
     *,
 };
-use crate::{api::VolumeSnapshotStatus, backup::BackupStep, restore::samples};
+use crate::{
+    api::{BackupPhase, VolumeSnapshotStatus},
+    backup::BackupStep,
+    restore::samples,
+};
 use backup::LiveState;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 const START: Timestamp = Timestamp::constant(1_800_000_000, 0);
@@ -158,7 +163,7 @@ fn the_wal_is_snapshotted_after_the_database_and_both_are_mounted_when_ready() {
     assert_eq!(step(taken(1, false, "1Gi"), None), SnapshotStep::Create(&plan.volumes[1]));
     assert!(matches!(step(taken(1, false, "1Gi"), taken(2, true, "0")), SnapshotStep::Wait(_)));
     let ready = ReadySnapshots {
-        sizes: vec!["1Gi".to_owned(), "8Gi".to_owned()],
+        sizes: vec!["8Gi".to_owned(), "8Gi".to_owned()],
         taken_at: Some(START + SignedDuration::from_secs(2)),
         before: None,
     };
@@ -207,6 +212,38 @@ fn cleanup_comes_before_a_retry_and_after_the_end() {
         set_cleaned_up(&backup, &mut status, is_clean, "Reason", "");
         backup.status = Some(status);
         assert_eq!(crate::backup::next_step(&backup, START), expected, "{phase:?}");
+    }
+}
+
+#[test]
+fn a_cleanup_that_timed_out_continues_but_blocks_nothing() {
+    for (phase, ttl, expected) in [
+        ("Pending", None, BackupStep::StartAttempt(Some(2))),
+        ("Succeeded", None, BackupStep::CleanUp),
+        ("Succeeded", Some(0), BackupStep::DeleteObject),
+    ] {
+        let mut backup = backup(json!({}));
+        let mut status = parse(json!({ "phase": phase, "attempts": 1, "finishedAt": START }));
+        set_cleaned_up(&backup, &mut status, false, "TimedOut", "");
+        (backup.spec.ttl_seconds_after_finished, backup.status) = (ttl, Some(status));
+        assert_eq!(crate::backup::next_step(&backup, START), expected);
+    }
+}
+
+#[test]
+fn the_temporary_claim_fits_both_the_snapshot_and_its_source() {
+    for (options, attempt, restore_size, expected) in [
+        (json!({}), 1, "123456", "8Gi"),
+        (json!({}), 2, "900Mi", "8Gi"),
+        (json!({}), 1, "10G", "10G"),
+        (json!({ "name": "old" }), 1, "4Gi", "8Gi"),
+        (json!({ "name": "old" }), 2, "4Gi", "4Gi"),
+        (json!({ "name": "old" }), 2, "0", "8Gi"),
+    ] {
+        let (mut backup, plan) = (backup(options.clone()), plan(options, &survey()).unwrap());
+        backup.status = Some(parse(json!({ "attempts": attempt })));
+        let step = next_step(&backup, &plan, &[taken(1, true, restore_size)], START, START);
+        assert!(matches!(&step, SnapshotStep::Mount(it) if it.sizes == [expected]), "{step:?}");
     }
 }
 
