@@ -260,10 +260,59 @@ fn an_imported_snapshot_has_only_committed_writes_and_the_time_of_its_data() {
     for path in segments.chain([member.database()]) {
         std::fs::File::open(path).unwrap().set_modified(written.into()).unwrap();
     }
-    let source = Source::ImportedSnapshot { member, taken_at: Some(jiff::Timestamp::now()) };
+    let source = Source::ImportedSnapshot {
+        member,
+        taken_at: Some(jiff::Timestamp::now()),
+        is_file_copy: true,
+    };
     let (report, _) = make(&job(source, vec![target("a", cluster.folder())]));
     let stored = manifests(report.unwrap()).remove(0);
     assert_eq!((stored.etcd.revision.0, stored.started), (revision, written));
     let manifest::Source::DataDir { caveat, .. } = stored.source else { panic!("{stored:?}") };
-    assert!(caveat.unwrap().contains("omitted"));
+    let caveat = caveat.unwrap();
+    assert!(caveat.contains("omitted") && !caveat.contains("atomic"), "{caveat}");
+}
+
+#[test]
+fn a_file_copy_that_the_wal_does_not_confirm_is_rejected_or_imported_with_a_warning() {
+    let mut cluster = Cluster::builder(Etcd::V3_5_30).members(1).security(Security::Plain).start();
+    cluster.write_sample();
+    let folder = cluster.folder().to_owned();
+    let file = folder.join("snapshot.db").display().to_string();
+    cluster.etcdctl(["snapshot", "save", &file]);
+    let stop = |cluster: &mut Cluster| {
+        let endpoints = [endpoint(&cluster.client_url(0))];
+        let before = block_on(backup::LiveState::read(&connector(), &endpoints)).unwrap();
+        cluster.stop_all();
+        before
+    };
+    let member = data_dir::StoppedMember::new(cluster.members()[0].data_dir(), None);
+    let store = |name, source| make(&job(source, vec![target(name, &folder)])).0;
+    let mounted = |before, is_file_copy| Source::MountedSnapshot {
+        member: member.clone(),
+        before,
+        taken_at: None,
+        is_file_copy,
+    };
+    store("confirmed", mounted(stop(&mut cluster), true)).unwrap();
+
+    // The WAL of a restored cluster lacks the first entry.
+    cluster.set_data_aside();
+    cluster.etcdctl([
+        "snapshot",
+        "restore",
+        &file,
+        &format!("--data-dir={}", member.data_dir.display()),
+        &format!("--name={}", cluster.members()[0].name()),
+        &format!("--initial-cluster={}", cluster.initial_cluster()),
+        &format!("--initial-advertise-peer-urls={}", cluster.peer_url(0)),
+    ]);
+    cluster.start_all();
+    let before = stop(&mut cluster);
+    store("atomic", mounted(before.clone(), false)).unwrap();
+    let error = store("copied", mounted(before, true)).unwrap_err();
+    assert!(error.to_string().contains("copies files"), "{error}");
+    let import = Source::ImportedSnapshot { member, taken_at: None, is_file_copy: true };
+    let source = manifests(store("imported", import).unwrap()).remove(0).source;
+    assert!(format!("{source:?}").contains("keys may be missing"), "{source:?}");
 }

@@ -17,7 +17,7 @@ use crate::{
     spool::{Spool, SpoolError},
 };
 use codec::Identities;
-use data_dir::{Replayed, StoppedMember, UseLog, save_offline_to_file};
+use data_dir::{DatabaseCheck, Replayed, StoppedMember, UseLog, save_offline_to_file};
 use etcd_live::{Candidate, Connector, Endpoint};
 use futures::{
     FutureExt, TryFutureExt,
@@ -70,6 +70,8 @@ pub enum Source {
         before: LiveState,
         /// The latest time that the backup may be given.
         taken_at: Option<Timestamp>,
+        /// Whether the files were copied one by one, possibly while etcd was writing.
+        is_file_copy: bool,
     },
     /// The same, but the backup creates the snapshot, and releases it once it is in the spool.
     /// Interrupt such a backup instead of dropping it.
@@ -89,6 +91,8 @@ pub enum Source {
         member: StoppedMember,
         /// The latest time that the backup may be given. The member's last write can be much older.
         taken_at: Option<Timestamp>,
+        /// Whether the files were copied one by one, possibly while etcd was writing.
+        is_file_copy: bool,
     },
     /// A state that was made of an earlier backup and the history since.
     Replayed {
@@ -174,13 +178,15 @@ pub(super) async fn prepare_source(
                 move |work: &BlockingWork| Ok(save_data_dir(&member, &Origin::Member, work)?.0);
             run_blocking(options, watcher, save).boxed()
         }
-        Source::ImportedSnapshot { member, taken_at } => {
-            let (member, taken_at) = (member.clone(), *taken_at);
-            let save = move |work: &BlockingWork| import_snapshot(member, taken_at, work);
+        Source::ImportedSnapshot { member, taken_at, is_file_copy } => {
+            let member = member.clone();
+            let origin = Origin::Import { taken_at: *taken_at, is_file_copy: *is_file_copy };
+            let save = move |work: &BlockingWork| import_snapshot(member, &origin, work);
             run_blocking(options, watcher, save).boxed()
         }
-        Source::MountedSnapshot { member, before, taken_at } => {
-            let cut = Cut { before: before.clone(), taken_at: *taken_at };
+        Source::MountedSnapshot { member, before, taken_at, is_file_copy } => {
+            let cut =
+                Cut { before: before.clone(), taken_at: *taken_at, is_file_copy: *is_file_copy };
             let read = read_mounted_snapshot(member, cut, options, watcher, pending());
             read.map_ok(|(prepared, _)| prepared).boxed()
         }
@@ -192,6 +198,7 @@ pub(super) async fn prepare_source(
 pub(super) struct Cut {
     pub(super) before: LiveState,
     pub(super) taken_at: Option<Timestamp>,
+    pub(super) is_file_copy: bool,
 }
 
 impl Cut {
@@ -397,14 +404,20 @@ enum Origin {
     /// A volume snapshot of a running cluster.
     Snapshot(Cut),
     /// A volume snapshot of which at most the time is known.
-    Import(Option<Timestamp>),
+    Import { taken_at: Option<Timestamp>, is_file_copy: bool },
+}
+
+fn add_caveat(facts: &mut Facts, text: &str) {
+    if let manifest::Source::DataDir { caveat, .. } = &mut facts.source {
+        *caveat = Some(caveat.as_ref().map_or(text.to_owned(), |first| format!("{first}; {text}")));
+    }
 }
 
 /// Reads a volume snapshot without a cluster that could confirm its last WAL entries. Unless the
 /// member was the only voter, a new leader may have replaced those past the commit index.
 fn import_snapshot(
     mut member: StoppedMember,
-    taken_at: Option<Timestamp>,
+    origin: &Origin,
     work: &BlockingWork,
 ) -> Result<PreparedSource, BackupError> {
     let data_dir::Outline { wal, store, .. } = data_dir::outline(&member)?;
@@ -416,16 +429,15 @@ fn import_snapshot(
     if !has_one_voter {
         member.log = UseLog::Committed;
     }
-    let (mut prepared, replayed) = save_data_dir(&member, &Origin::Import(taken_at), work)?;
+    let (mut prepared, replayed) = save_data_dir(&member, origin, work)?;
     let omitted = wal.zip(replayed).map_or(0, |(wal, it)| wal.last_index.saturating_sub(it.index));
     if omitted > 0
         && let PreparedSource::Proved { facts, .. } = &mut prepared
-        && let manifest::Source::DataDir { caveat, .. } = &mut facts.source
     {
         let text = format!(
             "WAL entries that are not known to be committed are omitted, and may have been acknowledged: {omitted}"
         );
-        *caveat = Some(caveat.iter().fold(text, |text, other| format!("{text}; {other}")));
+        add_caveat(facts, &text);
     }
     Ok(prepared)
 }
@@ -445,7 +457,7 @@ fn save_data_dir(
     };
     let written = saved.report.point.and_then(|point| point.written.latest);
     let mut dated = last_write(member, work.options.clock.now()).into_iter().chain(written).min();
-    let replayed = saved.report.replayed;
+    let (replayed, check) = (saved.report.replayed, saved.report.check);
     if !matches!(origin, Origin::Member)
         && let Some(why) = saved.report.caveat().filter(|_| !saved.report.is_exact())
     {
@@ -453,13 +465,24 @@ fn save_data_dir(
     }
     work.watcher.tell(Event::Replayed(Box::new(saved.report)));
     let mut facts = work.gather(&saved.snapshot, source, saved.snapshot.digests().file)?;
+    // bbolt reuses pages and has no page checksums, so a torn copy can have a valid structure.
+    let is_confirmed = check == DatabaseCheck::Complete;
     match origin {
         Origin::Member => {}
+        Origin::Snapshot(cut) if cut.is_file_copy && !is_confirmed => {
+            return Err(VolumeError::NotAtomic.into());
+        }
         Origin::Snapshot(cut) => {
             cut.before.check(member, replayed, &mut facts.etcd)?;
             dated = Some(cut.date(dated));
         }
-        Origin::Import(taken_at) => dated = dated.into_iter().chain(*taken_at).min(),
+        Origin::Import { taken_at, is_file_copy } => {
+            dated = dated.into_iter().chain(*taken_at).min();
+            if *is_file_copy && !is_confirmed {
+                let why = VolumeError::NotAtomic;
+                add_caveat(&mut facts, &format!("keys may be missing if etcd was running: {why}"));
+            }
+        }
     }
     spool.filled(saved.snapshot.file_bytes());
     Ok((PreparedSource::Proved { spool, facts, dated, host_archive: None }, replayed))

@@ -94,6 +94,11 @@ pub enum VolumeError {
     /// The snapshot's WAL and database do not match, or are damaged.
     #[error("the volume snapshot at {} is incomplete: {why}", path.display())]
     Incomplete { path: PathBuf, why: String },
+    /// The files were copied while etcd was writing, and cannot be verified.
+    #[error(
+        "the storage driver copies files instead of taking an atomic snapshot, and the WAL does not confirm every record"
+    )]
+    NotAtomic,
     /// The snapshot has entries that the cluster never had.
     #[error("the volume snapshot at {} ends at raft index {found}, but the cluster has only reached {live}", path.display())]
     Ahead { path: PathBuf, found: u64, live: u64 },
@@ -103,7 +108,7 @@ impl Explain for VolumeError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Busy { .. } | Self::Lock(_) => FailureKind::Lease,
-            Self::Incomplete { .. } => FailureKind::Damaged,
+            Self::Incomplete { .. } | Self::NotAtomic => FailureKind::Damaged,
             _ => FailureKind::Cluster,
         }
     }
@@ -131,6 +136,7 @@ impl Explain for VolumeError {
             Self::Incomplete { .. } => advise!(
                 "with two volumes, snapshot the database's volume first and the WAL's second; otherwise check this member with `lifeboat doctor`"
             ),
+            Self::NotAtomic => advise!("back up through etcd's API instead of a volume snapshot"),
             Self::Stale { .. } => advise!(
                 "check that the snapshot is new, and that its member is running, healthy and among the endpoints"
             ),
@@ -178,7 +184,7 @@ impl Volume {
             if let Some(path) = paths.into_iter().find(|path| !path.exists()) {
                 return Err(VolumeError::Missing { path }.into());
             }
-            let cut = Cut { before: before.clone(), taken_at: None };
+            let cut = Cut { before: before.clone(), taken_at: None, is_file_copy: false };
             let (prepared, replayed) =
                 read_mounted_snapshot(&self.member, cut, options, watcher, stopped.clone()).await?;
             let Some(replayed) = replayed.filter(|_| !before.has_one_voter()) else {
@@ -192,7 +198,8 @@ impl Volume {
             drop(prepared);
             watcher.tell(Event::VolumeUnconfirmed);
             let member = StoppedMember { log: UseLog::Committed, ..self.member.clone() };
-            let cut = Cut { taken_at: Some(before.at), before: before.clone() };
+            let cut =
+                Cut { taken_at: Some(before.at), before: before.clone(), is_file_copy: false };
             Ok(read_mounted_snapshot(&member, cut, options, watcher, stopped.clone()).await?.0)
         };
         let work = pin!(AssertUnwindSafe(work).catch_unwind());

@@ -77,6 +77,9 @@ pub struct SnapshotVolume {
     pub claim_name: Option<String>,
     /// StorageClass of the temporary claim.
     pub storage_class_name: String,
+    /// CSI driver, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub driver: Option<String>,
     /// Capacity of the source claim, used unless the snapshot's `restoreSize` is larger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<String>,

@@ -25,6 +25,9 @@ use std::{fs::File, io::ErrorKind, path::PathBuf};
 /// The pod's volumes, in the order of the plan. Each is mounted at `/NAME`.
 const VOLUMES: [&str; 2] = ["snapshot-data", "snapshot-wal"];
 
+/// CSI drivers whose snapshot is a tar archive of the live directory.
+const COPYING_DRIVERS: [&str; 2] = ["nfs.csi.k8s.io", "hostpath.csi.k8s.io"];
+
 /// A member's files in a pod, and what is known about them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -40,6 +43,9 @@ pub struct MountedSnapshot {
     /// Whether to ignore WAL entries past the recorded commit index, because a new leader may have
     /// replaced them. An import decides this by the members in the snapshot.
     pub committed_only: bool,
+    /// Whether the driver copies files instead of taking an atomic snapshot.
+    #[serde(default)]
+    pub is_file_copy: bool,
 }
 
 impl MountedSnapshot {
@@ -49,13 +55,14 @@ impl MountedSnapshot {
         let member =
             StoppedMember { log, ..StoppedMember::new(&self.data_dir, Some(self.wal_dir.clone())) };
         check_access(&member)?;
+        let is_file_copy = self.is_file_copy;
         Ok(match self.before.clone() {
             Some(before) => {
                 // The omitted entries may have been acknowledged at any time since `before`.
                 let taken_at = if self.committed_only { Some(before.at) } else { self.taken_at };
-                Source::MountedSnapshot { member, before, taken_at }
+                Source::MountedSnapshot { member, before, taken_at, is_file_copy }
             }
-            None => Source::ImportedSnapshot { member, taken_at: self.taken_at },
+            None => Source::ImportedSnapshot { member, taken_at: self.taken_at, is_file_copy },
         })
     }
 }
@@ -116,6 +123,8 @@ impl SnapshotMounts {
                 !before.has_one_voter() && after.is_none_or(|after| after.term != before.term)
             }),
             before: ready.before,
+            is_file_copy: (plan.volumes.iter().filter_map(|volume| volume.driver.as_deref()))
+                .any(|driver| COPYING_DRIVERS.contains(&driver)),
         };
         let spec = backup.spec_in_force();
         let layout = spec.volume_snapshot.as_ref().zip(set);

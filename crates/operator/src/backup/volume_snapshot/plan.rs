@@ -17,6 +17,10 @@ const FIELD: &str = "spec.volumeSnapshot";
 /// The annotation of a driver's default VolumeSnapshotClass.
 const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
 
+/// The annotations of a claim with its driver, for an operator that may not list StorageClasses.
+const PROVISIONER_ANNOTATIONS: [&str; 2] =
+    ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
+
 /// The Kubernetes objects that a plan depends on.
 #[derive(Debug, Default)]
 pub(super) struct StorageSurvey {
@@ -190,7 +194,7 @@ impl StorageSurvey {
     ) -> Result<SnapshotVolume, Failure> {
         let mut candidates = self.source_of(name)?.into_iter().chain(member_claim);
         let claim = candidates.find_map(|claim| named(&self.claims, claim));
-        Ok(self.plan_volume(options, name.to_owned(), claim)?.0)
+        self.plan_volume(options, name.to_owned(), claim)
     }
 
     fn plan_snapshot(
@@ -208,20 +212,21 @@ impl StorageSurvey {
         if !is_bound(claim) {
             return Err(unbound("is not bound"));
         }
-        let (volume, driver) = self.plan_volume(options, name, Some(claim))?;
-        if let Some((driver, classes)) = driver.zip(self.snapshot_classes.as_ref()) {
+        let volume = self.plan_volume(options, name, Some(claim))?;
+        if let Some((driver, classes)) = volume.driver.as_ref().zip(self.snapshot_classes.as_ref())
+        {
             check_snapshot_class(options.class_name.as_deref(), driver, classes)?;
         }
         Ok(SnapshotVolume { claim_name: Some(claim_name.to_owned()), ..volume })
     }
 
-    /// Chooses the StorageClass of the temporary claim. Also returns its CSI driver, if known.
+    /// Chooses the StorageClass of the temporary claim.
     fn plan_volume(
         &self,
         options: &VolumeSnapshotOptions,
         name: String,
         source: Option<&PersistentVolumeClaim>,
-    ) -> Result<(SnapshotVolume, Option<&str>), Failure> {
+    ) -> Result<SnapshotVolume, Failure> {
         let spec = source.and_then(|claim| claim.spec.as_ref());
         let what = source.map_or_else(
             || format!("VolumeSnapshot {name:?}"),
@@ -243,7 +248,11 @@ impl StorageSurvey {
         let capacity =
             source.and_then(|claim| claim.status.as_ref()?.capacity.as_ref()?.get("storage"));
         let capacity = capacity.map(|quantity| quantity.0.clone());
-        Ok((SnapshotVolume { name, claim_name: None, storage_class_name, capacity }, driver))
+        let provisioner = source.and_then(|claim| {
+            PROVISIONER_ANNOTATIONS.iter().find_map(|key| claim.annotations().get(*key))
+        });
+        let driver = driver.map(str::to_owned).or(provisioner.cloned());
+        Ok(SnapshotVolume { name, claim_name: None, storage_class_name, driver, capacity })
     }
 }
 

@@ -281,3 +281,14 @@ fn uncommitted_entries_are_ignored_if_the_leader_may_have_changed() {
         vec![parse(json!({ "id": "1", "name": "only", "peer_urls": [], "client_urls": [] }))];
     assert!(!is_cautious(in_term(2).map(|state| LiveState { members, ..state }), None));
 }
+
+#[test]
+fn a_driver_that_copies_files_is_recognized_without_access_to_classes() {
+    assert!(!mounts(None, None, true).source.is_file_copy);
+    let mut survey = StorageSurvey { storage_classes: None, snapshot_classes: None, ..survey() };
+    survey.claims[2].metadata.annotations =
+        parse(json!({ "volume.kubernetes.io/storage-provisioner": "nfs.csi.k8s.io" }));
+    let (backup, plan) = (backup(json!({})), plan(json!({}), &survey).unwrap());
+    let ready = ReadySnapshots { sizes: Vec::new(), taken_at: None, before: None };
+    assert!(SnapshotMounts::new(&backup, &plan, ready, None, None).source.is_file_copy);
+}
