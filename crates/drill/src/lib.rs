@@ -11,6 +11,7 @@ mod etcd;
 mod find_etcd;
 mod point;
 mod process;
+mod pruned;
 mod recorder;
 mod scratch;
 mod sequence;
@@ -117,7 +118,7 @@ impl Drill {
         let result = tokio::select! {
             biased;
             () = stop => Err(DrillError::new(DrillCause::Interrupted, "the drill was interrupted", "")),
-            result = Box::pin(self.run_steps(&scratch, recorder)) => result,
+            result = Box::pin(self.run_despite_pruning(&scratch, recorder)) => result,
         };
         let path = scratch.path().to_owned();
         if let Err(error) = run_blocking(move || scratch.remove()).await {

@@ -10,17 +10,17 @@ use crate::{
 };
 use backup::Watcher;
 use restore::TargetVersion;
+use source::RepositoryPoint;
 use std::sync::Arc;
 use units::humanize_bytes;
 
 impl Drill {
     pub(crate) async fn run_steps(
         &self,
+        point: Arc<RepositoryPoint>,
         scratch: &Arc<Scratch>,
         recorder: &Recorder,
     ) -> Result<(), DrillError> {
-        let point = recorder.step("choose_point", self.choose_point(scratch, recorder)).await?;
-        let point = Arc::new(point);
         let reading = async {
             let version = point.access.read_etcd_version(&point.chosen).await?;
             Ok((version, self.find_newer_damage(&point).await?))

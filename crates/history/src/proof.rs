@@ -174,7 +174,7 @@ impl HistoryAccess {
     }
 
     /// Returns false if the base or some of the segments were pruned during the verification.
-    async fn is_still_stored(
+    pub async fn is_still_stored(
         &self,
         timeline: TimelineId,
         base: &Manifest,
