@@ -42,8 +42,7 @@ tests:
       exp_annotations:
         summary: 'Schedule a/odd is not producing backups'
         description: >-
-          Its spec or store prevents backups, or its last backup failed. Check `kubectl describe
-          etcdbackupschedule`.
+          Its backups fail, are blocked or cannot be restored. The Ready condition has the cause.
   - {eval_time: 10m, alertname: LifeboatRevisionFallen}
   - eval_time: 40m
     alertname: LifeboatRevisionFallen
@@ -287,3 +286,44 @@ tests:
       exp_annotations:
         summary: 'The last verification of schedule a/never failed'
         description: The schedule's VerificationPassed condition has the cause.
+
+# Retention, shared cluster names and missing keys.
+- interval: 1m
+  input_series:
+  - series: lifeboat_schedule_retention_failed{namespace="a", name="broken"}
+    values: 1x60
+  - series: lifeboat_schedule_retention_failed{namespace="a", name="fixed"}
+    values: 1x2 0x58
+  - series: lifeboat_schedule_cluster_name_shared{namespace="a", name="broken"}
+    values: 1x60
+  - series: lifeboat_schedule_cluster_name_shared{namespace="a", name="fixed"}
+    values: 1x2 0x58
+  - series: lifeboat_store_key_missing{namespace="a", name="broken"}
+    values: 1x60
+  - series: lifeboat_store_key_missing{namespace="a", name="fixed"}
+    values: 1x2 0x58
+  alert_rule_test:
+  - {eval_time: 29m, alertname: LifeboatRetentionFailing}
+  - eval_time: 31m
+    alertname: LifeboatRetentionFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: broken}
+      exp_annotations:
+        summary: 'Retention of schedule a/broken is failing'
+        description: Old backups are not deleted. The schedule's Retained condition has the cause.
+  - {eval_time: 4m, alertname: LifeboatClusterNameShared}
+  - eval_time: 6m
+    alertname: LifeboatClusterNameShared
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: broken}
+      exp_annotations:
+        summary: 'Schedule a/broken shares its cluster name with another cluster'
+        description: Nothing is pruned. See the schedule's ClusterNameShared condition.
+  - {eval_time: 4m, alertname: LifeboatStoreKeyMissing}
+  - eval_time: 6m
+    alertname: LifeboatStoreKeyMissing
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: a, name: broken}
+      exp_annotations:
+        summary: 'The private key of BackupStore a/broken is missing'
+        description: Backups continue, but restores fail. See the Decryptable condition.

@@ -22,8 +22,7 @@ groups:
     annotations:
       summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} is not producing backups'
       description: >-
-        Its spec or store prevents backups, or its last backup failed. Check `kubectl describe
-        etcdbackupschedule`.
+        Its backups fail, are blocked or cannot be restored. The Ready condition has the cause.
   - alert: LifeboatRevisionFallen
     expr: lifeboat_schedule_revision_fallen == 1
     for: 5m
@@ -33,6 +32,20 @@ groups:
       description: >-
         etcd may have been reinitialised or lost writes. Retention keeps the earlier backups;
         `kubectl describe etcdbackupschedule` names them.
+  - alert: LifeboatRetentionFailing
+    expr: lifeboat_schedule_retention_failed == 1
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Retention of schedule {{ $labels.namespace }}/{{ $labels.name }} is failing'
+      description: Old backups are not deleted. The schedule's Retained condition has the cause.
+  - alert: LifeboatClusterNameShared
+    expr: lifeboat_schedule_cluster_name_shared == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} shares its cluster name with another cluster'
+      description: Nothing is pruned. See the schedule's ClusterNameShared condition.
   - alert: LifeboatBackupFails
     expr: |
       (increase(lifeboat_backup_failures_total[1h]) > 0
@@ -100,6 +113,13 @@ groups:
       summary: 'Backups in {{ $labels.namespace }}/{{ $labels.name }} cannot be decrypted with the configured private key'
       description: >-
         The private key matches none of the BackupStore's recipients. See the Decryptable condition.
+  - alert: LifeboatStoreKeyMissing
+    expr: lifeboat_store_key_missing == 1
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: 'The private key of BackupStore {{ $labels.namespace }}/{{ $labels.name }} is missing'
+      description: Backups continue, but restores fail. See the Decryptable condition.
   - alert: LifeboatNoOperator
     expr: (sum(lifeboat_operator_leader) or vector(0)) < 1
     for: 15m

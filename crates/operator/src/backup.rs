@@ -31,6 +31,7 @@ use crate::{
     context::OperatorContext,
     controller::{WatchScope, requeue_at},
     failure::{ConditionReason, Failure},
+    schedule::is_schedule_deleted,
 };
 use attempt::RepositoryAttempt;
 use jiff::{SignedDuration, Timestamp};
@@ -208,6 +209,9 @@ async fn reconcile(
         }
         BackupStep::CheckJob(attempt) => check_job(&context, &api, &backup, attempt).await,
         BackupStep::CleanUp => volume_snapshot::clean_up(&context, &backup).await,
+        BackupStep::DeleteBackup if is_schedule_deleted(&context, &backup).await? => {
+            set_finalizer(&api, &backup, false).await
+        }
         BackupStep::DeleteBackup => deletion::delete_with_backup(&context, &api, &backup).await,
         BackupStep::DeleteObject => delete_object(&api, &backup).await,
         BackupStep::ReportSpecChange => report_spec_change(&context, &backup, now).await,

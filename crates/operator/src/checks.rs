@@ -21,7 +21,6 @@ use crate::{
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
-    metrics::ObjectLabels,
     schedule::{SCHEDULE_LABEL, open_repository, short_name},
 };
 use decide::RunProgress;
@@ -68,6 +67,13 @@ impl CheckKind {
         match self {
             Self::Drill => ("DrillPassed", "DrillFailed"),
             Self::Verify => ("VerificationPassed", "VerificationFailed"),
+        }
+    }
+
+    fn blocked_reason(self) -> &'static str {
+        match self {
+            Self::Drill => "DrillBlocked",
+            Self::Verify => "VerificationBlocked",
         }
     }
 
@@ -163,8 +169,6 @@ pub(crate) async fn reconcile(
         };
         wake = wake.into_iter().chain(next).min();
     }
-    let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
-    context.metrics.show_checks(&ObjectLabels { namespace, name }, schedule.status.as_ref());
     (Arc::new(schedule), wake)
 }
 
@@ -184,7 +188,9 @@ impl CheckRunner<'_> {
         let own = kind.status(&mut before).clone().unwrap_or_default();
         let started = own.last_start_time.as_ref().map_or(now, |time| time.0);
         let progress = match (kind.spec(schedule), &own.active) {
-            (Some(spec), Some(name)) => Some(self.follow_run(spec, name, started).await?),
+            (Some(spec), Some(name)) => {
+                Some(self.follow_run(spec, name, started, own.blocked.as_deref()).await?)
+            }
             _ => None,
         };
         let (mut status, wake) = decide::decide_next(schedule, kind, progress.as_ref(), now);
@@ -203,6 +209,18 @@ impl CheckRunner<'_> {
                 true => context.publish_normal(schedule, passed, &note).await,
                 false => context.publish_warning(schedule, failed, &note).await,
             }
+            if !result.passed {
+                // The check of the store reports a damaged backup or a missing key.
+                let namespace = schedule.namespace().unwrap_or_default();
+                context
+                    .store_rechecks
+                    .request_check(&namespace, &schedule.spec.template.spec.store_name);
+            }
+        } else if let (Some(RunProgress::Waiting(why)), Some(job)) = (&progress, &own.active)
+            && own.blocked.as_ref() != Some(why)
+        {
+            let note = format!("Job {job} has not started: {why}");
+            context.publish_warning(schedule, kind.blocked_reason(), &note).await;
         } else if is_invalid(&status)
             && !is_invalid(&before)
             && let Some(condition) = conditions::get(&status.conditions, passed)
@@ -222,13 +240,14 @@ impl CheckRunner<'_> {
         spec: &CheckSpec,
         name: &str,
         started: Timestamp,
+        blocked: Option<&str>,
     ) -> Result<RunProgress, Failure> {
         let Self { context, schedule, kind, now } = *self;
         let jobs: Api<Job> = context.api_beside(schedule);
         let mut progress = match jobs.get_opt(name).await?.filter(|job| self.owns(job)) {
             Some(job) => {
                 let pods = list_pods(context, schedule, name).await?;
-                decide::judge_job(&job, &pods, now)
+                decide::judge_job(&job, &pods, blocked, now)
             }
             None => {
                 let created = async {
@@ -239,7 +258,7 @@ impl CheckRunner<'_> {
                 match created.await {
                     Ok(_) => RunProgress::Running,
                     Err((_, failure)) if failure.reason == ConditionReason::Kubernetes => {
-                        decide::judge_wait(name, &failure.text(), started, now)
+                        decide::judge_uncreated(name, &failure.text(), spec, started, now)
                     }
                     Err((cause, failure)) => {
                         let failure = RunFailure(cause, failure.text());

@@ -67,6 +67,16 @@ pub fn get<'c>(conditions: &'c [Condition], type_: &str) -> Option<&'c Condition
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
+/// Finds the condition of that type if it is true.
+pub fn find_true<'c>(conditions: &'c [Condition], type_: &str) -> Option<&'c Condition> {
+    get(conditions, type_).filter(|found| found.status == ConditionStatus::True.as_str())
+}
+
+/// Finds the condition of that type if it is false.
+pub fn find_false<'c>(conditions: &'c [Condition], type_: &str) -> Option<&'c Condition> {
+    get(conditions, type_).filter(|found| found.status == ConditionStatus::False.as_str())
+}
+
 /// The time in whole seconds, as Kubernetes stores it.
 pub fn whole_seconds(now: Timestamp) -> Time {
     Time(Timestamp::from_second(now.as_second()).unwrap_or(now))

@@ -3,7 +3,10 @@
 //! Their names are those of `lifeboat serve` where they mean the same. Labels are names of objects and a closed list of reasons,
 //! never the text of an error.
 
-use crate::api::{CheckStatus, EtcdBackupScheduleStatus, EtcdBackupSpec};
+use crate::{
+    api::{EtcdBackupScheduleStatus, EtcdBackupSpec},
+    conditions::{self, ConditionStatus},
+};
 use daemon::metrics::HistoryMetrics;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use prometheus_client::{
@@ -74,6 +77,10 @@ pub struct ScheduleMetrics {
     pub is_ready: Option<bool>,
     /// Whether the newest backup has a lower revision than an earlier one.
     pub has_fallen: Option<bool>,
+    /// Whether the last prune failed. None without retention.
+    pub has_retention_failed: Option<bool>,
+    /// Whether the store has another cluster's backups under the same name.
+    pub is_name_shared: bool,
     /// When the schedule was created.
     pub created: Option<f64>,
     /// When the next backup is due.
@@ -93,7 +100,7 @@ const CHECK_GAUGES: [(&str, &str, ReadCheck); 7] = [
     ("drill_last_success_timestamp_seconds", "Time of the last successful restore drill", |of| {
         epoch_seconds(&of.drill.as_ref()?.last_success_time)
     }),
-    ("drill_failed", "1 if the last drill failed", |of| has_failed(of.drill.as_ref()?)),
+    ("drill_failed", "1 if the last drill failed", |of| has_failed(of, "DrillPassed")),
     ("drill_recovery_seconds", "Recovery time measured by the last successful drill", |of| {
         of.drill.as_ref()?.last_success_recovery_seconds
     }),
@@ -106,7 +113,7 @@ const CHECK_GAUGES: [(&str, &str, ReadCheck); 7] = [
         |of| epoch_seconds(&of.verify.as_ref()?.last_success_time),
     ),
     ("verification_failed", "1 if the last verification failed", |of| {
-        has_failed(of.verify.as_ref()?)
+        has_failed(of, "VerificationPassed")
     }),
 ];
 
@@ -114,8 +121,11 @@ fn epoch_seconds(time: &Option<Time>) -> Option<f64> {
     time.as_ref().map(|time| time.0.as_duration().as_secs_f64())
 }
 
-fn has_failed(check: &CheckStatus) -> Option<f64> {
-    check.last.as_ref().map(|last| f64::from(u8::from(!last.passed)))
+/// A check that cannot run because its spec is invalid has failed too.
+fn has_failed(status: &EtcdBackupScheduleStatus, condition: &str) -> Option<f64> {
+    let passed = &conditions::get(&status.conditions, condition)?.status;
+    let has_failed = passed == ConditionStatus::False.as_str();
+    (passed != ConditionStatus::Unknown.as_str()).then(|| f64::from(u8::from(has_failed)))
 }
 
 /// Objects with metrics of their own, and functions that tell whether such an object still exists.
@@ -174,6 +184,7 @@ pub struct Metrics {
     store_up: Family<ObjectLabels, Gauge>,
     /// 1 if the private key here can decrypt new backups, 0 if it cannot.
     store_key_fits: Family<ObjectLabels, Gauge>,
+    store_key_missing: Family<ObjectLabels, Gauge>,
     /// How many backups a store has.
     store_backups: Family<ObjectLabels, Gauge>,
     /// When the next backup of a schedule is due.
@@ -185,6 +196,8 @@ pub struct Metrics {
     /// 1 if backups can be made on schedule and the last one succeeded.
     schedule_ready: Family<ObjectLabels, Gauge>,
     schedule_fallen: Family<ObjectLabels, Gauge>,
+    schedule_retention_failed: Family<ObjectLabels, Gauge>,
+    schedule_name_shared: Family<ObjectLabels, Gauge>,
     /// The gauges of [`CHECK_GAUGES`], in that order.
     checks: [Family<ObjectLabels, Seconds>; CHECK_GAUGES.len()],
     /// What the history of each schedule can restore.
@@ -257,6 +270,11 @@ impl Metrics {
                 "store_key_fits",
                 "1 if the BackupStore's private key can decrypt new backups; 0 if it cannot",
             ),
+            store_key_missing: register_metric(
+                r,
+                "store_key_missing",
+                "1 if the private key that the BackupStore names cannot be read",
+            ),
             store_backups: register_metric(
                 r,
                 "store_backups",
@@ -285,10 +303,20 @@ impl Metrics {
                 "schedule_revision_fallen",
                 "1 if the EtcdBackupSchedule's latest backup has a lower revision than an earlier one",
             ),
+            schedule_retention_failed: register_metric(
+                r,
+                "schedule_retention_failed",
+                "1 if the EtcdBackupSchedule's retention policy could not be applied",
+            ),
+            schedule_name_shared: register_metric(
+                r,
+                "schedule_cluster_name_shared",
+                "1 if the store has another cluster's backups under the same name",
+            ),
             schedule_ready: register_metric(
                 r,
                 "schedule_ready",
-                "1 if the EtcdBackupSchedule is ready; 0 if its spec or store prevents backups, or its last backup failed",
+                "1 if the EtcdBackupSchedule is ready; 0 if it is not storing restorable backups",
             ),
             watch_failures: register_metric(
                 r,
@@ -335,10 +363,12 @@ impl Metrics {
         is_up: bool,
         backups: Option<u64>,
         key_fits: Option<bool>,
+        is_key_missing: Option<bool>,
     ) {
         self.tracked_objects().objects.insert((STORE, store.clone()));
         set_gauge(&self.store_up, store, Some(i64::from(is_up)));
         set_gauge(&self.store_key_fits, store, key_fits.map(i64::from));
+        set_gauge(&self.store_key_missing, store, is_key_missing.map(i64::from));
         set_gauge(
             &self.store_backups,
             store,
@@ -351,20 +381,19 @@ impl Metrics {
         self.tracked_objects().objects.insert((SCHEDULE, schedule.clone()));
         set_gauge(&self.schedule_ready, schedule, shown.is_ready.map(i64::from));
         set_gauge(&self.schedule_fallen, schedule, shown.has_fallen.map(i64::from));
+        let has_retention_failed = shown.has_retention_failed.map(i64::from);
+        set_gauge(&self.schedule_retention_failed, schedule, has_retention_failed);
+        set_gauge(&self.schedule_name_shared, schedule, Some(shown.is_name_shared.into()));
         set_seconds(&self.schedule_created, schedule, shown.created);
         set_seconds(&self.next_run, schedule, shown.next);
         set_seconds(&self.schedule_success, schedule, shown.success);
     }
 
     /// Sets the metrics of a schedule's drills and verification.
-    pub(crate) fn show_checks(
-        &self,
-        schedule: &ObjectLabels,
-        status: Option<&EtcdBackupScheduleStatus>,
-    ) {
+    pub(crate) fn show_checks(&self, schedule: &ObjectLabels, status: &EtcdBackupScheduleStatus) {
         self.tracked_objects().objects.insert((SCHEDULE, schedule.clone()));
         for (family, (_, _, read)) in self.checks.iter().zip(CHECK_GAUGES) {
-            set_seconds(family, schedule, status.and_then(read));
+            set_seconds(family, schedule, read(status));
         }
     }
 
@@ -392,9 +421,12 @@ impl Metrics {
             if kind == STORE {
                 self.store_up.remove(&object);
                 self.store_key_fits.remove(&object);
+                self.store_key_missing.remove(&object);
                 self.store_backups.remove(&object);
             } else {
                 self.schedule_ready.remove(&object);
+                self.schedule_retention_failed.remove(&object);
+                self.schedule_name_shared.remove(&object);
                 self.schedule_fallen.remove(&object);
                 let times = [&self.schedule_created, &self.next_run, &self.schedule_success];
                 for family in times.into_iter().chain(&self.checks) {
@@ -460,10 +492,14 @@ mod tests {
         let object =
             |name: &str| ObjectLabels { namespace: "prod".to_owned(), name: name.to_owned() };
         for name in ["there", "gone"] {
-            let shown =
-                ScheduleMetrics { is_ready: Some(false), created: Some(1.0), ..Default::default() };
+            let shown = ScheduleMetrics {
+                is_ready: Some(false),
+                has_retention_failed: Some(true),
+                created: Some(1.0),
+                ..Default::default()
+            };
             metrics.show_schedule(&object(name), shown);
-            metrics.show_store(&object(name), true, None, Some(false));
+            metrics.show_store(&object(name), true, None, Some(false), Some(false));
         }
         for kind in [STORE, SCHEDULE] {
             metrics.track_kind(kind, |_| false);

@@ -11,16 +11,19 @@
 
 mod apply;
 mod capture;
+mod findings;
 mod ready;
 mod recording;
 mod retention;
+mod shared_name;
+mod store_changes;
 
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
     checks,
     conditions::{self, whole_seconds},
     context::OperatorContext,
-    controller::{WatchScope, requeue_at},
+    controller::WatchScope,
     decode::list_valid,
     failure::{ConditionReason, Failure},
     fair_queue::FairQueue,
@@ -41,7 +44,7 @@ use kube::{
     },
 };
 pub use retention::RetentionRules;
-pub(crate) use retention::{open_repository, parse_cluster_name};
+pub(crate) use retention::{is_schedule_deleted, open_repository, parse_cluster_name};
 use settings::schedule::{Due, Schedule, ScheduleError};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
@@ -81,6 +84,14 @@ pub struct ScheduleDecision {
 }
 
 impl ScheduleDecision {
+    /// The decision for a schedule with invalid times, which the verdict reports.
+    fn do_nothing(schedule: &EtcdBackupSchedule) -> Self {
+        let mut status = schedule.status.clone().unwrap_or_default();
+        status.observed_generation = schedule.meta().generation;
+        (status.next_schedule_time, status.active) = (None, None);
+        Self { create: None, skipped: None, remove: Vec::new(), retains: false, status, wake: None }
+    }
+
     /// Looks again after `wait` at the latest.
     fn wake_in(&mut self, wait: SignedDuration, now: Timestamp) {
         let again = now.saturating_add(wait).unwrap_or(now);
@@ -111,7 +122,7 @@ pub fn decide_next(
     }
     let done = status.last_schedule_time.clone().map(|Time(at)| at);
     let begun = schedule.meta().creation_timestamp.clone().map(|Time(at)| at);
-    let key = format!("{}/{name}", schedule.namespace().unwrap_or_default());
+    let key = jitter_key(schedule);
     let next = match times.due(&key, done.or(begun), now) {
         Due::Now(slot) if !schedule.spec.suspend => {
             let run = format!("{}-{}", short_name(&name), slot.strftime("%Y%m%d-%H%M%S"));
@@ -158,14 +169,6 @@ pub fn decide_next(
         status.last_success_backup = made.backup.clone();
     }
     ready::record_last_failure(&mut status, children);
-    let (mut is_ready, mut reason, mut text) =
-        ready::describe_readiness(schedule, &status, children, times.delay(&key));
-    let generation = schedule.meta().generation;
-    // Backups go on, but no capture has metrics then, so this is what an alert can see.
-    if let Err(failure) = capture::choose_capture_options(schedule) {
-        (is_ready, reason, text) = (false, failure.reason.as_str(), failure.text());
-    }
-    conditions::set(&mut status.conditions, "Ready", is_ready, reason, &text, generation, now);
     let remove = surplus_objects(schedule, children);
     let mut decision = ScheduleDecision { create, skipped, remove, retains, status, wake };
     if is_unretained {
@@ -176,14 +179,16 @@ pub fn decide_next(
 
 /// Whether retention failed the last time.
 fn has_retention_failed(status: &EtcdBackupScheduleStatus) -> bool {
-    let retained = conditions::get(&status.conditions, RETAINED);
-    retained.is_some_and(|retained| retained.status == conditions::ConditionStatus::False.as_str())
+    conditions::find_false(&status.conditions, RETAINED).is_some()
 }
 
 /// Whether the newest backup has a lower revision than an earlier one.
 fn has_revision_fallen(status: &EtcdBackupScheduleStatus) -> bool {
-    let fallen = conditions::get(&status.conditions, REVISION_FALLEN);
-    fallen.is_some_and(|fallen| fallen.status == conditions::ConditionStatus::True.as_str())
+    conditions::find_true(&status.conditions, REVISION_FALLEN).is_some()
+}
+
+fn is_name_shared(status: &EtcdBackupScheduleStatus) -> bool {
+    conditions::find_true(&status.conditions, shared_name::NAME_SHARED).is_some()
 }
 
 /// Parses the cron expression in `field`, with the schedule's time zone and jitter.
@@ -211,6 +216,17 @@ pub(crate) fn parse_times(
     Ok(times)
 }
 
+/// What a schedule's fixed delay within `jitterSeconds` is derived from.
+fn jitter_key(schedule: &EtcdBackupSchedule) -> String {
+    format!("{}/{}", schedule.namespace().unwrap_or_default(), schedule.name_any())
+}
+
+/// How long after its scheduled time each backup starts. Fails if the times are invalid.
+fn start_delay(schedule: &EtcdBackupSchedule) -> Result<SignedDuration, Failure> {
+    Ok(parse_times(schedule, &schedule.spec.schedule, "spec.schedule")?
+        .delay(&jitter_key(schedule)))
+}
+
 fn is_too_late(schedule: &EtcdBackupSchedule, late: SignedDuration) -> bool {
     let deadline = schedule.spec.starting_deadline_seconds.map(SignedDuration::from_secs);
     deadline.is_some_and(|deadline| late > deadline.max(MIN_DEADLINE))
@@ -224,8 +240,10 @@ fn finish_time(child: &EtcdBackup) -> Option<Timestamp> {
     child.status.as_ref()?.finished_at.clone().map(|Time(at)| at)
 }
 
+/// A deleted EtcdBackup is cancelled, but keeps its phase while a finalizer holds it.
 fn is_active(child: &EtcdBackup) -> bool {
     matches!(phase_of(child), BackupPhase::Pending | BackupPhase::Running)
+        && child.meta().deletion_timestamp.is_none()
 }
 
 /// The oldest EtcdBackups beyond the history limits.
@@ -286,7 +304,11 @@ pub async fn run_controller(
     )
     .boxed()
     .shared();
-    futures::join!(following.clone(), capture::run_captures(context, scope, schedules, following));
+    futures::join!(
+        following.clone(),
+        store_changes::follow_stores(&context, &schedules, following.clone()),
+        capture::run_captures(context.clone(), scope, schedules.clone(), following)
+    );
 }
 
 async fn reconcile_in_turn(
@@ -317,24 +339,17 @@ async fn reconcile(
     let api: Api<EtcdBackup> = context.api_beside(&*schedule);
     let children = list_backups(&context, &api, &schedule).await?;
     let now = Timestamp::now();
-    match decide_next(&schedule, &children, now) {
-        Ok(mut decision) => {
-            decision.wake = decision.wake.into_iter().chain(next_check).min();
-            if let Some(wait) =
-                recording::report_history(&context, &schedule, &mut decision.status, now).await
-            {
-                decision.wake_in(wait, now);
-            }
-            ScheduleActions { context: &context, schedule: &schedule, api, children }
-                .carry_out(decision, now)
-                .await
-        }
-        Err(failure) => {
-            reject_schedule(&context, &schedule, &failure, now).await?;
-            // Only a change of the spec helps the backups, but checks continue.
-            Ok(next_check.map_or_else(Action::await_change, |at| requeue_at(now, at)))
-        }
+    let decision = decide_next(&schedule, &children, now);
+    let mut decision = decision.unwrap_or_else(|_| ScheduleDecision::do_nothing(&schedule));
+    decision.wake = decision.wake.into_iter().chain(next_check).min();
+    if let Some(wait) =
+        recording::report_history(&context, &schedule, &mut decision.status, now).await
+    {
+        decision.wake_in(wait, now);
     }
+    ScheduleActions { context: &context, schedule: &schedule, api, children }
+        .carry_out(decision, now)
+        .await
 }
 
 /// Lists the EtcdBackups of a schedule from the cache, whose changes trigger the schedule.
@@ -367,39 +382,6 @@ fn is_made_by(child: &EtcdBackup, schedule: &EtcdBackupSchedule) -> bool {
     child.owner_references().iter().any(|owner| owner.uid == uid)
 }
 
-/// Reports that a schedule is invalid.
-async fn reject_schedule(
-    context: &OperatorContext,
-    schedule: &EtcdBackupSchedule,
-    failure: &Failure,
-    now: Timestamp,
-) -> Result<(), Failure> {
-    let mut status = schedule.status.clone().unwrap_or_default();
-    let generation = schedule.meta().generation;
-    status.observed_generation = generation;
-    status.next_schedule_time = None;
-    recording::report_history(context, schedule, &mut status, now).await;
-    let text = failure.text();
-    conditions::set(
-        &mut status.conditions,
-        "Ready",
-        false,
-        failure.reason.as_str(),
-        &text,
-        generation,
-        now,
-    );
-    if schedule.status.as_ref() != Some(&status) {
-        context.write_status(schedule, &status).await?;
-        let (name, namespace) = (schedule.name_any(), schedule.namespace().unwrap_or_default());
-        let (error, remedy) = (&failure.message, &failure.remedy);
-        tracing::warn!(namespace, schedule = name, error, remedy, "invalid schedule");
-        context.publish_warning(schedule, failure.reason.as_str(), &text).await;
-    }
-    show_metrics(context, schedule, &status);
-    Ok(())
-}
-
 /// Shows the status of a schedule as metrics.
 fn show_metrics(
     context: &OperatorContext,
@@ -414,6 +396,12 @@ fn show_metrics(
     let shown = metrics::ScheduleMetrics {
         is_ready: ready.map(|ready| ready.status == "True"),
         has_fallen,
+        has_retention_failed: schedule
+            .spec
+            .retention
+            .is_some()
+            .then(|| has_retention_failed(status)),
+        is_name_shared: is_name_shared(status),
         created: schedule.meta().creation_timestamp.as_ref().map(as_seconds),
         next: status.next_schedule_time.as_ref().map(as_seconds),
         success,
@@ -421,6 +409,7 @@ fn show_metrics(
     let namespace = schedule.namespace().unwrap_or_default();
     let object = metrics::ObjectLabels { namespace: namespace.clone(), name: schedule.name_any() };
     context.metrics.show_schedule(&object, shown);
+    context.metrics.show_checks(&object, status);
     let backup_labels = metrics::BackupLabels::of_spec(namespace, &schedule.spec.template.spec);
     context.metrics.show_known_backup(&backup_labels, success, status.last_success_revision);
 }

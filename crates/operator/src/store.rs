@@ -11,8 +11,10 @@ pub mod known;
 mod rechecks;
 mod sync;
 
+pub(crate) use keys::{DECRYPTABLE, recheck_if_keys_changed};
 pub use known::KnownRepository;
 pub use rechecks::StoreRechecks;
+pub(crate) use rechecks::recheck_stores_with_url_of;
 pub use sync::{BackupsInStore, SyncReport, show_once};
 
 use crate::{
@@ -26,7 +28,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use keys::DecryptionKeys;
-use kube::{Resource, ResourceExt, runtime::controller::Action};
+use kube::{Api, Resource, ResourceExt, runtime::controller::Action};
 use repository::{ClusterName, Repository, RepositoryError, listing::Listing};
 use std::{
     collections::HashMap,
@@ -52,6 +54,18 @@ const UNTOLD: &str = "Untold";
 pub struct StoreListings(Mutex<HashMap<String, Vec<Listing>>>);
 
 impl StoreListings {
+    /// Whether the last check of a store has listed the cluster, and `test` holds for the listing.
+    pub(crate) fn is_listed_and(
+        &self,
+        store: &BackupStore,
+        cluster: &str,
+        test: impl FnOnce(&Listing) -> bool,
+    ) -> bool {
+        let stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listings = stores.get(&store.uid().unwrap_or_default()).into_iter().flatten();
+        listings.find(|listing| listing.cluster.as_str() == cluster).is_some_and(test)
+    }
+
     fn take(&self, store: &str) -> Vec<Listing> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(store).unwrap_or_default()
     }
@@ -239,7 +253,14 @@ fn show_metrics(context: &OperatorContext, store: &BackupStore, status: &BackupS
         Some("KeyUnfit") => Some(false),
         _ => None,
     };
-    context.metrics.show_store(&metric_labels(store), is_up, status.backups, key_fits);
+    let is_key_missing = keys.map(|found| found.reason == "KeyMissing");
+    context.metrics.show_store(
+        &metric_labels(store),
+        is_up,
+        status.backups,
+        key_fits,
+        is_key_missing,
+    );
 }
 
 /// Until when the last check is good enough. None if a new one is needed.
@@ -275,7 +296,8 @@ fn next_check_delay(status: &BackupStoreStatus) -> Duration {
     let is_known = lock.is_none_or(|lock| {
         lock.status != ConditionStatus::Unknown.as_str() || lock.reason == UNTOLD
     });
-    match is_ready(Some(status)) == Some(true) && is_known {
+    let lacks_key = conditions::find_false(&status.conditions, DECRYPTABLE).is_some();
+    match is_ready(Some(status)) == Some(true) && is_known && !lacks_key {
         true => CHECK_INTERVAL,
         false => RETRY_INTERVAL,
     }

@@ -182,6 +182,11 @@ impl PrunePlan {
         Self::of(repository, listing, policy, now, options).await
     }
 
+    /// The backups that the plan is based on.
+    pub fn listing(&self) -> &Listing {
+        &self.listing
+    }
+
     /// Decides over a listing.
     async fn of(
         repository: &Repository,

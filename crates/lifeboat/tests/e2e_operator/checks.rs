@@ -9,7 +9,11 @@ use kube::{ResourceExt, api::PostParams};
 use operator::api::{BackupPhase, CheckResult, EtcdBackup, EtcdBackupSchedule};
 use repository::drills::DrillCause;
 use serde_json::{Value, json};
-use testbed::Etcd;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+use testbed::{Etcd, Fault, FaultProxy};
 
 /// Requests a run, and returns its Job.
 async fn request(world: &World, kind: &str, value: &str) -> Job {
@@ -110,4 +114,44 @@ async fn checks_report_their_results_and_a_drill_that_cannot_run_is_stored_as_fa
     let look = async || is_admitted(root.clone()).await.err().ok_or_else(String::new);
     world.poll("the restricted level is enforced", look).await;
     is_admitted(json!(lost.spec.unwrap().template.spec)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_check_whose_backup_is_pruned_meanwhile_chooses_another() {
+    let world = Arc::new(World::ready().await);
+    let cluster = plain(Etcd::V3_7);
+    let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
+    let prunes = Arc::new(AtomicBool::new(false));
+    let proxy = FaultProxy::before(world.s3.endpoint(), {
+        let (world, prunes) = (Arc::downgrade(&world), prunes.clone());
+        move |request| {
+            if request.is("GET", "/db.zst") && prunes.swap(false, Ordering::AcqRel) {
+                let world = world.upgrade().unwrap();
+                let latest = world.manifests("pruned").into_iter().max().unwrap();
+                world.s3.delete(&latest);
+                world.s3.delete(&latest.replace("manifest.json", "db.zst"));
+            }
+            Fault::Pass
+        }
+    });
+    let options = json!({ "endpoint": proxy.url(), "region": "us-east-1" });
+    world.store("s3", "pruned", json!({ "options": options })).await;
+    let (backup, mut stored) = (backup_of(&cluster.endpoints(), "s3", json!({})), Vec::new());
+    for name in ["one", "two", "three"] {
+        cluster.put("key", name);
+        world.make::<EtcdBackup>(name, backup.clone()).await;
+        stored
+            .push(world.wait_for_phase(name, BackupPhase::Succeeded).await.status.unwrap().backup);
+    }
+    let spec = json!({
+        "schedule": "@yearly", "suspend": true, "template": { "spec": backup },
+        "drill": { "schedule": "@yearly", "etcdImage": "etcd:3.7" },
+        "verify": { "schedule": "@yearly" },
+    });
+    world.make::<EtcdBackupSchedule>("prod", spec).await;
+    for (kind, remaining) in [("drill", &stored[1]), ("verify", &stored[0])] {
+        prunes.store(true, Ordering::Release);
+        let result = run(&world, &request(&world, kind, "1").await).await;
+        assert!(result.passed && result.point == *remaining, "{result:?}");
+    }
 }

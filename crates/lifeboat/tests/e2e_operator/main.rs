@@ -13,6 +13,7 @@ mod jobs;
 mod lead;
 mod places;
 mod pods;
+mod readiness;
 mod repeats;
 mod repositories;
 mod restores;

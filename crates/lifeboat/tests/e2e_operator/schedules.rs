@@ -18,7 +18,7 @@ pub(crate) fn schedule(backup: Value, more: Value) -> Value {
     spec
 }
 
-async fn run_now(world: &World, name: &str, value: &str) {
+pub(crate) async fn run_now(world: &World, name: &str, value: &str) {
     let patch = json!({ "metadata": { "annotations": { "lifeboat.dev/run-now": value } } });
     let all = world.all::<EtcdBackupSchedule>();
     all.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();

@@ -46,6 +46,8 @@ pub(super) const CRON_PATTERN: &str = r"^((CRON_)?TZ=[^ ]+ +)?(@(hourly|daily|mi
     printcolumn(name = "Last success", type_ = "date", json_path = ".status.lastSuccessTime"),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.lastSuccessRevision"),
     printcolumn(name = "Next", type_ = "string", json_path = ".status.nextScheduleTime"),
+    printcolumn(name = "Restorable", type_ = "date", json_path = ".status.restorableUntil"),
+    printcolumn(name = "Attention", type_ = "string", json_path = ".status.attention"),
     printcolumn(
         name = "Drill",
         type_ = "string",
@@ -124,17 +126,25 @@ pub struct BackupTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleStatus {
-    /// `Ready`: backups can run on schedule and the last one succeeded. `Retained`: retention was
+    /// `Ready`: restorable backups are being stored on schedule. `Retained`: retention was
     /// applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than
     /// an earlier one. `Recording`: history can restore the latest changes. `CaptureDeployed`:
     /// with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`,
-    /// `VerificationPassed`: the result of the last run.
+    /// `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another
+    /// cluster's backups under this name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,
     /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+    /// Time of the latest restore point, from history or this schedule's backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub restorable_until: Option<Time>,
+    /// Problems that need attention, separated by commas, such as `KeyMissing,DrillFailed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attention: Option<String>,
     /// Restorable range of history, updated every 30 seconds; less often if the operator has more
     /// than 100 captures.
     #[serde(default, skip_serializing_if = "Option::is_none")]

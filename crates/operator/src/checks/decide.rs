@@ -2,7 +2,7 @@
 
 use super::{CheckKind, RunFailure, job::etcd_source};
 use crate::{
-    api::{CheckResult, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
+    api::{CheckResult, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
     backup::job::{POLL_INTERVAL, START_TIMEOUT, job_result, read_failure},
     conditions::{self, ConditionStatus, whole_seconds},
     names::short_hash,
@@ -70,7 +70,9 @@ pub(super) fn decide_next(
             last.message.clone(),
         ),
     };
+    own.blocked = None;
     if let (Some(RunProgress::Waiting(why)), Some(job)) = (progress, &own.active) {
+        own.blocked = Some(why.clone());
         text += &format!("; Job {job} has not started: {why}");
     }
     let generation = schedule.meta().generation;
@@ -127,14 +129,19 @@ fn start_if_due(
     };
 }
 
-/// Judges a run by its Job and the Job's pods.
-pub(super) fn judge_job(job: &Job, pods: &[Pod], now: Timestamp) -> RunProgress {
+/// Judges a run by its Job and the Job's pods. `blocked` is why it had not started before.
+pub(super) fn judge_job(
+    job: &Job,
+    pods: &[Pod],
+    blocked: Option<&str>,
+    now: Timestamp,
+) -> RunProgress {
     let name = job.name_any();
     if job_result(job).is_none() && !pods.iter().any(is_held_by_sidecar) {
         let why = match pods.iter().max_by_key(|pod| pod.creation_timestamp()) {
             Some(pod) => pending_reason(pod),
             // Kubernetes deletes the pod of a Job that is about to fail.
-            None if failure_reason(job).is_some() => None,
+            None if failure_reason(job).is_some() => blocked.map(str::to_owned),
             None => Some(format!("no pod exists; see `kubectl describe job {name}`")),
         };
         // After an outage of the operator, the Job may be much younger than its run.
@@ -151,7 +158,7 @@ pub(super) fn judge_job(job: &Job, pods: &[Pod], now: Timestamp) -> RunProgress 
             let text = "the Job succeeded; its pod was deleted before the details were read";
             CheckResult::new(&name, Ok(text.to_owned()), now)
         }
-        None => CheckResult::new(&name, Err(explain_missing_result(job, pods)), now),
+        None => CheckResult::new(&name, Err(explain_missing_result(job, pods, blocked)), now),
     })
 }
 
@@ -161,8 +168,24 @@ pub(super) fn is_pod_of(job: &str, host: &str) -> bool {
     host.strip_prefix(&prefix).is_some_and(|random| random.len() == 5)
 }
 
+/// Judges a run whose Job Kubernetes has not accepted.
+pub(super) fn judge_uncreated(
+    job: &str,
+    why: &str,
+    spec: &CheckSpec,
+    started: Timestamp,
+    now: Timestamp,
+) -> RunProgress {
+    let limit = START_TIMEOUT.min(SignedDuration::from_secs(spec.timeout_seconds));
+    if now.duration_since(started) < limit {
+        return RunProgress::Waiting(why.to_owned());
+    }
+    let text = format!("the Job could not be created within {limit:#}: {why}");
+    RunProgress::Ended(CheckResult::new(job, Err(RunFailure(DrillCause::Other, text)), now))
+}
+
 /// Judges a run whose pod has not started.
-pub(super) fn judge_wait(job: &str, why: &str, started: Timestamp, now: Timestamp) -> RunProgress {
+fn judge_wait(job: &str, why: &str, started: Timestamp, now: Timestamp) -> RunProgress {
     match now.duration_since(started) {
         waited if waited < REPORT_DELAY => RunProgress::Running,
         waited if waited < START_TIMEOUT => RunProgress::Waiting(why.to_owned()),
@@ -183,9 +206,13 @@ fn failure_reason(job: &Job) -> Option<&str> {
 }
 
 /// Why a run ended without a result from its pod.
-fn explain_missing_result(job: &Job, pods: &[Pod]) -> RunFailure {
+fn explain_missing_result(job: &Job, pods: &[Pod], blocked: Option<&str>) -> RunFailure {
     if failure_reason(job) == Some("DeadlineExceeded") {
         let seconds = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds).unwrap_or(0);
+        if let Some(why) = blocked {
+            let text = format!("the pod did not start within {seconds} s: {why}");
+            return RunFailure(DrillCause::Other, text);
+        }
         let text = format!("the Job did not finish within {seconds} s; increase timeoutSeconds");
         return RunFailure(DrillCause::Interrupted, text);
     }

@@ -119,8 +119,9 @@ fn a_run_that_reports_no_result_has_failed() {
     let no_image = init("Pending", json!({ "waiting": { "reason": "ImagePullBackOff" } }));
     let no_copy = init("Failed", json!({ "terminated": { "exitCode": 1, "message": "no space" } }));
     let evicted = json!({ "reason": "Evicted", "message": "low on resource: ephemeral-storage" });
-    let judge =
-        |job: &Job, pod: Option<&Pod>, now| judge_job(job, &Vec::from_iter(pod.cloned()), at(now));
+    let judge = |job: &Job, pod: Option<&Pod>, now| {
+        judge_job(job, &Vec::from_iter(pod.cloned()), None, at(now))
+    };
     let (running, failed) = (job(None), job(Some(("Failed", "BackoffLimitExceeded"))));
     let late = job(Some(("Failed", "DeadlineExceeded")));
     assert_eq!(judge(&running, Some(&no_image), "10:00:05"), RunProgress::Running);
@@ -145,17 +146,38 @@ fn a_run_that_reports_no_result_has_failed() {
 }
 
 #[test]
+fn a_blocked_run_has_a_deadline_and_keeps_its_cause() {
+    let message = |progress| match progress {
+        RunProgress::Ended(result) if !result.passed => result.message,
+        other => panic!("has not failed: {other:?}"),
+    };
+    let mut spec = schedule().spec.verify.unwrap();
+    for (timeout, before, deadline) in [(7200, "10:09:59", "10:10:00"), (5, "10:00:00", "10:00:05")]
+    {
+        spec.timeout_seconds = timeout;
+        let judge = |now| decide::judge_uncreated("j", "quota", &spec, at("10:00:00"), at(now));
+        assert_eq!(judge(before), RunProgress::Waiting("quota".to_owned()));
+        assert!(message(judge(deadline)).ends_with(": quota"));
+    }
+    let judge = |type_| {
+        judge_job(&job(Some((type_, "DeadlineExceeded"))), &[], Some("quota"), at("10:01:00"))
+    };
+    assert_eq!(judge("FailureTarget"), RunProgress::Waiting("quota".to_owned()));
+    assert!(message(judge("Failed")).ends_with(": quota"));
+}
+
+#[test]
 fn the_start_limit_counts_from_the_creation_of_the_job() {
     let mut job = job(None);
     job.metadata.creation_timestamp = Some(whole_seconds(at("12:00:00")));
-    assert_eq!(judge_job(&job, &[], at("12:00:05")), RunProgress::Running);
-    assert!(matches!(judge_job(&job, &[], at("12:09:59")), RunProgress::Waiting(_)));
-    assert!(matches!(judge_job(&job, &[], at("12:10:00")), RunProgress::Ended(_)));
+    assert_eq!(judge_job(&job, &[], None, at("12:00:05")), RunProgress::Running);
+    assert!(matches!(judge_job(&job, &[], None, at("12:09:59")), RunProgress::Waiting(_)));
+    assert!(matches!(judge_job(&job, &[], None, at("12:10:00")), RunProgress::Ended(_)));
 }
 
 #[tokio::test]
 async fn a_complete_job_without_its_pod_has_passed_and_its_report_is_found() {
-    let progress = judge_job(&job(Some(("Complete", ""))), &[], at("10:10:00"));
+    let progress = judge_job(&job(Some(("Complete", ""))), &[], None, at("10:10:00"));
     assert!(matches!(progress, RunProgress::Ended(result) if result.passed));
 
     let (directory, cluster) =
@@ -181,7 +203,7 @@ fn a_sidecar_does_not_hold_up_a_result_and_its_job_is_deleted() {
     let result = CheckResult::new("j", Ok("fine".to_owned()), at("10:01:00"));
     let ours = json!({ "terminated": { "exitCode": 0, "message": json!(result).to_string() } });
     let pods = [pod("Running", &[("proxy", json!({ "running": {} })), ("lifeboat", ours)])];
-    let progress = judge_job(&job(None), &pods, at("10:02:00"));
+    let progress = judge_job(&job(None), &pods, None, at("10:02:00"));
     assert_eq!(progress, RunProgress::Ended(result.clone()));
     let status = CheckStatus { last: Some(result), ..CheckStatus::default() };
     let complete = job(Some(("Complete", "")));

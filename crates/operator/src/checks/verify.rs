@@ -18,7 +18,26 @@ use jiff::Timestamp;
 use repository::{Repository, drills::DrillCause, history::SegmentFindings, listing::ListedBackup};
 use settings::PointChoice;
 
+/// How many backups are tried if retention prunes them during their verification.
+const ATTEMPTS: usize = 3;
+
 pub(super) async fn verify_backup(
+    request: &CheckRequest,
+    repository: &Repository,
+    identities: &Identities,
+) -> CheckResult {
+    let mut attempt = 1;
+    loop {
+        let result = choose_and_verify(request, repository, identities).await;
+        let was_pruned = result.cause == Some(DrillCause::NoPoint) && result.point.is_some();
+        if !was_pruned || attempt == ATTEMPTS {
+            return result;
+        }
+        attempt += 1;
+    }
+}
+
+async fn choose_and_verify(
     request: &CheckRequest,
     repository: &Repository,
     identities: &Identities,

@@ -23,6 +23,8 @@ pub enum ConditionReason {
     RepositoryGone,
     /// The store has another repository than it had.
     RepositoryReplaced,
+    /// The store has another cluster's backups under the same name.
+    ClusterNameShared,
     /// Another file is at the path of a plain backup.
     Exists,
     /// Another writer holds the repository.

@@ -1,18 +1,21 @@
 //! Carries out what was decided about a schedule.
 
 use super::{
-    RETAINED, RETRY_INTERVAL, REVISION_FALLEN, SCHEDULE_LABEL, ScheduleDecision,
-    has_retention_failed, has_revision_fallen, is_made_by,
+    RETAINED, RETRY_INTERVAL, SCHEDULE_LABEL, ScheduleDecision,
+    findings::BackupFindings,
+    is_made_by,
+    ready::{READY, ScheduleFacts, judge_schedule},
+    recording::SUSPENDED,
     retention::{self, LockedObjects, PruneSummary},
+    shared_name::NAME_SHARED,
     short_name, show_metrics,
 };
 use crate::{
-    api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
-    backup::{LOCKED, RETAIN_ANNOTATION, delete_object, stored},
+    api::{BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
+    backup::{LOCKED, RETAIN_ANNOTATION, delete_object, job::POLL_INTERVAL, stored},
     conditions,
     context::{OperatorContext, is_gone},
     failure::{ConditionReason, Failure},
-    help::in_objects,
     names::short_hash,
     secrets,
 };
@@ -23,7 +26,6 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
     runtime::controller::Action,
 };
-use repository::listing::FallenRevision;
 use serde_json::json;
 
 /// A schedule with what is needed to act on it.
@@ -41,9 +43,7 @@ impl ScheduleActions<'_> {
         now: Timestamp,
     ) -> Result<Action, Failure> {
         let Self { context, schedule, .. } = *self;
-        if let Some(name) = &decision.create {
-            decision.status.active = Some(self.create_backup(name).await?);
-        }
+        let not_created = self.start_run(&mut decision, now).await.err();
         if let Some((slot, why)) = &decision.skipped {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
             tracing::warn!(namespace, schedule = name, %slot, why, "backup skipped");
@@ -57,20 +57,16 @@ impl ScheduleActions<'_> {
         }
         let store = &schedule.spec.template.spec.store_name;
         let namespace = schedule.namespace().unwrap_or_default();
-        if let Err(failure) = secrets::get_cached_store(context, &namespace, store).await {
-            let (generation, text) = (schedule.meta().generation, failure.text());
-            let conditions = &mut decision.status.conditions;
-            conditions::set(
-                conditions,
-                "Ready",
-                false,
-                failure.reason.as_str(),
-                &text,
-                generation,
-                now,
-            );
+        let store = secrets::get_cached_store(context, &namespace, store).await;
+        // The verdict on a running backup depends on its age.
+        if store.is_err() || decision.status.active.is_some() {
             decision.wake_in(RETRY_INTERVAL, now);
         }
+        if let (Ok(store), true) = (&store, decision.retains) {
+            crate::store::recheck_if_keys_changed(context, store).await;
+        }
+        let may_share_name =
+            store.as_ref().is_ok_and(|it| self.may_share_name(it, &decision.status));
         let mut gone = std::mem::take(&mut decision.remove);
         match &schedule.spec.retention {
             Some(policy) if decision.retains => {
@@ -83,22 +79,13 @@ impl ScheduleActions<'_> {
                     }
                 }
             }
-            None if decision.retains => {
-                match retention::find_fallen_revision(context, schedule, now).await {
-                    Ok(fallen) => {
-                        self.report_fallen_revision(fallen.as_ref(), &mut decision.status, now)
-                            .await;
-                    }
-                    // It is checked again after the next backup.
-                    Err(failure) => tracing::warn!(
-                        schedule = schedule.name_any(),
-                        error = failure.message,
-                        "cannot check whether the revision has fallen"
-                    ),
-                }
+            _ if decision.retains || may_share_name => {
+                self.inspect_backups(&mut decision.status, now).await;
             }
             _ => {}
         }
+        self.report_verdict(&mut decision.status, store.as_deref(), not_created.as_ref(), now)
+            .await;
         // The status records the results of the remaining objects before they are deleted.
         if schedule.status.as_ref() != Some(&decision.status) {
             context.write_status(schedule, &decision.status).await?;
@@ -111,6 +98,48 @@ impl ScheduleActions<'_> {
             Some(wake) => crate::controller::requeue_at(now, wake),
             None => Action::await_change(),
         })
+    }
+
+    /// Adds the verdict to the status, and publishes an event for a new obstacle.
+    async fn report_verdict(
+        &self,
+        status: &mut EtcdBackupScheduleStatus,
+        store: Result<&BackupStore, &Failure>,
+        not_created: Option<&Failure>,
+        now: Timestamp,
+    ) {
+        let Self { context, schedule, children, .. } = self;
+        let verdict =
+            judge_schedule(&ScheduleFacts { schedule, status, children, store, not_created, now });
+        let (reason, error) = (&verdict.reason, &verdict.message);
+        let is_new = conditions::get(&status.conditions, READY).is_none_or(|before| {
+            before.reason != *reason || before.observed_generation != schedule.meta().generation
+        });
+        if is_new && !verdict.is_ready && reason != SUSPENDED {
+            let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+            tracing::warn!(namespace, schedule = name, reason, error, "schedule is not ready");
+            context.publish_warning(*schedule, reason, error).await;
+        }
+        verdict.write_to(status, schedule.meta().generation, now);
+    }
+
+    /// Creates the EtcdBackup that is due, if any. After a failure, the run stays due.
+    async fn start_run(
+        &self,
+        decision: &mut ScheduleDecision,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let Some(name) = &decision.create else { return Ok(()) };
+        let created = self.create_backup(name).await;
+        decision.status.active = created.as_ref().ok().cloned();
+        if created.is_err() {
+            let before = self.schedule.status.clone().unwrap_or_default();
+            decision.status.last_schedule_time = before.last_schedule_time;
+            decision.status.last_run_now = before.last_run_now;
+            decision.skipped = None;
+            decision.wake_in(POLL_INTERVAL, now);
+        }
+        created.map(drop)
     }
 
     /// Creates the EtcdBackup of that name, or of another one if an object of somebody else has it. Returns the name.
@@ -166,6 +195,33 @@ impl ScheduleActions<'_> {
         }
     }
 
+    /// Prunes the store unless it has another cluster's backups under this name. Returns `None` if
+    /// a long history was pruned recently.
+    async fn prune_own_backups(
+        &self,
+        policy: &RetentionSpec,
+        status: &mut EtcdBackupScheduleStatus,
+        now: Timestamp,
+    ) -> Result<Option<PruneSummary>, Failure> {
+        let Self { context, schedule, .. } = *self;
+        let may_wait = conditions::find_true(&status.conditions, RETAINED).is_some();
+        let planned = retention::plan_prune(context, schedule, policy, may_wait, now).await?;
+        let Some(planned) = planned else {
+            self.inspect_backups(status, now).await;
+            return Ok(None);
+        };
+        let findings = BackupFindings::new(planned.plan.listing(), schedule, status, now);
+        self.report_findings(&findings, status, now).await;
+        if findings.shared.is_some() {
+            return Err(Failure::new(
+                ConditionReason::ClusterNameShared,
+                "refusing to prune: the store has another cluster's backups under this name",
+                format!("see the {NAME_SHARED} condition"),
+            ));
+        }
+        retention::prune_store(context, schedule, planned).await.map(Some)
+    }
+
     /// Applies retention to the store. Returns the EtcdBackups of this schedule whose backups are
     /// gone, including those that an interrupted earlier run has pruned.
     async fn apply_retention(
@@ -176,24 +232,14 @@ impl ScheduleActions<'_> {
     ) -> Vec<&EtcdBackup> {
         let Self { context, schedule, .. } = *self;
         let generation = schedule.meta().generation;
-        let was_unretained = has_retention_failed(status);
         let before = conditions::get(&status.conditions, RETAINED).map(|c| c.reason.clone());
-        let may_wait = before.is_some() && !was_unretained;
-        let applied = retention::prune_store(context, schedule, policy, may_wait, now).await;
-        let Some(applied) = applied.transpose() else {
-            if let Ok(fallen) = retention::find_fallen_revision(context, schedule, now).await {
-                self.report_fallen_revision(fallen.as_ref(), status, now).await;
-            }
+        let Some(applied) = self.prune_own_backups(policy, status, now).await.transpose() else {
             return Vec::new();
         };
-        if let Ok(pruned) = &applied {
-            self.report_fallen_revision(pruned.fallen.as_ref(), status, now).await;
-        }
         let mut set = |is: bool, reason: &str, text: &str| {
             conditions::set(&mut status.conditions, RETAINED, is, reason, text, generation, now);
         };
-        let PruneSummary { removed, left, present, kept, keeps_all, ambiguity, .. } = match applied
-        {
+        let PruneSummary { removed, left, present, kept, keeps_all, ambiguity } = match applied {
             Ok(pruned) => pruned,
             Err(failure) => {
                 let (reason, text) = (failure.reason.as_str(), failure.text());
@@ -203,9 +249,9 @@ impl ScheduleActions<'_> {
                     error = text,
                     "retention failed"
                 );
-                // Only the first failure is reported: writing the status triggers a reconcile, and the message may be
-                // different each time.
-                if !was_unretained {
+                // Only a new reason is reported: writing the status triggers a reconcile, and the
+                // message may be different each time.
+                if before.as_deref() != Some(reason) {
                     let text = format!("{text}; retrying every minute");
                     set(false, reason, &text);
                     context.publish_warning(schedule, "PruneFailed", &text).await;
@@ -287,34 +333,6 @@ impl ScheduleActions<'_> {
             );
         }
         obsolete
-    }
-
-    /// Reports whether the newest backup has a lower revision than an earlier one, which means that etcd started anew
-    /// or lost writes.
-    async fn report_fallen_revision(
-        &self,
-        fallen: Option<&FallenRevision>,
-        status: &mut EtcdBackupScheduleStatus,
-        now: Timestamp,
-    ) {
-        let Self { context, schedule, .. } = *self;
-        let generation = schedule.meta().generation;
-        let had_fallen = has_revision_fallen(status);
-        let conditions = &mut status.conditions;
-        let Some(fallen) = fallen else {
-            if had_fallen {
-                let text = "the latest backup has the highest revision again";
-                conditions::set(conditions, REVISION_FALLEN, false, "Risen", text, generation, now);
-            }
-            return;
-        };
-        let text = format!("{fallen}; {}", in_objects(&fallen.advice()));
-        conditions::set(conditions, REVISION_FALLEN, true, REVISION_FALLEN, &text, generation, now);
-        if !had_fallen {
-            let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
-            tracing::warn!(namespace, schedule = name, text, "the revision has fallen");
-            context.publish_warning(schedule, REVISION_FALLEN, &text).await;
-        }
     }
 
     /// Deletes an EtcdBackup object, but not its backup in the store: that is up to retention.

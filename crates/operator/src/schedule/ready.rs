@@ -1,19 +1,103 @@
-//! The condition `Ready` of a schedule: whether backups can be made on schedule, and whether the last one succeeded.
+//! The verdict on a schedule: whether backups are being stored, up to when the cluster can be
+//! restored, and what needs attention. No function does I/O, and no verdict stops a run.
 
-use super::{finish_time, phase_of};
-use crate::{
-    api::{BackupPhase, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
-    conditions,
+use super::{
+    RETAINED, REVISION_FALLEN,
+    capture::choose_capture_options,
+    finish_time, is_active, phase_of,
+    recording::{RECORDING, STARTING, SUSPENDED},
+    shared_name::{CONCURRENT, NAME_SHARED},
+    start_delay,
 };
-use jiff::SignedDuration;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use crate::{
+    api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
+    backup::stored::STORED,
+    conditions::{self, find_false, find_true},
+    failure::Failure,
+    store::DECRYPTABLE,
+};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
+use repository::BackupId;
+
+pub(super) const READY: &str = "Ready";
 
 /// The reason while the last backup is a failed one.
 const BACKUP_FAILED: &str = "BackupFailed";
+const BACKUP_BLOCKED: &str = "BackupBlocked";
+const NOT_CREATED: &str = "BackupNotCreated";
 
 /// A delay by jitter that is too short to mention.
 const SHORT_DELAY: SignedDuration = SignedDuration::from_mins(10);
+
+/// How long a backup's pod may be pending, as it is while its image is pulled.
+const POD_GRACE: SignedDuration = SignedDuration::from_mins(1);
+
+/// The same for a pod whose volume is first created from a snapshot.
+const VOLUME_GRACE: SignedDuration = SignedDuration::from_mins(10);
+
+/// How long a capture may be starting.
+const CAPTURE_GRACE: SignedDuration = SignedDuration::from_mins(5);
+
+/// How long a backup that reports no problem may take if later runs are skipped for it.
+const RUN_GRACE: SignedDuration = SignedDuration::from_hours(1);
+
+/// Everything that the verdict depends on.
+pub(super) struct ScheduleFacts<'a> {
+    pub(super) schedule: &'a EtcdBackupSchedule,
+    /// The new status, still with the previous verdict.
+    pub(super) status: &'a EtcdBackupScheduleStatus,
+    pub(super) children: &'a [EtcdBackup],
+    pub(super) store: Result<&'a BackupStore, &'a Failure>,
+    /// Why the EtcdBackup that is due could not be created.
+    pub(super) not_created: Option<&'a Failure>,
+    pub(super) now: Timestamp,
+}
+
+pub(super) struct ScheduleVerdict {
+    pub(super) is_ready: bool,
+    pub(super) reason: String,
+    pub(super) message: String,
+    pub(super) restorable_until: Option<Timestamp>,
+    pub(super) attention: Vec<String>,
+}
+
+/// The reason and message of a false `Ready` condition.
+type Obstacle<'a> = (&'a str, String);
+
+pub(super) fn judge_schedule(facts: &ScheduleFacts<'_>) -> ScheduleVerdict {
+    let obstacle = facts
+        .find_spec_obstacle()
+        .or_else(|| facts.find_uncreated_backup())
+        .or_else(|| facts.find_failed_backup())
+        .or_else(|| facts.find_blocked_backup())
+        .or_else(|| facts.find_store_obstacle())
+        .or_else(|| facts.find_unrestorable_backup());
+    let is_ready = obstacle.is_none();
+    let (reason, message) = obstacle.unwrap_or_else(|| ("Scheduled", facts.describe_runs()));
+    ScheduleVerdict {
+        is_ready,
+        reason: reason.to_owned(),
+        message,
+        restorable_until: facts.find_restorable_point(),
+        attention: facts.list_attention(),
+    }
+}
+
+impl ScheduleVerdict {
+    pub(super) fn write_to(
+        &self,
+        status: &mut EtcdBackupScheduleStatus,
+        generation: Option<i64>,
+        now: Timestamp,
+    ) {
+        let Self { is_ready, reason, message, .. } = self;
+        conditions::set(&mut status.conditions, READY, *is_ready, reason, message, generation, now);
+        status.restorable_until = self.restorable_until.map(Time);
+        status.attention = Some(self.attention.join(",")).filter(|text| !text.is_empty());
+    }
+}
 
 /// Remembers when a backup last failed, as its object may be deleted.
 pub(super) fn record_last_failure(status: &mut EtcdBackupScheduleStatus, children: &[EtcdBackup]) {
@@ -23,57 +107,173 @@ pub(super) fn record_last_failure(status: &mut EtcdBackupScheduleStatus, childre
     status.last_failure_time = newest.max(before).map(Time);
 }
 
-/// Status, reason and message of the condition.
-pub(super) fn describe_readiness(
-    schedule: &EtcdBackupSchedule,
-    status: &EtcdBackupScheduleStatus,
-    children: &[EtcdBackup],
-    delay: SignedDuration,
-) -> (bool, &'static str, String) {
-    if schedule.spec.suspend {
-        return (false, "Suspended", "spec.suspend is set".to_owned());
+impl ScheduleFacts<'_> {
+    fn find_spec_obstacle(&self) -> Option<Obstacle<'_>> {
+        // With invalid history backups continue, but no capture has metrics for an alert.
+        let failure = start_delay(self.schedule)
+            .err()
+            .or_else(|| self.store.err().cloned())
+            .or_else(|| choose_capture_options(self.schedule).err());
+        match failure {
+            Some(failure) => Some((failure.reason.as_str(), failure.text())),
+            None => self.schedule.spec.suspend.then(|| (SUSPENDED, "spec.suspend is set".into())),
+        }
     }
-    if let Some(text) = last_failure_message(schedule, status, children) {
-        return (false, BACKUP_FAILED, text);
+
+    fn find_uncreated_backup(&self) -> Option<Obstacle<'_>> {
+        match self.not_created {
+            Some(failure) => {
+                Some((NOT_CREATED, format!("cannot create an EtcdBackup: {}", failure.text())))
+            }
+            // The run has missed its starting deadline, so only the next one can show a change.
+            None if self.status.active.is_none() => self.repeat_obstacle(NOT_CREATED),
+            None => None,
+        }
     }
-    let mut text = "backups run on schedule".to_owned();
-    if delay >= SHORT_DELAY {
-        text += &format!(
-            "; each starts {delay:#} after its scheduled time (this schedule's fixed offset within jitterSeconds)"
+
+    /// Applies until a backup succeeds.
+    fn find_failed_backup(&self) -> Option<Obstacle<'_>> {
+        let Time(at) = self.status.last_failure_time.as_ref()?;
+        // If both ended in the same second, the failure may be the later one.
+        if self.status.last_success_time.as_ref().is_some_and(|Time(success)| success > at) {
+            return None;
+        }
+        let is_last_failure = |child: &&EtcdBackup| {
+            phase_of(child) == BackupPhase::Failed && finish_time(child) == Some(*at)
+        };
+        let Some(child) = self.children.iter().find(is_last_failure) else {
+            let unexplained = (BACKUP_FAILED, format!("the last backup failed at {at}"));
+            return self.repeat_obstacle(BACKUP_FAILED).or(Some(unexplained));
+        };
+        let why = conditions::get(conditions_of(child), "Succeeded").map_or("", |it| &it.message);
+        let text = format!(
+            "EtcdBackup {} failed: {why}; no backup runs until the next scheduled time; to run one now: kubectl annotate etcdbackupschedule {} lifeboat.dev/run-now=\"$(date +%s)\" --overwrite",
+            child.name_any(),
+            self.schedule.name_any()
         );
+        Some((BACKUP_FAILED, text))
     }
-    (true, "Scheduled", text)
+
+    /// Once a backup was blocked, this applies until one ends, so that retries do not reset alerts.
+    fn find_blocked_backup(&self) -> Option<Obstacle<'_>> {
+        let child = self.children.iter().find(|child| is_active(child))?;
+        let (name, status) = (child.name_any(), child.status.clone().unwrap_or_default());
+        let progress = conditions::get(&status.conditions, "Succeeded");
+        let pod_grace = if status.volume_snapshot.is_some() { VOLUME_GRACE } else { POD_GRACE };
+        let has_problem = progress.is_some_and(|progress| match progress.reason.as_str() {
+            "Running" | "Queued" | "HandedOver" => false,
+            "SnapshotNotReady" => phase_of(child) != BackupPhase::Running,
+            "PodWaits" => status.started_at.as_ref().is_none_or(|at| self.is_older(at, pod_grace)),
+            _ => true,
+        });
+        let is_overdue = child.creation_timestamp().is_some_and(|created| {
+            self.is_older(&created, RUN_GRACE)
+                && self.status.last_schedule_time.as_ref().is_some_and(|slot| slot.0 > created.0)
+        });
+        if has_problem || is_overdue {
+            let why = progress.map_or("it has not started", |progress| &progress.message);
+            let text = format!("later runs are skipped until EtcdBackup {name} ends: {why}");
+            return Some((BACKUP_BLOCKED, text));
+        }
+        self.repeat_obstacle(BACKUP_BLOCKED).filter(|_| status.attempts > Some(1))
+    }
+
+    fn find_store_obstacle(&self) -> Option<Obstacle<'_>> {
+        let store = self.store.ok()?;
+        // A Job with its own cloud identity may write where the operator's check cannot.
+        let has_own_identity =
+            self.schedule.spec.template.spec.runs_in_job() && store.spec.credentials.is_none();
+        let unusable = find_false(self.store_conditions(), READY).filter(|_| !has_own_identity);
+        // A missing key may be kept elsewhere. A wrong one suggests that nobody has the right one.
+        let wrong_key = find_false(self.store_conditions(), DECRYPTABLE);
+        let found = unusable.or(wrong_key.filter(|found| found.reason == "KeyUnfit"))?;
+        Some((&found.reason, format!("BackupStore {}: {}", store.name_any(), found.message)))
+    }
+
+    fn find_unrestorable_backup(&self) -> Option<Obstacle<'_>> {
+        if let Some(shared) = self.find_concurrent_cluster() {
+            return Some((NAME_SHARED, shared.message.clone()));
+        }
+        let text = format!("the last backup is not restorable: {}", self.find_loss()?.message);
+        Some(("BackupLost", text))
+    }
+
+    fn describe_runs(&self) -> String {
+        match start_delay(self.schedule) {
+            Ok(delay) if delay >= SHORT_DELAY => format!(
+                "backups run on schedule; each starts {delay:#} after its scheduled time (this schedule's fixed offset within jitterSeconds)"
+            ),
+            _ => "backups run on schedule".to_owned(),
+        }
+    }
+
+    fn find_restorable_point(&self) -> Option<Timestamp> {
+        let last = self.status.last_success_backup.as_ref().filter(|_| self.find_loss().is_none());
+        let stored =
+            self.children.iter().filter(|child| find_true(conditions_of(child), STORED).is_some());
+        let backups = stored.filter_map(|child| child.status.as_ref()?.backup.as_ref()).chain(last);
+        let times = backups.filter_map(|name| name.parse().ok().map(BackupId::started));
+        // Under a shared name, the latest history may be the other cluster's.
+        let history =
+            self.status.history.as_ref().filter(|_| self.find_concurrent_cluster().is_none());
+        times.chain(history.and_then(|history| Some(history.recoverable_until.as_ref()?.0))).max()
+    }
+
+    fn list_attention(&self) -> Vec<String> {
+        let Self { status, .. } = self;
+        let is_false = |type_| find_false(&status.conditions, type_).is_some();
+        let is_true = |type_| find_true(&status.conditions, type_).is_some();
+        let recording = conditions::get(&status.conditions, RECORDING);
+        let is_unrecorded = recording.is_some_and(|found| match found.reason.as_str() {
+            SUSPENDED => false,
+            STARTING => self.is_older(&found.last_transition_time, CAPTURE_GRACE),
+            _ => !is_true(RECORDING),
+        });
+        let problems = [
+            (is_true(NAME_SHARED), NAME_SHARED),
+            (is_unrecorded, "HistoryNotRecording"),
+            (is_false("VerificationPassed"), "VerificationFailed"),
+            (status.verify.as_ref().is_some_and(|it| it.blocked.is_some()), "VerificationBlocked"),
+            (is_false("DrillPassed"), "DrillFailed"),
+            (status.drill.as_ref().is_some_and(|it| it.blocked.is_some()), "DrillBlocked"),
+            (is_false(RETAINED), "RetentionFailing"),
+            (is_true(REVISION_FALLEN), REVISION_FALLEN),
+        ];
+        let key = find_false(self.store_conditions(), DECRYPTABLE).map(|it| it.reason.as_str());
+        let problems = problems.into_iter().filter_map(|(applies, name)| applies.then_some(name));
+        key.into_iter().chain(problems).map(str::to_owned).collect()
+    }
+
+    /// Why the last backup is missing or damaged. Retention prunes it only if there is a later one.
+    fn find_loss(&self) -> Option<&Condition> {
+        let last = self.status.last_success_backup.as_ref()?;
+        let mut statuses = self.children.iter().filter_map(|child| child.status.as_ref());
+        let status = statuses.find(|status| status.backup.as_ref() == Some(last))?;
+        find_false(&status.conditions, STORED).filter(|lost| lost.reason != "Pruned")
+    }
+
+    fn find_concurrent_cluster(&self) -> Option<&Condition> {
+        find_true(&self.status.conditions, NAME_SHARED).filter(|found| found.reason == CONCURRENT)
+    }
+
+    /// The previous verdict's obstacle, if it had this reason.
+    fn repeat_obstacle(&self, reason: &str) -> Option<Obstacle<'_>> {
+        let before = find_false(&self.status.conditions, READY).filter(|it| it.reason == reason)?;
+        Some((&before.reason, before.message.clone()))
+    }
+
+    fn store_conditions(&self) -> &[Condition] {
+        self.store.ok().and_then(|store| store.status.as_ref()).map_or(&[], |it| &it.conditions)
+    }
+
+    fn is_older(&self, Time(at): &Time, age: SignedDuration) -> bool {
+        self.now.duration_since(*at) >= age
+    }
 }
 
-/// The message while no backup has succeeded since one failed.
-fn last_failure_message(
-    schedule: &EtcdBackupSchedule,
-    status: &EtcdBackupScheduleStatus,
-    children: &[EtcdBackup],
-) -> Option<String> {
-    let Time(at) = status.last_failure_time.as_ref()?;
-    // If both ended in the same second, the failure may be the later one.
-    if status.last_success_time.as_ref().is_some_and(|Time(success)| success > at) {
-        return None;
-    }
-    let is_it = |child: &&EtcdBackup| {
-        phase_of(child) == BackupPhase::Failed && finish_time(child) == Some(*at)
-    };
-    let Some(child) = children.iter().find(is_it) else {
-        // The object is gone, so repeat what was said while it existed.
-        let condition = conditions::get(&status.conditions, "Ready");
-        let condition = condition.filter(|condition| condition.reason == BACKUP_FAILED);
-        return Some(condition.map_or_else(
-            || format!("the last backup failed at {at}"),
-            |condition| condition.message.clone(),
-        ));
-    };
-    let conditions = child.status.iter().flat_map(|status| &status.conditions);
-    let why = conditions.clone().find(|condition| condition.type_ == "Succeeded");
-    let why = why.map_or("", |why| why.message.as_str());
-    Some(format!(
-        "EtcdBackup {} failed: {why}; no backup runs until the next scheduled time; to run one now: kubectl annotate etcdbackupschedule {} lifeboat.dev/run-now=\"$(date +%s)\" --overwrite",
-        child.name_any(),
-        schedule.name_any()
-    ))
+fn conditions_of(child: &EtcdBackup) -> &[Condition] {
+    child.status.as_ref().map_or(&[], |status| &status.conditions)
 }
+
+#[cfg(test)]
+pub(super) mod tests;

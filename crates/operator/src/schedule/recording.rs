@@ -13,13 +13,13 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt};
 
 /// The condition that says whether history can restore the newest changes.
-const RECORDING: &str = "Recording";
+pub(super) const RECORDING: &str = "Recording";
 
 /// The condition that says whether a Deployment captures, with `runAs: Job`. False: the operator
 /// does.
 const DEPLOYED: &str = "CaptureDeployed";
 
-const SUSPENDED: &str = "Suspended";
+pub(super) const SUSPENDED: &str = "Suspended";
 pub(super) const HANDING_OVER: &str = "HandingOver";
 pub(super) const STARTING: &str = "Starting";
 pub(super) const POD_NOT_RUNNING: &str = "PodNotRunning";
@@ -66,7 +66,7 @@ pub(super) async fn report_history(
                 (ConditionStatus::True, RECORDING) => {
                     context.publish_normal(schedule, RECORDING, &text).await;
                 }
-                (ConditionStatus::False, RECORDING) => {
+                (_, RECORDING) if reason != STARTING => {
                     context.publish_warning(schedule, "NotRecording", &text).await;
                 }
                 (ConditionStatus::False, _) if reason != HANDING_OVER => {

@@ -1,6 +1,6 @@
 //! Retention: which backups of a cluster stay in the store.
 
-use super::is_made_by;
+use super::{is_made_by, is_name_shared};
 use crate::{
     api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleSpec, EtcdBackupSpec, RetentionSpec},
     backup::earliest_unlock,
@@ -15,7 +15,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, Resource, ResourceExt, api::ListParams};
 use repository::{
     ClusterName, Repository,
-    listing::FallenRevision,
     prune::{PruneOptions, PrunePlan, UnattendedPruner},
     retention::{Policy, Within},
 };
@@ -55,7 +54,9 @@ impl RetentionRules {
         let place = |spec: &EtcdBackupSpec| (spec.cluster.name.clone(), spec.store_name.clone());
         let wanted = place(backup.spec_in_force());
         let is_by_hand = owning_schedule(backup).is_none();
-        schedules.iter().find_map(|schedule| {
+        let is_unshared =
+            |it: &&EtcdBackupSchedule| !it.status.as_ref().is_some_and(is_name_shared);
+        schedules.iter().filter(is_unshared).find_map(|schedule| {
             let EtcdBackupScheduleSpec { template, retention, time_zone, suspend, .. } =
                 &schedule.spec;
             let is_meant = is_made_by(backup, schedule) || is_by_hand && !suspend;
@@ -71,6 +72,20 @@ impl RetentionRules {
         let policy = rules.and_then(|rules| to_policy(&rules.retention, &rules.time_zone).ok());
         policy.map(|policy| (store.to_owned(), policy)).into_iter().collect()
     }
+}
+
+/// Whether the schedule that created a backup is deleted. Kubernetes then deletes its EtcdBackups,
+/// but the stored backups stay, as they do when a schedule deletes its own objects.
+pub(crate) async fn is_schedule_deleted(
+    context: &OperatorContext,
+    backup: &EtcdBackup,
+) -> Result<bool, Failure> {
+    let Some(owner) = owning_schedule(backup) else { return Ok(false) };
+    let schedules: Api<EtcdBackupSchedule> = context.api_beside(backup);
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", owner.name));
+    let found = schedules.list_metadata(&by_name).await?;
+    let found = found.iter().find(|found| found.metadata.uid.as_ref() == Some(&owner.uid));
+    Ok(found.is_none_or(|found| found.metadata.deletion_timestamp.is_some()))
 }
 
 /// The owner reference to the schedule that created a backup.
@@ -117,8 +132,6 @@ pub(super) struct PruneSummary {
     pub(super) kept: Option<LockedObjects>,
     /// Whether the policy has no rules, so that all backups are kept.
     pub(super) keeps_all: bool,
-    /// Set if the newest backup has a lower revision than an earlier one.
-    pub(super) fallen: Option<FallenRevision>,
     /// A warning if `keepWithin` can be read in two ways.
     pub(super) ambiguity: Option<String>,
 }
@@ -134,26 +147,38 @@ pub(super) struct LockedObjects {
 static PRUNER: std::sync::LazyLock<UnattendedPruner> =
     std::sync::LazyLock::new(UnattendedPruner::default);
 
-/// Deletes the backups that the policy does not keep. With `may_wait`, returns `None` instead if a
-/// long history was pruned recently.
-pub(super) async fn prune_store(
+/// A prune that has not deleted anything yet.
+pub(super) struct PlannedPrune {
+    pub(super) plan: PrunePlan,
+    repository: Repository,
+    policy: Policy,
+}
+
+/// Decides what to delete. With `may_wait`, returns `None` if a long history was pruned recently.
+pub(super) async fn plan_prune(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
     retention: &RetentionSpec,
     may_wait: bool,
     now: Timestamp,
-) -> Result<Option<PruneSummary>, Failure> {
+) -> Result<Option<PlannedPrune>, Failure> {
     let policy = to_policy(retention, &schedule.spec.time_zone)?;
-    let spec = &schedule.spec.template.spec;
-    let namespace = schedule.namespace().unwrap_or_default();
-    let failed = |error| Failure::caused_by(&error);
     let (repository, cluster) = open_repository(context, schedule).await?;
     if may_wait && PRUNER.find_recent(&repository, &cluster, &policy, now).is_some() {
         return Ok(None);
     }
     let plan = PrunePlan::new(&repository, &cluster, &policy, now, PruneOptions::default()).await;
-    let plan = plan.map_err(failed)?;
-    let fallen = plan.fallen.clone();
+    let plan = plan.map_err(|error| Failure::caused_by(&error))?;
+    Ok(Some(PlannedPrune { plan, repository, policy }))
+}
+
+/// Deletes the backups that the policy does not keep.
+pub(super) async fn prune_store(
+    context: &OperatorContext,
+    schedule: &EtcdBackupSchedule,
+    PlannedPrune { plan, repository, policy }: PlannedPrune,
+) -> Result<PruneSummary, Failure> {
+    let failed = |error| Failure::caused_by(&error);
     let mut backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
     let mut present: BTreeSet<_> = plan.unreadable.iter().map(|(id, _)| id.to_string()).collect();
     let report = PRUNER.execute(plan, &repository).await.map_err(failed)?;
@@ -161,11 +186,8 @@ pub(super) async fn prune_store(
     present.extend(backups.iter().map(ToString::to_string));
     let left = backups.len();
     let removed: Vec<_> = report.removed.iter().map(ToString::to_string).collect();
-    let place = metrics::BackupLabels {
-        namespace,
-        cluster: cluster.to_string(),
-        store: spec.store_name.clone(),
-    };
+    let namespace = schedule.namespace().unwrap_or_default();
+    let place = metrics::BackupLabels::of_spec(namespace, &schedule.spec.template.spec);
     context.metrics.pruned.get_or_create(&place).inc_by(removed.len() as u64);
     if let Some(error) = report.failed.first() {
         return Err(Failure::caused_by(error));
@@ -177,18 +199,7 @@ pub(super) async fn prune_store(
     let keeps_all =
         !policy.has_rule() && policy.max_total_size.is_none() && policy.keep_history.is_none();
     let ambiguity = policy.keep_within.and_then(Within::ambiguity);
-    Ok(Some(PruneSummary { removed, left, present, kept, keeps_all, fallen, ambiguity }))
-}
-
-/// Finds out whether the newest backup has a lower revision than an earlier one, for a schedule without retention.
-pub(super) async fn find_fallen_revision(
-    context: &OperatorContext,
-    schedule: &EtcdBackupSchedule,
-    now: Timestamp,
-) -> Result<Option<FallenRevision>, Failure> {
-    let (repository, cluster) = open_repository(context, schedule).await?;
-    let fallen = repository.fallen_revision(&cluster, now).await;
-    fallen.map_err(|error| Failure::caused_by(&error))
+    Ok(PruneSummary { removed, left, present, kept, keeps_all, ambiguity })
 }
 
 /// Opens the repository of a schedule's cluster.

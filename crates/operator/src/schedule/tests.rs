@@ -3,11 +3,11 @@ use crate::api::EtcdBackupScheduleSpec;
 use serde_json::json;
 use units::Revision;
 
-fn at(text: &str) -> Timestamp {
+pub(super) fn at(text: &str) -> Timestamp {
     format!("2026-11-23T{text}Z").parse().unwrap()
 }
 
-fn schedule(spec: serde_json::Value) -> EtcdBackupSchedule {
+pub(super) fn schedule(spec: serde_json::Value) -> EtcdBackupSchedule {
     let mut whole = json!({
         "schedule": "0 * * * *",
         "template": { "spec": {
@@ -22,7 +22,7 @@ fn schedule(spec: serde_json::Value) -> EtcdBackupSchedule {
     schedule
 }
 
-fn child(name: &str, phase: BackupPhase, finished: Option<&str>) -> EtcdBackup {
+pub(super) fn child(name: &str, phase: BackupPhase, finished: Option<&str>) -> EtcdBackup {
     let spec = schedule(json!({})).spec.template.spec;
     let mut child = EtcdBackup::new(name, spec);
     child.status = Some(crate::api::EtcdBackupStatus {
@@ -36,7 +36,12 @@ fn child(name: &str, phase: BackupPhase, finished: Option<&str>) -> EtcdBackup {
 }
 
 fn decided(schedule: &EtcdBackupSchedule, children: &[EtcdBackup], now: &str) -> ScheduleDecision {
-    decide_next(schedule, children, at(now)).unwrap()
+    let (now, store) = (at(now), ready::tests::store(&[]));
+    let mut decision = decide_next(schedule, children, now).unwrap();
+    let (status, store) = (&decision.status, Ok(&store));
+    let facts = ready::ScheduleFacts { schedule, status, children, store, not_created: None, now };
+    ready::judge_schedule(&facts).write_to(&mut decision.status, None, now);
+    decision
 }
 
 /// The schedule as it is after what was decided.
@@ -82,6 +87,14 @@ fn a_slot_is_skipped_while_the_backup_before_it_runs() {
     assert!(decision.skipped.unwrap().1.contains("hourly-20261123-090000, has not finished"));
     assert_eq!(decision.status.active.as_deref(), Some("hourly-20261123-090000"));
     assert_eq!(decision.status.last_schedule_time, Some(Time(at("10:00:00"))));
+}
+
+#[test]
+fn neither_a_failed_nor_a_deleted_backup_holds_up_the_next_run() {
+    let mut deleted = child("deleted", BackupPhase::Running, None);
+    deleted.metadata.deletion_timestamp = Some(Time(at("09:50:00")));
+    let failed = child("failed", BackupPhase::Failed, Some("09:40:00"));
+    assert!(decided(&schedule(json!({})), &[deleted, failed], "10:00:00").create.is_some());
 }
 
 #[test]
@@ -282,6 +295,10 @@ fn what_goes_from_a_full_store_is_what_the_schedule_of_that_cluster_would_delete
     };
     let mut backup = child("b", BackupPhase::Pending, None);
     assert_eq!(kept(&backup), Some(4), "made by hand");
+    let mut shared = schedules[3].clone();
+    let found = &mut shared.status.get_or_insert_default().conditions;
+    conditions::set(found, shared_name::NAME_SHARED, true, "Earlier", "", None, at("09:40:00"));
+    assert_eq!(RetentionRules::choose_for(&backup, &[shared]), None);
     for (uid, keep) in [("elsewhere", None), ("suspended", Some(2)), ("all", None)] {
         let schedule = schedules.iter().find(|found| found.uid().as_deref() == Some(uid)).unwrap();
         backup.metadata.owner_references =

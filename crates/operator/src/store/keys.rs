@@ -3,11 +3,12 @@
 //! Backups are made without private keys, so a wrong key would first be noticed during a restore. Comparing it with the public keys
 //! needs no access to the store.
 
-use super::{CHECK_INTERVAL, ConditionStatus};
-use crate::{api::BackupStore, context::OperatorContext, failure::Failure, secrets};
+use super::ConditionStatus;
+use crate::{api::BackupStore, conditions, context::OperatorContext, failure::Failure, secrets};
+use kube::ResourceExt;
 
 /// The condition that says so.
-pub(super) const DECRYPTABLE: &str = "Decryptable";
+pub(crate) const DECRYPTABLE: &str = "Decryptable";
 
 /// What is known about the private keys of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,9 +78,8 @@ impl DecryptionKeys {
             }
             Self::Unreadable(failure) => {
                 let text = format!(
-                    "{}; backups need no private key, but restores do; checking again within {} minutes",
-                    failure.text(),
-                    CHECK_INTERVAL.as_secs() / 60
+                    "{}; backups need no private key, but restores do; checking again every minute",
+                    failure.text()
                 );
                 (ConditionStatus::False, "KeyMissing", text)
             }
@@ -89,6 +89,17 @@ impl DecryptionKeys {
     /// Whether there are keys, but only wrong ones.
     pub(super) fn is_unfit(&self) -> bool {
         matches!(self, Self::Unfit { .. })
+    }
+}
+
+/// Requests a check of the store if its private keys have changed. Secrets are not watched.
+pub(crate) async fn recheck_if_keys_changed(context: &OperatorContext, store: &BackupStore) {
+    let namespace = store.namespace().unwrap_or_default();
+    let keys = DecryptionKeys::check_store_keys(context, &namespace, store).await;
+    let shown = store.status.as_ref().and_then(|it| conditions::get(&it.conditions, DECRYPTABLE));
+    if keys.describe_condition().map(|(_, reason, _)| reason) != shown.map(|it| it.reason.as_str())
+    {
+        context.store_rechecks.request_check(&namespace, &store.name_any());
     }
 }
 

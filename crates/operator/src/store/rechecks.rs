@@ -1,6 +1,6 @@
 //! Requests to check a store before its time, because a backup has just failed there.
 
-use crate::{api::BackupStore, failure::ConditionReason};
+use crate::{api::BackupStore, context::OperatorContext, failure::ConditionReason};
 use futures::{Stream, stream};
 use kube::ResourceExt;
 use std::{
@@ -60,6 +60,17 @@ impl StoreRechecks {
             requested.mark_unchanged();
             Some(((), requested))
         })
+    }
+}
+
+/// Requests a check of the stores in the watch scope that have the same URL as this one.
+pub(crate) fn recheck_stores_with_url_of(context: &OperatorContext, namespace: &str, store: &str) {
+    let cache = context.cache(namespace);
+    let Some(store) = cache.find_store(namespace, store) else { return };
+    let stores = cache.stores.get().into_iter().flat_map(|stores| stores.state());
+    for other in stores.filter(|other| other.spec.url == store.spec.url) {
+        let namespace = other.namespace().unwrap_or_default();
+        context.store_rechecks.request_check(&namespace, &other.name_any());
     }
 }
 
