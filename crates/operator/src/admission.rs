@@ -2,6 +2,7 @@
 
 use crate::{
     context::OperatorContext,
+    decode,
     failure::{ConditionReason, Failure},
 };
 use k8s_openapi::api::events::v1::Event;
@@ -37,7 +38,8 @@ pub(crate) async fn find_warning(
 ) -> Option<String> {
     let events: Api<Event> = context.api_beside(object);
     let fields = format!("regarding.uid={},type=Warning", object.uid()?);
-    let events = events.list(&ListParams::default().fields(&fields)).await.ok()?;
+    let events =
+        decode::list_partial(&events, &ListParams::default().fields(&fields)).await.ok()?;
     let latest = events.into_iter().max_by_key(|event| {
         event.deprecated_last_timestamp.clone().or(event.creation_timestamp())
     })?;
