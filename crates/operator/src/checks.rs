@@ -15,6 +15,7 @@ mod job;
 mod verify;
 
 use crate::{
+    admission::{explain_rejection, find_warning},
     api::{CheckResult, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
     backup::job::{JOB_LABEL, POLL_INTERVAL, delete_job, list_pods},
     conditions::{self, whole_seconds},
@@ -247,17 +248,25 @@ impl CheckRunner<'_> {
         let mut progress = match jobs.get_opt(name).await?.filter(|job| self.owns(job)) {
             Some(job) => {
                 let pods = list_pods(context, schedule, name).await?;
-                decide::judge_job(&job, &pods, blocked, now)
+                let warning =
+                    if pods.is_empty() { find_warning(context, &job).await } else { None };
+                let rejection = warning.as_deref().filter(|it| it.starts_with("FailedCreate"));
+                decide::judge_job(&job, &pods, rejection.or(blocked), now)
             }
             None => {
                 let created = async {
                     let job = job::prepare_job(context, schedule, kind, spec, name).await?;
                     let created = jobs.create(&PostParams::default(), &job).await;
-                    created.map_err(|error| (DrillCause::Other, Failure::from(error)))
+                    created.map_err(|error| (DrillCause::Other, explain_rejection("Job", error)))
                 };
                 match created.await {
                     Ok(_) => RunProgress::Running,
-                    Err((_, failure)) if failure.reason == ConditionReason::Kubernetes => {
+                    Err((_, failure))
+                        if matches!(
+                            failure.reason,
+                            ConditionReason::Kubernetes | ConditionReason::Forbidden
+                        ) =>
+                    {
                         decide::judge_uncreated(name, &failure.text(), spec, started, now)
                     }
                     Err((cause, failure)) => {

@@ -129,7 +129,7 @@ fn start_if_due(
     };
 }
 
-/// Judges a run by its Job and the Job's pods. `blocked` is why it had not started before.
+/// Judges a run by its Job and the Job's pods. `blocked` is the last known obstacle to its start.
 pub(super) fn judge_job(
     job: &Job,
     pods: &[Pod],
@@ -141,12 +141,18 @@ pub(super) fn judge_job(
         let why = match pods.iter().max_by_key(|pod| pod.creation_timestamp()) {
             Some(pod) => pending_reason(pod),
             // Kubernetes deletes the pod of a Job that is about to fail.
-            None if failure_reason(job).is_some() => blocked.map(str::to_owned),
+            None if failure_reason(job).is_some() || blocked.is_some() => {
+                blocked.map(str::to_owned)
+            }
             None => Some(format!("no pod exists; see `kubectl describe job {name}`")),
         };
         // After an outage of the operator, the Job may be much younger than its run.
         let created = job.creation_timestamp().map_or(now, |time| time.0);
-        return why.map_or(RunProgress::Running, |why| judge_wait(&name, &why, created, now));
+        let grace = if blocked.is_some() { SignedDuration::ZERO } else { REPORT_DELAY };
+        return match why.filter(|_| now.duration_since(created) >= grace) {
+            Some(why) => judge_wait(&name, &why, created, now),
+            None => RunProgress::Running,
+        };
     }
     let reported = pods.iter().find_map(|pod| {
         serde_json::from_str::<CheckResult>(own_termination(pod)?.message.as_ref()?).ok()
@@ -187,7 +193,6 @@ pub(super) fn judge_uncreated(
 /// Judges a run whose pod has not started.
 fn judge_wait(job: &str, why: &str, started: Timestamp, now: Timestamp) -> RunProgress {
     match now.duration_since(started) {
-        waited if waited < REPORT_DELAY => RunProgress::Running,
         waited if waited < START_TIMEOUT => RunProgress::Waiting(why.to_owned()),
         _ => {
             let text = format!("the pod did not start within 10 minutes: {why}");

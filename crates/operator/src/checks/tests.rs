@@ -163,6 +163,9 @@ fn a_blocked_run_has_a_deadline_and_keeps_its_cause() {
         judge_job(&job(Some((type_, "DeadlineExceeded"))), &[], Some("quota"), at("10:01:00"))
     };
     assert_eq!(judge("FailureTarget"), RunProgress::Waiting("quota".to_owned()));
+    let rejected = |now| judge_job(&job(None), &[], Some("quota"), at(now));
+    assert_eq!(rejected("10:00:01"), RunProgress::Waiting("quota".to_owned()));
+    assert!(message(rejected("10:10:00")).ends_with(": quota"));
     assert!(message(judge("Failed")).ends_with(": quota"));
 }
 
