@@ -375,7 +375,8 @@ async fn set_finalizer(
     let patched =
         restores.patch(&restore.name_any(), &PatchParams::default(), &Patch::Merge(&patch)).await;
     match patched {
-        Err(error) if crate::context::is_gone(&error) => Ok(()),
+        // etcd must not be stopped for an object that is gone.
+        Err(error) if !hold && crate::context::is_gone(&error) => Ok(()),
         Err(error) => Err(error.into()),
         Ok(_) => Ok(()),
     }

@@ -274,7 +274,7 @@ pub fn decide_next(restore: &EtcdRestore, seen: &ObservedState, now: Timestamp) 
     }
     let next = turn.next(phase);
     let again = turn.apply_outcome(phase, next);
-    let active = is_active(turn.status.phase.unwrap_or_default());
+    let active = holds_target(turn.status.phase.unwrap_or_default());
     if active && !held && turn.restore.meta().deletion_timestamp.is_none() {
         turn.actions.insert(0, RestoreAction::SetFinalizer(true));
     }

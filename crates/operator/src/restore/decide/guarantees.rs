@@ -221,3 +221,24 @@ fn a_rollback_reports_the_writes_that_it_finds_in_the_volumes() {
         assert!(message.contains(expected.unwrap_or("etcd is serving")), "{message}");
     }
 }
+
+#[test]
+fn a_deleted_restore_outlives_its_stateful_set_only_for_swapped_data() {
+    for phase in [Checking, Stopping, Building, Swapping, Starting, Verifying] {
+        // The claims are deleted with the namespace, but not with a Helm release.
+        for are_claims_deleted in [true, false] {
+            let mut world = World::of_set();
+            world.until(phase).restore.metadata.deletion_timestamp = Some(Time(world.now));
+            let mut seen =
+                ObservedState { claims: world.seen.claims.clone(), ..Default::default() };
+            seen.claims.values_mut().for_each(|claim| claim.is_ending = are_claims_deleted);
+            for _ in 0..3 {
+                let decision = decide_next(&world.restore, &seen, world.now);
+                world.restore.status = Some(decision.status);
+                decision.actions.into_iter().for_each(|action| world.done(action));
+            }
+            let is_released = world.restore.finalizers().is_empty();
+            assert_eq!(is_released, are_claims_deleted || phase < Swapping, "{phase:?}");
+        }
+    }
+}

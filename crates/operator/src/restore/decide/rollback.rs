@@ -43,13 +43,17 @@ impl DecisionBuilder<'_> {
         }
         let volumes = self.volumes_to_undo();
         if self.seen.set.is_none() {
-            return match volumes.is_empty() && self.has_lost_volume() {
-                true => self.finish_with_loss(),
-                false => self.keep_rolling_back(
-                    "the StatefulSet no longer exists; recreate it with 0 replicas",
-                    SLOW_POLL_INTERVAL,
-                ),
-            };
+            if volumes.is_empty() && self.has_lost_volume() {
+                return self.finish_with_loss();
+            }
+            let is_deleted = self.restore.metadata.deletion_timestamp.is_some();
+            if is_deleted && (volumes.is_empty() || !self.may_have_swapped()) {
+                self.actions.extend(self.resume_deployment());
+                return self
+                    .finish_rollback("the old data is in place, but the StatefulSet is gone");
+            }
+            let text = "the StatefulSet no longer exists; recreate it with 0 replicas";
+            return self.keep_rolling_back(text, SLOW_POLL_INTERVAL);
         }
         if (!volumes.is_empty() || self.has_lost_volume())
             && let Some(what) = self.stop_pods()
