@@ -218,7 +218,7 @@ impl CheckRunner<'_> {
                     .request_check(&namespace, &schedule.spec.template.spec.store_name);
             }
         } else if let (Some(RunProgress::Waiting(why)), Some(job)) = (&progress, &own.active)
-            && own.blocked.as_ref() != Some(why)
+            && own.blocked.is_none()
         {
             let note = format!("Job {job} has not started: {why}");
             context.publish_warning(schedule, kind.blocked_reason(), &note).await;

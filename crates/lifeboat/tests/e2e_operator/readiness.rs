@@ -91,7 +91,7 @@ async fn neither_another_cluster_nor_a_deleted_schedule_deletes_backups() {
         world.make::<EtcdBackupSchedule>(name, spec).await;
         back_up(&world, name, "1").await;
     }
-    judged(&world, "b", "Scheduled", "ClusterNameShared,RetentionFailing").await;
+    judged(&world, "b", "ClusterNameShared", "ClusterNameShared,RetentionFailing").await;
     judged(&world, "a", "ClusterNameShared", "ClusterNameShared").await;
     back_up(&world, "a", "2").await;
     let shared =

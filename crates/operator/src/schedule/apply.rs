@@ -11,6 +11,7 @@ use super::{
     short_name, show_metrics,
 };
 use crate::{
+    admission::explain_rejection,
     api::{BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
     backup::{LOCKED, RETAIN_ANNOTATION, delete_object, job::POLL_INTERVAL, stored},
     conditions,
@@ -191,7 +192,7 @@ impl ScheduleActions<'_> {
                 let found = self.api.get_opt(name).await?;
                 Ok(found.is_some_and(|found| is_made_by(&found, schedule)))
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(explain_rejection("EtcdBackup", error)),
         }
     }
 

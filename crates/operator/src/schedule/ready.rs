@@ -154,16 +154,18 @@ impl ScheduleFacts<'_> {
         Some((BACKUP_FAILED, text))
     }
 
-    /// Once a backup was blocked, this applies until one ends, so that retries do not reset alerts.
+    /// A blocked backup stays blocked while it starts or retries, so that alerts are not reset.
     fn find_blocked_backup(&self) -> Option<Obstacle<'_>> {
         let child = self.children.iter().find(|child| is_active(child))?;
         let (name, status) = (child.name_any(), child.status.clone().unwrap_or_default());
         let progress = conditions::get(&status.conditions, "Succeeded");
         let pod_grace = if status.volume_snapshot.is_some() { VOLUME_GRACE } else { POD_GRACE };
+        let is_starting =
+            status.started_at.as_ref().is_some_and(|at| !self.is_older(at, pod_grace));
         let has_problem = progress.is_some_and(|progress| match progress.reason.as_str() {
             "Running" | "Queued" | "HandedOver" => false,
             "SnapshotNotReady" => phase_of(child) != BackupPhase::Running,
-            "PodWaits" => status.started_at.as_ref().is_none_or(|at| self.is_older(at, pod_grace)),
+            "PodWaits" => !is_starting,
             _ => true,
         });
         let is_overdue = child.creation_timestamp().is_some_and(|created| {
@@ -175,7 +177,8 @@ impl ScheduleFacts<'_> {
             let text = format!("later runs are skipped until EtcdBackup {name} ends: {why}");
             return Some((BACKUP_BLOCKED, text));
         }
-        self.repeat_obstacle(BACKUP_BLOCKED).filter(|_| status.attempts > Some(1))
+        self.repeat_obstacle(BACKUP_BLOCKED)
+            .filter(|(_, text)| status.attempts > Some(1) || (is_starting && text.contains(&name)))
     }
 
     fn find_store_obstacle(&self) -> Option<Obstacle<'_>> {

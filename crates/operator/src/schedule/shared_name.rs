@@ -5,6 +5,7 @@
 //! common peer URL, unless it came from a pod in another namespace.
 
 use crate::api::{EtcdBackupSchedule, EtcdBackupScheduleStatus};
+use jiff::SignedDuration;
 use kube::ResourceExt;
 use repository::{BackupId, Manifest, listing::Listing, manifest::Source};
 use std::{cmp::Reverse, collections::HashSet};
@@ -12,8 +13,11 @@ use std::{cmp::Reverse, collections::HashSet};
 /// The condition that reports another cluster's backups.
 pub(super) const NAME_SHARED: &str = "ClusterNameShared";
 
-/// Its reason, unless the other cluster's backups all precede this one's.
+/// Its reason, unless this cluster has apparently replaced the other.
 pub(super) const CONCURRENT: &str = "Concurrent";
+
+/// How long after its last backup the other cluster may still be in use, and record history.
+const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
 
 /// The annotation with the backup up to which all backups count as this cluster's.
 const ADOPT_ANNOTATION: &str = "lifeboat.dev/adopt-backups";
@@ -34,6 +38,7 @@ impl<'a> Origin<'a> {
         let endpoint = match &manifest.source {
             Source::Live { endpoint, .. } => Some(endpoint.as_str()),
             Source::DataDir { .. } => None,
+            Source::File { .. } if manifest.is_history_base() => None,
             Source::File { .. } => return None,
         };
         let peers = etcd.members.iter().flat_map(|member| &member.peer_urls);
@@ -90,8 +95,9 @@ impl SharedName {
             is_own_latest |= own == Some(origin.backup);
             is_interleaved |= other.is_some();
         }
-        let is_concurrent = is_interleaved || !is_own_latest;
-        Some(Self { latest: latest.backup, other: other?, is_concurrent })
+        let (latest, other) = (latest.backup, other?);
+        let is_recent = latest.started().duration_since(other.started()) < IN_USE_FOR;
+        Some(Self { latest, other, is_concurrent: is_recent || is_interleaved || !is_own_latest })
     }
 
     pub(super) fn reason(&self) -> &'static str {
@@ -117,7 +123,9 @@ mod tests {
         // The endpoint, the cluster ID and the peer URLs.
         let a = "http://etcd-0.etcd.a.svc:2379 id1 peer1 peer2";
         let b = "http://etcd-0.etcd.b.svc:2379 id2 peer3";
-        let id = |index: usize| format!("{index:020}-20261123T094000Z").parse().unwrap();
+        // One backup a day.
+        let id =
+            |index: usize| format!("{index:020}-202611{}T094000Z", 23 - index).parse().unwrap();
         for (latest_first, own, expected) in [
             (&[][..], 0, None),
             (&[a, a], 0, None),
@@ -125,16 +133,16 @@ mod tests {
             (&["http://etcd-1.etcd.a.svc.cluster.local:2379 restored new-peer", a], 0, None),
             (&["http://x:2379 restored moved", "http://y:2379 id1 moved", a], 0, None),
             (&["http://alias.b.svc:2379 id1 peer1", a], 0, None),
-            (&["http://etcd-0.etcd.b.svc:2379 id1 peer1 peer2", a], 0, Some("Earlier")),
+            (&["http://etcd-0.etcd.b.svc:2379 id1 peer1 peer2", a], 0, Some(CONCURRENT)),
             (
                 &["http://x.a.svc:2379 id1 peer1", "http://y.a.svc:2379 id2 peer2"],
                 0,
-                Some("Earlier"),
+                Some(CONCURRENT),
             ),
             (&[b, b, a], 1, Some("Earlier")),
-            (&[b, a], 1, Some(CONCURRENT)),
-            (&[b, a], 9, Some(CONCURRENT)),
-            (&[a, b, a], 0, Some(CONCURRENT)),
+            (&[b, b, a], 2, Some(CONCURRENT)),
+            (&[b, b, a], 9, Some(CONCURRENT)),
+            (&[a, a, b, a], 0, Some(CONCURRENT)),
         ] {
             let origins = latest_first.iter().enumerate().map(|(index, text)| {
                 let mut words = text.split(' ');

@@ -69,6 +69,11 @@ fn a_backup_that_waits_retries_or_overruns_blocks_the_schedule() {
         let verdict = judge(status, &[active], &[], now);
         assert_eq!(verdict.is_ready, is_ready, "{phase:?} {reason} at {now}");
     }
+    let mut before = condition("Ready False BackupBlocked");
+    before["message"] = json!("EtcdBackup b: the cause");
+    let started = [backup(Running, 1, "Succeeded False Running")];
+    let is_ready = |now| judge(json!({ "conditions": [before] }), &started, &[], now).is_ready;
+    assert!(!is_ready("09:40:20") && is_ready("09:41:00"));
 }
 
 #[test]
