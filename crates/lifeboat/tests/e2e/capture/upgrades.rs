@@ -64,6 +64,37 @@ fn a_rolling_upgrade_from_3_4_to_3_7_harms_no_member_and_loses_no_revision() {
 }
 
 #[test]
+fn an_operator_restore_of_a_point_after_an_upgrade_has_the_new_version() {
+    let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+    RunningCapture::start(&cluster, "--segment-age 1s").wait_until_stored(&cluster, 1);
+    let base = crate::listing(&cluster.folder().join("repo/prod/snapshots")).remove(0);
+    upgrade(&mut cluster, 0, Etcd::V3_6);
+    wait_for_cluster_version(&cluster, Etcd::V3_6);
+    cluster.put("key", "upgraded");
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    capture.wait_for_line("the members or the etcd version have changed");
+    cluster.put("key", "after the sample");
+    capture.wait_until_stored(&cluster, cluster.revision());
+    capture.stop();
+
+    let volume = cluster.folder().join("volume");
+    let request = serde_json::json!({
+        "run": "r1",
+        "target": { "member": { "data_dir": volume, "name": "m1" } },
+        "store": { "url": format!("file://{}/repo", cluster.folder().display()) },
+        "contents": {
+            "backup": ["prod", format!("{base}@{}", cluster.revision())],
+            "initialCluster": "m1=http://127.0.0.1:1", "token": "token", "bump": 0,
+        },
+    });
+    for step in ["build", "swap"] {
+        run(&cluster, &format!("volume {step} {request}")).ok();
+    }
+    let outline = data_dir::outline(&data_dir::StoppedMember::new(volume, None)).unwrap();
+    assert_eq!(outline.store.unwrap().cluster_version.as_deref(), Some("3.6.0"));
+}
+
+#[test]
 fn auth_status_waits_for_the_last_member_and_does_not_depend_on_one_that_is_down() {
     let mut cluster = Cluster::builder(Etcd::V3_4).security(Security::Plain).start();
     cluster.etcdctl(["user", "add", "alice:first"]);
