@@ -41,8 +41,8 @@ use crate::{
     failure::{ConditionReason, Failure},
 };
 use decide::{
-    FINALIZER, JobProgress, ObservedState, RestoreAction, RestoreDecision, SPEC_CHANGED,
-    WRITES_DISCARDED, decide_next, holds_target,
+    FINALIZER, JobProgress, ObservedState, RestoreAction, RestoreDecision, SOURCE_WARNING,
+    SPEC_CHANGED, WRITES_DISCARDED, decide_next, holds_target,
 };
 use jiff::Timestamp;
 use job::RestoreJobBuilder;
@@ -214,7 +214,7 @@ async fn report_progress(
     let phase = status.phase.unwrap_or_default();
     let condition = conditions::get(&status.conditions, "Succeeded");
     let text = condition.map_or("", |condition| condition.message.as_str());
-    for type_ in [SPEC_CHANGED, WRITES_DISCARDED] {
+    for type_ in [SOURCE_WARNING, SPEC_CHANGED, WRITES_DISCARDED] {
         let [old, new] = [before, status]
             .map(|status| conditions::get(&status.conditions, type_).map(|it| &it.message));
         if let Some(message) = new.filter(|_| new != old) {

@@ -84,9 +84,9 @@ pub struct VolumeReport {
     /// How many bytes the new data of a member need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_bytes: Option<u64>,
-    /// Whether the source has etcd's authentication enabled.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_auth: bool,
+    /// Whether the source has etcd's authentication enabled, if the probe has read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_auth: Option<bool>,
     /// The last revision of the data that a rollback took out of use, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_revision: Option<Revision>,

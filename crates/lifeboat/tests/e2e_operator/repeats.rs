@@ -4,11 +4,11 @@ use crate::{
     pods::{etcd_set, job, make_pod_of_set, remove_pod_of_set, run, wait_until_scaled},
     restores::wait_for_phase,
     targets::{ends, patch, wait_until_told},
-    world::{World, plain},
+    world::{World, backup_of, plain},
 };
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt;
-use operator::api::{EtcdRestore, RestorePhase};
+use operator::api::{BackupPhase, EtcdBackup, EtcdRestore, RestorePhase};
 use serde_json::json;
 use testbed::{Cluster, Etcd};
 
@@ -84,4 +84,28 @@ async fn a_restore_repeats_only_on_request_and_loses_no_revision_or_acknowledged
     wait_for_phase(&world, "back", RestorePhase::Succeeded).await;
     assert_eq!(cluster.revision(), seen + 1_000_000_000);
     assert_eq!(cluster.etcdctl(["get", "key"]).stdout, "key\nold\n");
+}
+
+#[tokio::test]
+async fn the_latest_backup_is_not_restored_unasked_if_etcd_had_restarted_empty() {
+    let world = World::ready().await;
+    let (full, empty) = (plain(Etcd::V3_6), plain(Etcd::V3_6));
+    full.write_sample();
+    world.store("s3", "emptied", json!({})).await;
+    etcd_set(&world).await;
+    let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
+    let backups = [&full, &empty].map(|it| backup_of(&it.endpoints(), "s3", json!({})));
+    for (name, spec) in ["full", "empty"].into_iter().zip(&backups) {
+        world.make::<EtcdBackup>(name, spec.clone()).await;
+        world.wait_for_phase(name, BackupPhase::Succeeded).await;
+    }
+    let cluster = &backups[1]["cluster"];
+    let spec = json!({
+        "source": { "store": { "name": "s3", "cluster": cluster["name"] } },
+        "target": { "statefulSet": { "name": "etcd", "cluster": cluster } },
+        "confirm": "etcd",
+    });
+    world.make::<EtcdRestore>("back", spec).await;
+    let waiting = wait_until_told(&world, "back", "restarted without its data").await;
+    assert_eq!(waiting.status.unwrap().phase, Some(RestorePhase::Checking));
 }

@@ -219,6 +219,9 @@ enum PhaseOutcome {
 /// The condition that reports a change of the spec that came too late.
 pub const SPEC_CHANGED: &str = "SpecChanged";
 
+/// The condition with the warnings about the data that is restored.
+pub const SOURCE_WARNING: &str = "SourceWarning";
+
 /// The condition that reports writes which a rollback took out of use.
 pub const WRITES_DISCARDED: &str = "WritesDiscarded";
 

@@ -56,6 +56,22 @@ pub(super) async fn resolve_point(
     let point = point.map_err(|error| classify_error(&error))?;
     let chosen = &point.chosen;
     point.check_decryptable().map_err(|_| missing_key(&chosen.backup.manifest, &asked.name))?;
+    // Nobody reads a warning before a restore that was created with `confirm`.
+    if let Some(loss) = &point.key_loss
+        && chosen.fallen.is_some()
+        && matches!(at, RestorePoint::Latest)
+        && restore.spec.target.stateful_set.is_some()
+    {
+        return Err(SourceError::Temporary(Failure::settings(
+            format!(
+                "etcd appears to have restarted without its data before the latest point: {loss}"
+            ),
+            format!(
+                "set spec.source.store.at to a point before the loss, or to {} to restore the latest point anyway",
+                chosen.to_fixed_point()
+            ),
+        )));
+    }
     if is_confirmed && kept.is_none() {
         // Nobody has to take the hold back, however the restore ends: it expires.
         point.access.hold_point(chosen).await;

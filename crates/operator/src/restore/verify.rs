@@ -149,7 +149,13 @@ impl QueriedMember {
         endpoint: &Endpoint,
         built: &BuiltData,
     ) -> Result<(), String> {
-        let describe = |error: LiveError| one_line(&error);
+        let describe = |error: LiveError| match error.refusal() {
+            Some(Refusal::WrongPassword) => format!(
+                "{}; the restored data has the backup's passwords, so put that password in the Secret",
+                one_line(&error)
+            ),
+            _ => one_line(&error),
+        };
         let connection = connector.connect(endpoint).await.map_err(describe)?;
         let answer = &mut self.answer;
         let status = connection.status().await.map_err(describe)?;

@@ -68,6 +68,10 @@ impl ScheduleActions<'_> {
         }
         let may_share_name =
             store.as_ref().is_ok_and(|it| self.may_share_name(it, &decision.status));
+        // An etcd that restarts empty gets a new timeline and base, but no EtcdBackup.
+        let timeline = |status: &EtcdBackupScheduleStatus| status.history.as_ref()?.timeline;
+        let before = schedule.status.as_ref().and_then(timeline);
+        let has_new_timeline = before.is_some() && before != timeline(&decision.status);
         let mut gone = std::mem::take(&mut decision.remove);
         match &schedule.spec.retention {
             Some(policy) if decision.retains => {
@@ -80,7 +84,7 @@ impl ScheduleActions<'_> {
                     }
                 }
             }
-            _ if decision.retains || may_share_name => {
+            _ if decision.retains || may_share_name || has_new_timeline => {
                 self.inspect_backups(&mut decision.status, now).await;
             }
             _ => {}

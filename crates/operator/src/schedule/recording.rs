@@ -113,7 +113,7 @@ pub(super) fn judge_capture(summary: Option<&CaptureSummary>, now: Timestamp) ->
             (ConditionStatus::False, CANNOT_BEGIN, why.as_str())
         }
         Some(summary) if summary.is_current(now) => {
-            (ConditionStatus::True, "Current", "every change is recorded")
+            (ConditionStatus::True, "Current", "history is within its allowed lag")
         }
         Some(summary) if summary.is_behind(now) => (
             ConditionStatus::False,

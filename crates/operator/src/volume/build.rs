@@ -146,7 +146,7 @@ pub async fn probe_source(
         }
         fetched => work.check_snapshot(fetched?)?,
     };
-    let has_auth = snapshot.survey().auth_enabled;
+    let has_auth = Some(snapshot.survey().auth_enabled);
     let report = VolumeReport { has_auth, ..needed(snapshot.database_bytes()) };
     let target = work.target_version(&snapshot)?;
     RestorePlan::new(&snapshot, cluster, destination, target, contents.bump)?;

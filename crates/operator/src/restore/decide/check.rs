@@ -3,7 +3,7 @@
 
 use super::{
     ClaimState, DecisionBuilder, JobProgress, POD_TIMEOUT_SECONDS, POLL_INTERVAL, PhaseOutcome,
-    ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SourceError, VolumeStep,
+    ResolvedSource, RestoreAction, SLOW_POLL_INTERVAL, SOURCE_WARNING, SourceError, VolumeStep,
     forward::VOLUMES_WOULD_BE_DELETED, member_names, stay_in_phase, target_kind_and_name,
     volumes::retain_volume_hint, wanted_replicas,
 };
@@ -105,7 +105,31 @@ impl DecisionBuilder<'_> {
             let live = self.target_survey().map(|survey| survey.revision);
             self.status.highest_revision = live.max(Some(found.highest));
         }
+        self.report_source_warnings();
         Ok(PhaseOutcome::Go(next))
+    }
+
+    fn source_has_auth(&self) -> Option<bool> {
+        match self.seen.jobs.get(&(VolumeStep::Probe, 0))? {
+            JobProgress::Succeeded(report) => report.has_auth,
+            _ => None,
+        }
+    }
+
+    fn report_source_warnings(&mut self) {
+        let of_point = self.status.history.iter().flat_map(|history| &history.warnings);
+        let mut warnings: Vec<_> = of_point.map(String::as_str).collect();
+        if self.source_has_auth() == Some(false)
+            && self.stateful_set_target().is_some_and(|it| it.cluster.auth_secret_name.is_some())
+        {
+            warnings
+                .push("the backup has authentication disabled; enable it again after the restore");
+        }
+        if !warnings.is_empty() {
+            let (text, generation) = (warnings.join("; "), self.restore.metadata.generation);
+            let all = &mut self.status.conditions;
+            conditions::set(all, SOURCE_WARNING, true, SOURCE_WARNING, &text, generation, self.now);
+        }
     }
 
     fn target_survey(&self) -> Option<&TargetSurvey> {
@@ -129,11 +153,10 @@ impl DecisionBuilder<'_> {
         let layout = StatefulSetLayout::read(set, target, self.member_count()).ok()?;
         // A client certificate can name the user too.
         let has_user = target.cluster.auth_secret_name.is_some() || target.cluster.tls.is_some();
-        let obstacle = match self.seen.jobs.get(&(VolumeStep::Probe, 0)) {
-            Some(JobProgress::Succeeded(report)) if report.has_auth && !has_user => {
-                "the backup has authentication enabled; set authSecretName".to_owned()
-            }
-            _ => survey.find_obstacle(target, set, layout.container, &self.status.volumes)?,
+        let obstacle = if self.source_has_auth() == Some(true) && !has_user {
+            "the backup has authentication enabled; set authSecretName".to_owned()
+        } else {
+            survey.find_obstacle(target, set, layout.container, &self.status.volumes)?
         };
         let text = format!(
             "the restored cluster could not be verified through {FIELD}: {}; if these settings will work on the restored data: \

@@ -37,7 +37,8 @@ impl DecisionBuilder<'_> {
             && let Some(earlier) = record::find_earlier_run(self.restore, &self.seen.claims)
         {
             let text = format!(
-                "this restore has already run ({earlier}), so nothing was changed; to replace the current data of {kind}/{name} again, set spec.confirm to {:?}",
+                "this restore has already run ({earlier}), so it is not repeated; to replace the current data of {kind}/{name} again, set spec.confirm to {:?}; \
+                 if that run was interrupted and left etcd stopped, first set spec.target.statefulSet.replicas",
                 record::repeat_confirmation(self.restore)
             );
             return stay_in_phase("AlreadyRestored", &text, None);

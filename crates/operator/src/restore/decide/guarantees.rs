@@ -163,11 +163,24 @@ fn etcd_is_not_stopped_for_settings_that_cannot_verify_it_but_a_dead_cluster_is_
 fn a_backup_with_authentication_needs_a_user_even_if_the_cluster_is_down() {
     let mut world = with_ready_pods(0);
     world.until(Checking).turn(0);
-    let report = VolumeReport { has_auth: true, ..VolumeReport::default() };
+    let report = VolumeReport { has_auth: Some(true), ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Probe, 0), JobProgress::Succeeded(report));
     assert_eq!(settle(&mut world), Checking);
     set_of(&mut world.restore).cluster.auth_secret_name = Some("root".to_owned());
     assert_eq!(settle(&mut world), Succeeded);
+}
+
+#[test]
+fn a_restore_that_disables_authentication_warns() {
+    for has_auth in [None, Some(true), Some(false)] {
+        let mut world = World::of_set();
+        set_of(&mut world.restore).cluster.auth_secret_name = Some("root".to_owned());
+        world.until(Checking).turn(0);
+        let report = VolumeReport { has_auth, ..VolumeReport::default() };
+        world.seen.jobs.insert((VolumeStep::Probe, 0), JobProgress::Succeeded(report));
+        let warning = conditions::get(&world.run().status().conditions, SOURCE_WARNING);
+        assert_eq!(warning.is_some(), has_auth == Some(false));
+    }
 }
 
 #[test]
