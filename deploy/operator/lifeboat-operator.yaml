@@ -422,10 +422,37 @@ spec:
                   image:
                     description: 'Container image. Default: the operator''s image.'
                     type: string
+                  imagePullSecrets:
+                    description: 'Secrets for pulling images. Default with the operator''s
+                      image: those of the chart''s `image.pullSecrets` that exist
+                      in this namespace.'
+                    items:
+                      description: A Secret with registry credentials.
+                      properties:
+                        name:
+                          description: Secret name, in the same namespace.
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    type: array
                   nodeSelector:
                     additionalProperties:
                       type: string
                     description: Node labels required to schedule the pods.
+                    type: object
+                  podAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod annotations. The same keys are ignored
+                      as in `podLabels`.
+                    type: object
+                  podLabels:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod labels. Keys that Lifeboat and Kubernetes
+                      use to find the pods are ignored.
                     type: object
                   resources:
                     description: Resource requests and limits.
@@ -591,6 +618,7 @@ spec:
               attempts:
                 description: Number of attempts so far.
                 format: int64
+                maximum: 4294967295
                 minimum: 0
                 type: integer
               backup:
@@ -734,10 +762,37 @@ spec:
                       image:
                         description: 'Container image. Default: the operator''s image.'
                         type: string
+                      imagePullSecrets:
+                        description: 'Secrets for pulling images. Default with the
+                          operator''s image: those of the chart''s `image.pullSecrets`
+                          that exist in this namespace.'
+                        items:
+                          description: A Secret with registry credentials.
+                          properties:
+                            name:
+                              description: Secret name, in the same namespace.
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
                       nodeSelector:
                         additionalProperties:
                           type: string
                         description: Node labels required to schedule the pods.
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations. The same keys are
+                          ignored as in `podLabels`.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod labels. Keys that Lifeboat and
+                          Kubernetes use to find the pods are ignored.
                         type: object
                       resources:
                         description: Resource requests and limits.
@@ -950,9 +1005,13 @@ spec:
                 description: Time of success or failure.
                 format: date-time
                 type: string
+              jobName:
+                description: The latest Job that was created.
+                type: string
               leftNothing:
                 description: Number of attempts known to have stored nothing.
                 format: int64
+                maximum: 4294967295
                 minimum: 0
                 type: integer
               observedGeneration:
@@ -1023,6 +1082,7 @@ spec:
                   hashKv:
                     description: The snapshot's HashKV at its revision.
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   unasked:
@@ -1049,12 +1109,15 @@ spec:
                       description: One volume of an attempt.
                       properties:
                         capacity:
-                          description: Capacity of the source claim, used if the snapshot
-                            has no `restoreSize`.
+                          description: Capacity of the source claim, used unless the
+                            snapshot's `restoreSize` is larger.
                           type: string
                         claimName:
                           description: The claim that the operator snapshots. Not
                             set for an import.
+                          type: string
+                        driver:
+                          description: CSI driver, if known.
                           type: string
                         name:
                           description: VolumeSnapshot name.
@@ -1075,6 +1138,11 @@ spec:
                 - volumes
                 - walDir
                 type: object
+              waitingSince:
+                description: Start of the current wait for a dependency, for access,
+                  or for cleanup.
+                format: date-time
+                type: string
             type: object
         required:
         - spec
@@ -1127,6 +1195,12 @@ spec:
     - jsonPath: .status.nextScheduleTime
       name: Next
       type: string
+    - jsonPath: .status.restorableUntil
+      name: Restorable
+      type: date
+    - jsonPath: .status.attention
+      name: Attention
+      type: string
     - jsonPath: .status.conditions[?(@.type=="DrillPassed")].reason
       name: Drill
       priority: 1
@@ -1170,10 +1244,37 @@ spec:
                       image:
                         description: 'Container image. Default: the operator''s image.'
                         type: string
+                      imagePullSecrets:
+                        description: 'Secrets for pulling images. Default with the
+                          operator''s image: those of the chart''s `image.pullSecrets`
+                          that exist in this namespace.'
+                        items:
+                          description: A Secret with registry credentials.
+                          properties:
+                            name:
+                              description: Secret name, in the same namespace.
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
                       nodeSelector:
                         additionalProperties:
                           type: string
                         description: Node labels required to schedule the pods.
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations. The same keys are
+                          ignored as in `podLabels`.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod labels. Keys that Lifeboat and
+                          Kubernetes use to find the pods are ignored.
                         type: object
                       resources:
                         description: Resource requests and limits.
@@ -1327,6 +1428,7 @@ spec:
                     description: Keep N daily backups (the latest of each day that
                       has one).
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   keepHistory:
@@ -1340,12 +1442,14 @@ spec:
                     description: Keep N hourly backups (the latest of each hour that
                       has one).
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   keepLast:
                     default: 0
                     description: Keep the latest N backups.
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   keepMonthly:
@@ -1353,6 +1457,7 @@ spec:
                     description: Keep N monthly backups (the latest of each month
                       that has one).
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   keepWeekly:
@@ -1360,6 +1465,7 @@ spec:
                     description: Keep N weekly backups (the latest of each ISO week
                       that has one).
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   keepWithin:
@@ -1373,6 +1479,7 @@ spec:
                     description: Keep N yearly backups (the latest of each year that
                       has one).
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                   maxTotalSize:
@@ -1384,6 +1491,7 @@ spec:
                     default: 1
                     description: Minimum number of verified backups to keep.
                     format: int64
+                    maximum: 4294967295
                     minimum: 1
                     type: integer
                 type: object
@@ -1564,10 +1672,37 @@ spec:
                             description: 'Container image. Default: the operator''s
                               image.'
                             type: string
+                          imagePullSecrets:
+                            description: 'Secrets for pulling images. Default with
+                              the operator''s image: those of the chart''s `image.pullSecrets`
+                              that exist in this namespace.'
+                            items:
+                              description: A Secret with registry credentials.
+                              properties:
+                                name:
+                                  description: Secret name, in the same namespace.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
                           nodeSelector:
                             additionalProperties:
                               type: string
                             description: Node labels required to schedule the pods.
+                            type: object
+                          podAnnotations:
+                            additionalProperties:
+                              type: string
+                            description: Additional pod annotations. The same keys
+                              are ignored as in `podLabels`.
+                            type: object
+                          podLabels:
+                            additionalProperties:
+                              type: string
+                            description: Additional pod labels. Keys that Lifeboat
+                              and Kubernetes use to find the pods are ignored.
                             type: object
                           resources:
                             description: Resource requests and limits.
@@ -1759,10 +1894,37 @@ spec:
                       image:
                         description: 'Container image. Default: the operator''s image.'
                         type: string
+                      imagePullSecrets:
+                        description: 'Secrets for pulling images. Default with the
+                          operator''s image: those of the chart''s `image.pullSecrets`
+                          that exist in this namespace.'
+                        items:
+                          description: A Secret with registry credentials.
+                          properties:
+                            name:
+                              description: Secret name, in the same namespace.
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
                       nodeSelector:
                         additionalProperties:
                           type: string
                         description: Node labels required to schedule the pods.
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations. The same keys are
+                          ignored as in `podLabels`.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod labels. Keys that Lifeboat and
+                          Kubernetes use to find the pods are ignored.
                         type: object
                       resources:
                         description: Resource requests and limits.
@@ -1869,14 +2031,19 @@ spec:
               active:
                 description: The running EtcdBackup.
                 type: string
+              attention:
+                description: Problems that need attention, separated by commas, such
+                  as `KeyMissing,DrillFailed`.
+                type: string
               conditions:
-                description: '`Ready`: backups can run on schedule and the last one
-                  succeeded. `Retained`: retention was applied after the last backup.
-                  `RevisionFallen`: the latest backup has a lower revision than an
-                  earlier one. `Recording`: history can restore the latest changes.
-                  `CaptureDeployed`: with `runAs: Job`, a Deployment captures history;
-                  if false, the operator does. `DrillPassed`, `VerificationPassed`:
-                  the result of the last run.'
+                description: '`Ready`: restorable backups are being stored on schedule.
+                  `Retained`: retention was applied after the last backup. `RevisionFallen`:
+                  the latest backup has a lower revision than an earlier one. `Recording`:
+                  history can restore the latest changes. `CaptureDeployed`: with
+                  `runAs: Job`, a Deployment captures history; if false, the operator
+                  does. `DrillPassed`, `VerificationPassed`: the result of the last
+                  run. `ClusterNameShared`: the store has another cluster''s backups
+                  under this name.'
                 items:
                   description: A condition of the object.
                   properties:
@@ -1916,6 +2083,9 @@ spec:
                 properties:
                   active:
                     description: The running Job.
+                    type: string
+                  blocked:
+                    description: Why that Job or its pod has not started.
                     type: string
                   enabledTime:
                     description: When the operator first saw this section of the spec.
@@ -2010,6 +2180,7 @@ spec:
                   timeline:
                     description: Timeline of the latest restorable revision.
                     format: int64
+                    maximum: 4294967295
                     minimum: 0
                     type: integer
                 required:
@@ -2046,11 +2217,19 @@ spec:
                 description: Object generation that this status describes.
                 format: int64
                 type: integer
+              restorableUntil:
+                description: Time of the latest restore point, from history or this
+                  schedule's backups.
+                format: date-time
+                type: string
               verify:
                 description: Verification.
                 properties:
                   active:
                     description: The running Job.
+                    type: string
+                  blocked:
+                    description: Why that Job or its pod has not started.
                     type: string
                   enabledTime:
                     description: When the operator first saw this section of the spec.
@@ -2172,7 +2351,8 @@ spec:
           is set to the target's name. Old data is renamed, never deleted. After the
           restore starts, only `job` and `readySeconds` can change; other changes
           are ignored and reported in the `SpecChanged` condition. Deleting the object
-          stops the restore and rolls back to the old data.
+          stops the restore and rolls back to the old data, unless the restored cluster
+          is serving and has accepted writes.
         properties:
           spec:
             description: The desired state.
@@ -2187,7 +2367,8 @@ spec:
                 type: string
               confirm:
                 description: Name of the target StatefulSet or PersistentVolumeClaim.
-                  The restore waits until this is set.
+                  The restore waits until this is set. To repeat a restore that has
+                  already run, use the value that the status shows.
                 type: string
               job:
                 description: Options for the restore pods. Can be changed at any time;
@@ -2196,10 +2377,37 @@ spec:
                   image:
                     description: 'Container image. Default: the operator''s image.'
                     type: string
+                  imagePullSecrets:
+                    description: 'Secrets for pulling images. Default with the operator''s
+                      image: those of the chart''s `image.pullSecrets` that exist
+                      in this namespace.'
+                    items:
+                      description: A Secret with registry credentials.
+                      properties:
+                        name:
+                          description: Secret name, in the same namespace.
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    type: array
                   nodeSelector:
                     additionalProperties:
                       type: string
                     description: Node labels required to schedule the pods.
+                    type: object
+                  podAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod annotations. The same keys are ignored
+                      as in `podLabels`.
+                    type: object
+                  podLabels:
+                    additionalProperties:
+                      type: string
+                    description: Additional pod labels. Keys that Lifeboat and Kubernetes
+                      use to find the pods are ignored.
                     type: object
                   resources:
                     description: Resource requests and limits.
@@ -2562,7 +2770,7 @@ spec:
                 type: object
               targetVersion:
                 description: 'etcd version that will run on the restored data, such
-                  as `3.6`. Default: the backup''s version.'
+                  as `3.6`. Default: the version at the restored point.'
                 pattern: ^v?[0-9]+\.[0-9]+
                 type: string
             required:
@@ -2583,7 +2791,9 @@ spec:
               conditions:
                 description: '`Succeeded`: the restore succeeded. `SpecChanged`: a
                   late spec change is ignored. `RevisionFallen`: the latest backup
-                  has a lower revision than an earlier one; the message names both.'
+                  has a lower revision than an earlier one; the message names both.
+                  `WritesDiscarded`: a rollback took writes to the restored cluster
+                  out of use.'
                 items:
                   description: A condition of the object.
                   properties:
@@ -2653,7 +2863,13 @@ spec:
               hashKv:
                 description: Expected HashKV at `restoredRevision`.
                 format: int64
+                maximum: 4294967295
                 minimum: 0
+                type: integer
+              highestRevision:
+                description: Highest revision found in the store, the old cluster
+                  and its volumes. `bumpRevision` bumps past it.
+                format: int64
                 type: integer
               history:
                 description: The selected point, if the store has history for the
@@ -2735,6 +2951,8 @@ spec:
               replicas:
                 description: The StatefulSet's original replica count.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               restoredRevision:
                 description: Initial revision of the restored cluster.
@@ -2742,6 +2960,11 @@ spec:
                 type: integer
               revision:
                 description: Revision of the backup, including replayed history.
+                format: int64
+                type: integer
+              rolledBackRevision:
+                description: Last revision of the restored cluster, if it was rolled
+                  back.
                 format: int64
                 type: integer
               run:
@@ -2814,6 +3037,8 @@ spec:
               suspendedReplicas:
                 description: Original replica count of `suspendDeployment`.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 type: integer
               target:
                 description: Target object, such as `statefulset/etcd`.
@@ -3055,6 +3280,7 @@ rules:
   resources:
   - events
   verbs:
+  - list
   - create
   - patch
 ---

@@ -156,6 +156,7 @@ spec:
               attempts:
                 description: Number of attempts since the last success.
                 format: int64
+                maximum: 4294967295
                 minimum: 0
                 type: integer
               conditions:

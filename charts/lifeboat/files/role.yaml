@@ -57,7 +57,7 @@ rules:
 - apiGroups: [snapshot.storage.k8s.io]
   resources: [volumesnapshots]
   verbs: [get, create, delete]
-# Events, shown by kubectl describe.
+# Events, shown by kubectl describe. They are listed to find out why a pod does not start.
 - apiGroups: [events.k8s.io]
   resources: [events]
-  verbs: [create, patch]
+  verbs: [list, create, patch]
