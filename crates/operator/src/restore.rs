@@ -34,6 +34,7 @@ mod template_etcd;
 mod verify;
 
 use crate::{
+    admission::explain_rejection,
     api::{BackupStore, EtcdRestore, EtcdRestoreStatus, RestorePhase},
     conditions,
     context::OperatorContext,
@@ -287,12 +288,9 @@ async fn perform_action(
             match jobs.create(&PostParams::default(), &job).await {
                 Err(kube::Error::Api(told)) if told.code == 409 => {}
                 Err(error) => {
-                    let code = match &error {
-                        kube::Error::Api(told) => told.code,
-                        _ => 0,
-                    };
-                    let retryable = !matches!(code, 400 | 403 | 404 | 422);
-                    return Err(Failure { retryable, ..Failure::from(error) });
+                    let failure = explain_rejection("Job", error);
+                    let retryable = failure.reason != ConditionReason::Forbidden;
+                    return Err(Failure { retryable, ..failure });
                 }
                 Ok(_) => {}
             }

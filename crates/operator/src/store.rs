@@ -28,7 +28,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use keys::DecryptionKeys;
-use kube::{Api, Resource, ResourceExt, runtime::controller::Action};
+use kube::{Resource, ResourceExt, runtime::controller::Action};
 use repository::{ClusterName, Repository, RepositoryError, listing::Listing};
 use std::{
     collections::HashMap,

@@ -2,6 +2,7 @@
 
 use super::{DECODED, Decoded};
 use crate::{
+    admission::is_namespace_terminating,
     backup, compat, conditions,
     context::{OperatorContext, set_finalizer},
     controller::ManagedKind,
@@ -130,7 +131,10 @@ async fn release_if_deleted<K: ManagedKind>(
     object: &Decoded<K>,
 ) -> Result<(), Failure> {
     let is_deleted = object.metadata.deletion_timestamp.is_some();
-    if !is_deleted || object.error.is_none() || object.is_stalled_restore() {
+    if !is_deleted || object.error.is_none() {
+        return Ok(());
+    }
+    if object.is_stalled_restore() && !is_namespace_terminating(context, object).await {
         return Ok(());
     }
     let ours = [backup::FINALIZER, restore::decide::FINALIZER, compat::THEIR_FINALIZER];

@@ -12,6 +12,7 @@ use super::{
     verify,
 };
 use crate::{
+    admission::find_warning,
     api::{BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, StorePoint},
     context::OperatorContext,
     decode,
@@ -302,7 +303,14 @@ async fn observe_jobs(
     let image = super::pod_image(context, restore).unwrap_or_default();
     for job in &jobs {
         let Some(place) = place(job.labels()) else { continue };
-        let (seen, lingers) = read_job_progress(job, &pods);
+        let (mut seen, lingers) = read_job_progress(job, &pods);
+        if let JobProgress::Running { waits_for: Some(why), .. } = &mut seen
+            && job.status.as_ref().and_then(|status| status.active).unwrap_or(0) == 0
+            && let Some(rejection) = find_warning(context, job).await
+        {
+            context.publish_warning(restore, "PodWaits", &rejection).await;
+            *why = rejection;
+        }
         found.jobs.insert(place, seen);
         if lingers {
             found.lingering.insert(place);
