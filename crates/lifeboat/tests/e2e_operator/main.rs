@@ -8,6 +8,7 @@ mod backups;
 mod capture_pods;
 mod checks;
 mod compat;
+mod front_ends;
 mod history;
 mod jobs;
 mod lead;
