@@ -6,15 +6,12 @@ mod requests;
 mod stalls;
 
 use crate::{
-    capture::CaptureSummary,
-    jobs::{
-        DrillResult, Failure, FailureReason, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
-        VerificationResult,
-    },
+    jobs::{DrillResult, MadeBackup, NewestBackup, PruneResult, StoreSurvey, VerificationResult},
     metrics::{ClusterLabels, Failed, Metrics, PlaceLabels},
 };
 use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
+use jobs::{Failure, FailureReason, capture::CaptureSummary};
 use repository::{ClusterName, listing::FallenRevision};
 use requests::Requests;
 use serde::Serialize;

@@ -1,12 +1,10 @@
 //! Serves the web console, for `lifeboat console` and in the daemon.
 
-use crate::{
-    http::{HttpError, answer},
-    tls::server_config,
-};
+use crate::{http::HttpError, tls::server_config};
 use axum::Router;
 use codec::Identities;
 use etcd_live::one_line;
+use jobs::http::answer;
 use rustls::{client::verify_server_name, server::ParsedCertificate};
 use rustls_pki_types::{CertificateDer, ServerName};
 use settings::{ConsoleSettings, Settings, in_settings};

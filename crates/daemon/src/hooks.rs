@@ -11,6 +11,7 @@
 use crate::{board::StatusBoard, metrics::FailedHook};
 use etcd_live::one_line;
 use jiff::Timestamp;
+use jobs::plain_command;
 use serde::Serialize;
 use settings::{Hook, HookEvent};
 use std::{process::Stdio, sync::Arc};
@@ -20,9 +21,6 @@ use userfile::Secret;
 
 /// Events that may wait for a slow hook. An outage causes several for every cluster at once.
 const QUEUE_EVENTS: usize = 8192;
-
-/// What a command has of the daemon's variables. Others may hold keys of stores, which are none of its business.
-const INHERITED: [&str; 3] = ["PATH", "HOME", "LANG"];
 
 /// What a hook is told, as JSON and as variables.
 #[derive(Clone, Debug, Serialize)]
@@ -236,27 +234,11 @@ async fn run_command(
         // A command that does not read its input is no failure; its status tells.
         let _ = input.write_all(json).await;
     }
-    check_status(program, child.wait().await.map_err(run)?)
-}
-
-/// A user's command, without the daemon's credentials or standard output.
-pub(crate) fn plain_command(program: &str, arguments: &[String]) -> tokio::process::Command {
-    let inherited = INHERITED.iter().filter_map(|name| Some((*name, std::env::var_os(name)?)));
-    let mut command = tokio::process::Command::new(program);
-    command.args(arguments).env_clear().envs(inherited).stdout(Stdio::null());
-    crate::limits::restore_file_limit(&mut command);
-    command
-}
-
-pub(crate) fn check_status(
-    program: &str,
-    status: std::process::ExitStatus,
-) -> Result<(), HookError> {
-    if status.success() {
-        Ok(())
-    } else {
-        Err(HookError::Status { program: program.to_owned(), status })
+    let status = child.wait().await.map_err(run)?;
+    if !status.success() {
+        return Err(HookError::Status { program: program.to_owned(), status });
     }
+    Ok(())
 }
 
 async fn call_webhook(hook: &Hook, file: &std::path::Path, json: Vec<u8>) -> Result<(), HookError> {
@@ -344,7 +326,7 @@ mod tests {
         let names = written.lines().filter_map(|line| line.split_once('=')).map(|(name, _)| name);
         let others: Vec<_> = names
             .filter(|name| !name.starts_with("LIFEBOAT_"))
-            .filter(|name| !of_shell.contains(name) && !INHERITED.contains(name))
+            .filter(|name| !of_shell.contains(name) && !["PATH", "HOME", "LANG"].contains(name))
             .collect();
         assert!(others.is_empty(), "{others:?}");
         for line in [

@@ -9,7 +9,7 @@
 //!
 //! Connections are bounded in number and time, so that nobody who can reach the port can stop a backup.
 
-use crate::{board::StatusBoard, metrics::negotiated, tls::TlsError};
+use crate::{board::StatusBoard, tls::TlsError};
 use axum::{
     Router,
     extract::{Request, State},
@@ -18,11 +18,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto,
-    service::TowerToHyperService,
-};
+use jobs::http::{answer, metrics_response};
 use settings::HttpSettings;
 use std::{
     io,
@@ -32,27 +28,10 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
-    sync::{Semaphore, watch},
-};
+use tokio::{net::TcpListener, sync::watch};
 use tokio_rustls::TlsAcceptor;
 use userfile::Secret;
-
-/// Connections at once: a scraper, a probe and a person need a handful.
-const CONNECTIONS_MAX: usize = 64;
-
-/// For a TLS handshake and for the head of a request.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// For a whole connection: scrapers open a new one when it ends.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// The pause after a failed accept, such as when no file descriptor is left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Who may come in. Read again when settings are.
 #[derive(Clone)]
@@ -141,43 +120,6 @@ impl Server {
     }
 }
 
-/// Answers each connection as `who` says when it comes; bounded in number and time.
-pub async fn answer(listener: TcpListener, who: impl Fn() -> (Option<TlsAcceptor>, Router)) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let place = places.clone().acquire_owned().await.expect("never closed");
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
-        let (tls, router) = who();
-        tokio::spawn(async move {
-            let _place = place;
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection(stream, tls, router)).await;
-        });
-    }
-}
-
-async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, router: Router) {
-    // Without this, the end of a response can wait for a delayed acknowledgement.
-    let _ = stream.set_nodelay(true);
-    match tls {
-        None => requests(stream, router).await,
-        Some(tls) => {
-            if let Ok(Ok(stream)) = tokio::time::timeout(HEAD_TIMEOUT, tls.accept(stream)).await {
-                requests(stream, router).await;
-            }
-        }
-    }
-}
-
-async fn requests(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, router: Router) {
-    let mut server = auto::Builder::new(TokioExecutor::new()).http1_only();
-    server.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    // How a connection ends is the client's affair.
-    let _ = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)).await;
-}
-
 fn router(served: Served) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
@@ -190,9 +132,7 @@ fn router(served: Served) -> Router {
 
 async fn metrics(State(served): State<Served>, headers: HeaderMap) -> impl IntoResponse {
     let metrics = served.board.render_metrics(jiff::Timestamp::now());
-    let wanted = headers.get(header::ACCEPT).and_then(|v| v.to_str().ok()).unwrap_or_default();
-    let (kind, metrics) = negotiated(metrics, wanted);
-    ([(header::CONTENT_TYPE, kind)], metrics)
+    metrics_response(metrics, &headers)
 }
 
 async fn status(State(served): State<Served>) -> impl IntoResponse {

@@ -1,20 +1,16 @@
 //! What the daemon has done: behind a trait, so that a simulation can do it instead.
 
-mod choice;
-mod failures;
 mod live;
 mod progress;
 mod watching;
 
-pub use choice::choose_backup;
+pub use live::LiveJobs;
 pub(crate) use live::is_keyless;
-pub use live::{LiveJobs, apart, on_a_thread};
 pub use progress::{BackupProgress, TargetEnd};
 
-use crate::capture::CaptureSummary;
-use advice::Advice;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
+use jobs::{Failure, capture::CaptureSummary};
 use repository::{
     BackupId, ClusterName,
     drills::{DrillCause, DrillReport},
@@ -24,9 +20,6 @@ use settings::PointChoice;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 use units::Revision;
-
-/// Why [`DaemonJobs`] cannot be made of the settings.
-pub type JobsError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The work itself. Each call is one attempt; the runner tries again.
 pub trait DaemonJobs: Send + Sync + 'static {
@@ -280,90 +273,4 @@ pub struct PruneResult {
     pub freed_bytes: u64,
     /// Objects that the store keeps for now.
     pub locked: u64,
-}
-
-/// Why a job failed, and what can be done about it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{error}")]
-pub struct Failure {
-    /// What kind of failure: all that metrics say.
-    pub reason: FailureReason,
-    /// What happened, with all its causes. Without secrets.
-    pub error: String,
-    /// What to do about it.
-    pub advice: Advice,
-    /// Whether trying again may help.
-    pub retryable: bool,
-}
-
-/// The kinds of failures. Closed, so that metrics have few of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum FailureReason {
-    /// No member could be reached, or none would give a snapshot.
-    Cluster,
-    /// What came is not a sound snapshot.
-    Verification,
-    /// Members disagree on HashKV, and that is to fail.
-    HashMismatch,
-    /// The store cannot be reached.
-    StoreUnreachable,
-    /// The store refuses the credentials.
-    StoreDenied,
-    /// The store is full.
-    StoreFull,
-    /// The store failed otherwise.
-    Store,
-    /// Another writer is at work, or has taken over.
-    Lease,
-    /// No room for the copy on this machine.
-    Spool,
-    /// Keys, recipients or other settings cannot be used.
-    Settings,
-    /// The daemon was stopped.
-    Stopped,
-    /// A fault of Lifeboat's own.
-    Internal,
-}
-
-impl FailureReason {
-    /// All reasons, for the metrics that begin at zero.
-    pub const ALL: [Self; 12] = [
-        Self::Cluster,
-        Self::Verification,
-        Self::HashMismatch,
-        Self::StoreUnreachable,
-        Self::StoreDenied,
-        Self::StoreFull,
-        Self::Store,
-        Self::Lease,
-        Self::Spool,
-        Self::Settings,
-        Self::Stopped,
-        Self::Internal,
-    ];
-
-    /// As metrics and events name it.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Cluster => "cluster",
-            Self::Verification => "verification",
-            Self::HashMismatch => "hash-mismatch",
-            Self::StoreUnreachable => "store-unreachable",
-            Self::StoreDenied => "store-denied",
-            Self::StoreFull => "store-full",
-            Self::Store => "store",
-            Self::Lease => "lease",
-            Self::Spool => "spool",
-            Self::Settings => "settings",
-            Self::Stopped => "stopped",
-            Self::Internal => "internal",
-        }
-    }
-}
-
-impl FailureReason {
-    /// Whether it is the store that failed.
-    pub fn is_of_store(self) -> bool {
-        matches!(self, Self::StoreUnreachable | Self::StoreDenied | Self::StoreFull | Self::Store)
-    }
 }

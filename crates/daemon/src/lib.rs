@@ -14,22 +14,17 @@
 //! * Settings that are wrong change nothing: a running daemon keeps what it has.
 
 pub mod board;
-pub mod capture;
 pub mod console;
 pub mod hooks;
 pub mod http;
 pub mod jobs;
 pub mod known;
-pub mod limits;
 mod logs;
 pub mod metrics;
 pub mod runner;
 mod serve;
 mod tls;
-mod volume;
 
-pub use jobs::JobsError;
 pub use logs::start_logging;
-pub use serve::{DaemonSignal, MakeJobs, ServeError, Signals, check, serve, serve_with};
+pub use serve::{DaemonSignal, ServeError, Signals, serve};
 pub use tls::TlsError;
-pub use volume::configured_volume;

@@ -3,17 +3,13 @@
 //! Names follow etcd's ecosystem: a unit at the end, base units only. Labels are names from the settings and the closed
 //! list of [`FailureReason`]: never the text of an error, so their number is bounded by the settings.
 
-mod history;
-
-pub use history::HistoryMetrics;
-
-use crate::jobs::FailureReason;
+use jobs::{FailureReason, capture::HistoryMetrics};
 use prometheus_client::{
-    encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder, text::encode},
+    encoding::{EncodeLabelSet, text::encode},
     metrics::{counter::Counter, family::Family, gauge::Gauge, info::Info},
     registry::{Registry, Unit},
 };
-use std::{fmt::Write, sync::atomic::AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 type Seconds = Gauge<f64, AtomicU64>;
 
@@ -60,12 +56,6 @@ pub struct FailedHook {
     pub hook: u64,
     /// How: one of [`HookError::reason`](crate::hooks::HookError::reason), or `dropped`.
     pub reason: &'static str,
-}
-
-impl EncodeLabelValue for FailureReason {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> Result<(), std::fmt::Error> {
-        encoder.write_str(self.name())
-    }
 }
 
 /// All metrics of the daemon, and their registry.
@@ -364,46 +354,6 @@ impl Metrics {
     }
 }
 
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-
-/// What every scraper reads.
-const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// Metrics as whoever asks with that `Accept` wants them: their content type, and the text.
-pub fn negotiated(openmetrics: String, accept: &str) -> (&'static str, String) {
-    match accept.contains("application/openmetrics-text") {
-        true => (OPENMETRICS, openmetrics),
-        false => (TEXT_FORMAT, in_text_format(&openmetrics)),
-    }
-}
-
-/// The same metrics in Prometheus' older text format, for who does not ask for OpenMetrics: there a counter's own name
-/// ends in `_total`, an info is a gauge, and units and the end are not told.
-fn in_text_format(openmetrics: &str) -> String {
-    let mut text = String::with_capacity(openmetrics.len());
-    let mut help: Option<&str> = None;
-    for line in openmetrics.lines() {
-        let about = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' '));
-        if let Some((name, kind)) = about {
-            let (suffix, kind) = match kind {
-                "counter" => ("_total", kind),
-                "info" => ("_info", "gauge"),
-                _ => ("", kind),
-            };
-            if let Some(help) = help.take() {
-                let _ = writeln!(text, "# HELP {name}{suffix} {help}");
-            }
-            let _ = writeln!(text, "# TYPE {name}{suffix} {kind}");
-        } else if let Some(rest) = line.strip_prefix("# HELP ") {
-            help = rest.split_once(' ').map(|(_, help)| help);
-        } else if !line.starts_with('#') {
-            text.push_str(line);
-            text.push('\n');
-        }
-    }
-    text
-}
-
 fn plain<M>(registry: &mut Registry, name: &str, help: &str) -> M
 where
     M: prometheus_client::registry::Metric + Clone + Default,
@@ -480,15 +430,8 @@ lifeboat_backups_total{{cluster=\"a # b\",repository=\"disk\"}} 1
 ",
             env!("CARGO_PKG_VERSION")
         );
-        let text = in_text_format(&metrics.text());
+        let text = jobs::http::in_text_format(&metrics.text());
         let text: Vec<_> = text.lines().filter(|line| !line.contains("config_reload")).collect();
         assert_eq!(text.join("\n") + "\n", wanted);
-    }
-
-    #[test]
-    fn every_reason_has_a_name_of_its_own() {
-        let names: std::collections::BTreeSet<_> =
-            FailureReason::ALL.iter().map(|r| r.name()).collect();
-        assert_eq!(names.len(), FailureReason::ALL.len());
     }
 }

@@ -20,8 +20,7 @@ use crate::{
     board::StatusBoard,
     hooks::{HookMessage, Hooks},
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
-        TargetEnd, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, TargetEnd, VerifyScope,
     },
 };
 use advice::advise;
@@ -31,6 +30,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
+use jobs::{Failure, FailureReason};
 use outages::Dependency;
 use repository::{ClusterName, lease::Clock, listing::FallenRevision};
 use settings::{HookEvent, Schedule, in_settings};
@@ -327,7 +327,7 @@ impl ClusterRunner {
                 tracing::warn!(%cluster, repositories = ?awaited, "waiting for unresponsive stores or the writer lease; backups to other stores continue");
                 board.record_stall(&progress);
                 drop(permit);
-                self.unless_giving_way(work).await.unwrap_or(Ok(Err(Failure::of_new_settings())))
+                self.unless_giving_way(work).await.unwrap_or(Ok(Err(abandoned_for_reload())))
             }
         };
         if let Some(released) = progress.take_release() {
@@ -612,23 +612,12 @@ enum RunnerStep {
     Over,
 }
 
-impl Failure {
-    fn of_new_settings() -> Self {
-        Self {
-            reason: FailureReason::Stopped,
-            error: "the store was not responding when the settings were reloaded".to_owned(),
-            advice: advise!("no action needed: the next backup uses the new settings"),
-            retryable: true,
-        }
-    }
-
-    pub(crate) fn of_panic() -> Self {
-        Self {
-            reason: FailureReason::Internal,
-            error: "internal error in Lifeboat; the stack trace is on stderr".to_owned(),
-            advice: advise!("report it with the stack trace"),
-            retryable: true,
-        }
+fn abandoned_for_reload() -> Failure {
+    Failure {
+        reason: FailureReason::Stopped,
+        error: "the store was not responding when the settings were reloaded".to_owned(),
+        advice: advise!("no action needed: the next backup uses the new settings"),
+        retryable: true,
     }
 }
 

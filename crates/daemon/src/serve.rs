@@ -5,12 +5,10 @@ mod slots;
 
 use crate::{
     board::StatusBoard,
-    capture::{START_BATCH, START_PAUSE},
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
-    jobs::{DaemonJobs, JobsError, LiveJobs, VerifyScope, is_keyless},
-    limits::warn_if_file_limit_is_low,
+    jobs::{DaemonJobs, LiveJobs, VerifyScope, is_keyless},
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -21,13 +19,14 @@ use futures::{
     FutureExt,
     future::{join, join_all},
 };
+use jobs::{limits::warn_if_file_limit_is_low, starts::earliest_turn};
 use repository::{
     ClusterName,
     lease::{Clock, SystemClock},
 };
 use settings::{
-    ClusterSettings, LogFilterError, Problem, RequiredFiles, ScheduleError, Settings,
-    SettingsError, VerifySettings, in_settings,
+    AccessError, ClusterSettings, LogFilterError, ScheduleError, Settings, SettingsError,
+    VerifySettings, in_settings,
 };
 use slots::BackupSlots;
 use std::{
@@ -72,7 +71,7 @@ pub enum ServeError {
     Schedule(#[from] ScheduleError),
     /// Stores or keys cannot be used.
     #[error("cannot set up the backup jobs")]
-    Jobs(#[source] JobsError),
+    Jobs(#[from] AccessError),
     /// Signals cannot be waited for.
     #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
@@ -155,42 +154,16 @@ impl Signals {
     }
 }
 
-/// What is wrong with a file of settings; nothing if it can be used. Reaches no store and no cluster.
-pub fn check(path: &Path) -> Result<Vec<Problem>, SettingsError> {
-    match Settings::load_with(path, RequiredFiles::All) {
-        Ok(_) => Ok(Vec::new()),
-        Err(SettingsError::Problems(problems)) => Ok(problems),
-        Err(error) => Err(error),
-    }
-}
-
-/// Makes the work of settings.
-pub type MakeJobs =
-    dyn Fn(&Settings, Arc<dyn Clock>) -> Result<Arc<dyn DaemonJobs>, JobsError> + Send + Sync;
-
 /// Runs the daemon until it is told to stop. All that `lifeboat serve` calls.
-pub async fn serve(path: &Path, signals: Signals) -> Result<(), ServeError> {
-    let certificates = TlsRenewal::new(|text| tracing::warn!("etcd TLS: {text}"));
-    let live = move |settings: &Settings, clock| -> Result<Arc<dyn DaemonJobs>, JobsError> {
-        Ok(Arc::new(LiveJobs::new(settings, clock, certificates.clone())?))
-    };
-    serve_with(path, signals, &live).await
-}
-
-/// Runs the daemon until it is told to stop, with work that `make` makes of the settings.
-pub async fn serve_with(
-    path: &Path,
-    mut signals: Signals,
-    make: &MakeJobs,
-) -> Result<(), ServeError> {
+pub async fn serve(path: &Path, mut signals: Signals) -> Result<(), ServeError> {
     let settings = Settings::load_for_daemon(path)?;
     start_logging(&settings.log)?;
     settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
-    let mut daemon = Daemon::start(settings, path, make).await?;
+    let mut daemon = Daemon::start(settings, path).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), clusters = daemon.runners.len(), "started");
     loop {
         match signals.next().await {
-            DaemonSignal::Reload => daemon.reload(path, make),
+            DaemonSignal::Reload => daemon.reload(path),
             DaemonSignal::BackUp => {
                 tracing::info!("backup of every cluster requested");
                 daemon.board.request_backups();
@@ -207,6 +180,7 @@ struct Daemon {
     settings: Settings,
     board: Arc<StatusBoard>,
     clock: Arc<dyn Clock>,
+    certificates: TlsRenewal,
     runners: BTreeMap<ClusterName, RunningCluster>,
     captures: Captures,
     slots: BackupSlots,
@@ -243,17 +217,19 @@ struct RunningCluster {
 }
 
 impl Daemon {
-    async fn start(settings: Settings, path: &Path, make: &MakeJobs) -> Result<Self, ServeError> {
+    async fn start(settings: Settings, path: &Path) -> Result<Self, ServeError> {
         let board = Arc::new(StatusBoard::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let plans = plan_clusters(&settings)?;
-        let jobs = make(&settings, clock.clone()).map_err(ServeError::Jobs)?;
+        let certificates = TlsRenewal::new(|text| tracing::warn!("etcd TLS: {text}"));
+        let jobs = Arc::new(LiveJobs::new(&settings, clock.clone(), certificates.clone())?);
         let http = HttpTask::start(&settings, &board).await?;
         let console = start_console(&settings, path).await?;
         let mut daemon = Self {
             settings,
             board,
             clock,
+            certificates,
             runners: BTreeMap::new(),
             captures: Captures::default(),
             slots: BackupSlots::empty(),
@@ -302,8 +278,8 @@ impl Daemon {
             running.directive.send_replace(RunnerDirective::GiveWay);
         }
         for (number, plan) in (0..).zip(plans) {
-            // Captures start at this pace too, and a first backup should follow its capture.
-            let delay = START_PAUSE * (number / START_BATCH);
+            // A first backup should follow its capture.
+            let delay = earliest_turn(number);
             let cluster = plan.cluster.clone();
             let earlier = before.remove(&cluster);
             let (directive, told) = watch::channel(RunnerDirective::Run);
@@ -340,8 +316,8 @@ impl Daemon {
     }
 
     /// Takes new settings if all of them can be used; otherwise keeps what it has.
-    fn reload(&mut self, path: &Path, make: &MakeJobs) {
-        match self.prepare(path, make) {
+    fn reload(&mut self, path: &Path) {
+        match self.prepare(path) {
             Ok(Reload { settings, access, site, plans, jobs }) => {
                 self.reload_console(&settings, site);
                 if settings.http.listen != self.settings.http.listen {
@@ -406,11 +382,12 @@ impl Daemon {
         }
     }
 
-    fn prepare(&self, path: &Path, make: &MakeJobs) -> Result<Reload, ServeError> {
+    fn prepare(&self, path: &Path) -> Result<Reload, ServeError> {
         let settings = Settings::load_for_daemon(path)?;
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
-        let jobs = make(&settings, self.clock.clone()).map_err(ServeError::Jobs)?;
+        let jobs =
+            Arc::new(LiveJobs::new(&settings, self.clock.clone(), self.certificates.clone())?);
         let site = self.console.as_ref().zip(settings.console.as_ref()).map(|(server, console)| {
             server.prepare(console, describe_repositories(&settings, path, console))
         });

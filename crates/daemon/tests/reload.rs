@@ -6,13 +6,14 @@ use daemon::{
     board::StatusBoard,
     hooks::Hooks,
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason,
-        NewestBackup, PruneResult, StoreSurvey, VerificationResult, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, NewestBackup, PruneResult,
+        StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
+use jobs::{Failure, FailureReason};
 use repository::{BackupId, ClusterName, drills::DrillReport, lease::Clock};
 use settings::Schedule;
 use std::{

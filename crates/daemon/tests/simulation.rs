@@ -14,13 +14,14 @@ use daemon::{
     board::StatusBoard,
     hooks::Hooks,
     jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, Failure, FailureReason, MadeBackup,
-        PruneResult, StoreSurvey, VerificationResult, VerifyScope,
+        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, PruneResult,
+        StoreSurvey, VerificationResult, VerifyScope,
     },
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
+use jobs::{Failure, FailureReason};
 use memory::{Gate, World};
 use repository::{
     BackupId, ClusterName, Manifest,

@@ -100,7 +100,7 @@ impl OperatorArgs {
         let listen = self.listen_address()?;
         let format = if self.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
         start_logging(format, &self.log_level)?;
-        let runtime = daemon::limits::prepare_runtime()?;
+        let runtime = jobs::limits::prepare_runtime()?;
         let ended = runtime.block_on(self.run_operator(listen));
         runtime.shutdown_background();
         ended

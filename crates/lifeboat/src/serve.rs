@@ -53,7 +53,7 @@ pub(crate) struct ConfigExampleArgs {}
 impl ServeArgs {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let config = find_config_file(self.config)?;
-        let runtime = daemon::limits::prepare_runtime()?;
+        let runtime = jobs::limits::prepare_runtime()?;
         let served =
             runtime.block_on(async { daemon::serve(&config, Signals::of_process()?).await });
         runtime.shutdown_background();

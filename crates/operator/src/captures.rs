@@ -1,8 +1,8 @@
 //! What the controllers know of the history captures, in this process and in pods.
 
 use crate::{conditions::ConditionStatus, metrics::BackupLabels, names::hash};
-use daemon::capture::RecordedHistory;
 use jiff::Timestamp;
+use jobs::capture::RecordedHistory;
 use std::{
     collections::HashMap,
     sync::{Mutex, MutexGuard, PoisonError},

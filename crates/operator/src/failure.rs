@@ -3,8 +3,8 @@
 use crate::{files::SecretFiles, help::in_objects};
 use advice::Explain;
 use backup::TargetError;
-use daemon::jobs::FailureReason;
 use etcd_live::one_line;
+use jobs::FailureReason;
 
 mod reason;
 
@@ -55,12 +55,12 @@ impl Failure {
 
     /// What an error of the libraries means for whoever writes objects.
     pub fn caused_by(error: &(impl Explain + 'static)) -> Self {
-        daemon::jobs::Failure::from(error).into()
+        jobs::Failure::from(error).into()
     }
 
     /// Why a store has not got a backup.
     pub fn of_target(error: &TargetError) -> Self {
-        daemon::jobs::Failure::of_target(error).into()
+        jobs::Failure::of_target(error).into()
     }
 
     /// Replaces the paths of temporary files in the message by the names of their Secrets.
@@ -78,9 +78,9 @@ impl Failure {
     }
 }
 
-impl From<daemon::jobs::Failure> for Failure {
-    fn from(failure: daemon::jobs::Failure) -> Self {
-        let daemon::jobs::Failure { reason, error, advice, retryable } = failure;
+impl From<jobs::Failure> for Failure {
+    fn from(failure: jobs::Failure) -> Self {
+        let jobs::Failure { reason, error, advice, retryable } = failure;
         Self {
             reason: to_condition_reason(reason),
             message: error,

@@ -12,7 +12,7 @@ use crate::context::OperatorContext;
 use axum::{
     Router,
     extract::State,
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode},
     response::IntoResponse,
     routing::get,
 };
@@ -54,7 +54,7 @@ impl HttpServer {
             .route("/readyz", get(readyz))
             .route("/metrics", get(metrics))
             .with_state(served);
-        let task = tokio::spawn(daemon::http::answer(listener, move || (None, router.clone())));
+        let task = tokio::spawn(jobs::http::answer(listener, move || (None, router.clone())));
         Ok(Self { ready, task: task.abort_handle() })
     }
 
@@ -81,7 +81,5 @@ async fn readyz(State(served): State<HttpState>) -> (StatusCode, String) {
 
 async fn metrics(State(served): State<HttpState>, headers: HeaderMap) -> impl IntoResponse {
     let text = served.context.metrics.encode_all();
-    let wanted = headers.get(header::ACCEPT).and_then(|v| v.to_str().ok());
-    let (kind, text) = daemon::metrics::negotiated(text, wanted.unwrap_or_default());
-    ([(header::CONTENT_TYPE, kind)], text)
+    jobs::http::metrics_response(text, &headers)
 }

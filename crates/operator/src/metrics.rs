@@ -7,7 +7,7 @@ use crate::{
     api::{EtcdBackupScheduleStatus, EtcdBackupSpec},
     conditions::{self, ConditionStatus},
 };
-use daemon::metrics::HistoryMetrics;
+use jobs::capture::HistoryMetrics;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},

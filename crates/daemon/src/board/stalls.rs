@@ -1,8 +1,9 @@
 //! What the backups of all clusters have found out about unresponsive stores.
 
 use super::StatusBoard;
-use crate::jobs::{BackupProgress, Failure, FailureReason};
+use crate::jobs::BackupProgress;
 use advice::advise;
+use jobs::{Failure, FailureReason};
 use std::{
     collections::BTreeMap,
     sync::{Arc, MutexGuard, PoisonError, Weak},

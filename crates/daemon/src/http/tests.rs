@@ -1,5 +1,9 @@
 use super::*;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use jobs::http::{CONNECTIONS_MAX, HEAD_TIMEOUT};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
+};
 
 fn secret(text: &str) -> Secret {
     let file = tempfile::NamedTempFile::new().unwrap();

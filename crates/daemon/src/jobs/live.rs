@@ -6,48 +6,40 @@ mod history;
 
 use super::{
     BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
-    Failure, FailureReason, JobsError, MadeBackup, NewestBackup, PruneResult, StoreSurvey,
-    TargetEnd, VerificationResult, VerifyScope, choose_backup,
+    MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd, VerificationResult, VerifyScope,
     watching::{EventRecorder, WatchedFacts},
 };
-use crate::{capture::BASE_PATIENCE, configured_volume, known::KnownRepositories};
+use crate::known::KnownRepositories;
 use advice::{Explain, advise};
 use backup::{
     BackupError, TargetError, TargetResult, Watcher,
     check::{CheckRun, CheckSelection, CheckVerdict, HistoryCheck, SelectedBackups},
 };
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
-use futures::{
-    FutureExt,
-    future::{BoxFuture, select},
-};
+use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
+use jobs::{Failure, FailureReason, apart, choose_backup, configured_volume, lease_terms};
 use repository::{
     BackupId, ClusterName, Manifest, Repository, RepositoryError,
     checks::find_last_success,
     drills::DrillReport,
     history::SegmentFindings,
-    lease::{self, Clock, Holder, LeaseError, Terms},
+    lease::{self, Clock, Holder, LeaseError},
     listing::ListedBackup,
     prune::{PruneError, PruneOptions, PrunePlan, UnattendedPruner},
     retention::Policy,
 };
-use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
+use settings::{AccessError, ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
     num::NonZeroU32,
     ops::Deref,
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::PathBuf,
-    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 use stores::WhileWaiting;
-use tokio::sync::{Semaphore, oneshot, watch};
-
-/// How long to wait for another daemon's backup of the same cluster, before that counts as a failed attempt.
-const PATIENCE: Duration = Duration::from_secs(90);
+use tokio::sync::{Semaphore, watch};
 
 /// The work, as the settings say.
 pub struct LiveJobs {
@@ -99,7 +91,7 @@ impl LiveJobs {
         settings: &Settings,
         clock: Arc<dyn Clock>,
         certificates: TlsRenewal,
-    ) -> Result<Self, JobsError> {
+    ) -> Result<Self, AccessError> {
         let mut places = BTreeMap::new();
         for repository in &settings.repositories {
             let access = RepositoryAccess::open(repository, waiting_for(&repository.name))?;
@@ -221,8 +213,7 @@ impl LiveJobs {
         };
         let work =
             async move |interrupted| backup::run_and_tell(&job, &watcher, interrupted, done).await;
-        let report = apart(interrupted, work).await.unwrap_or(Err(BackupError::Interrupted));
-        report.map_err(|error| Failure::from(&error))?;
+        apart(interrupted, work).await.map_err(|error| Failure::from(&error))?;
         // Who was not told of was still waited for when the daemon was stopped.
         if progress.list_awaited().is_empty() {
             Ok(())
@@ -235,7 +226,6 @@ impl LiveJobs {
         let cluster = self.cluster(order.cluster)?;
         let target = |name: &String| Ok(self.place(name)?.to_target(name));
         let (connector, endpoints) = self.connect(cluster)?;
-        let patience = if cluster.history.is_some() { BASE_PATIENCE } else { PATIENCE };
         Ok(backup::Job {
             cluster: order.cluster.clone(),
             source: match configured_volume(cluster) {
@@ -248,7 +238,7 @@ impl LiveJobs {
                 known_repositories: self.known_of(order.repositories),
                 make_room: self.retention_policies(cluster, order.repositories),
                 holder: self.holder.clone(),
-                terms: Terms { patience, ..Terms::default() },
+                terms: lease_terms(cluster.history.is_some()),
                 clock: self.clock.clone(),
                 ..settings::backup_options(cluster, self.spool.clone())
             },
@@ -496,41 +486,6 @@ fn describe_end(result: &TargetResult, took: Duration, noted: WatchedFacts) -> O
         Err(TargetError::NoSnapshot) => return None,
         Err(error) => Err(Failure::of_target(error)),
     })
-}
-
-/// Runs a backup on a thread of its own.
-///
-/// Dropped, it cleans up as if it was interrupted.
-pub async fn on_a_thread(
-    job: backup::Job,
-    watcher: Watcher,
-    interrupted: impl Future<Output = ()> + Send + 'static,
-) -> Result<backup::BackupReport, BackupError> {
-    let work = async move |interrupted| backup::run(&job, &watcher, interrupted).await;
-    apart(interrupted, work).await.unwrap_or(Err(BackupError::Interrupted))
-}
-
-/// Does work on a thread of its own: proving a snapshot is work for a processor, and must not hold up anything else.
-/// The thread is not from the blocking pool, because the work waits for tasks of that pool.
-/// None if the thread ends without a result.
-///
-/// Dropped, the work is told as if it was interrupted.
-pub async fn apart<T: Send + 'static>(
-    interrupted: impl Future<Output = ()> + Send + 'static,
-    work: impl AsyncFnOnce(BoxFuture<'static, ()>) -> T + Send + 'static,
-) -> Option<T> {
-    // Dropped with this future: then the thread cleans up.
-    let (alive, mut dropped) = watch::channel(());
-    let interrupted = async move {
-        let _ = select(pin!(interrupted), pin!(dropped.changed())).await;
-    };
-    let runtime = tokio::runtime::Handle::current();
-    let work = move || runtime.block_on(work(interrupted.boxed()));
-    let (result, done) = oneshot::channel();
-    std::thread::spawn(move || _ = result.send(catch_unwind(AssertUnwindSafe(work))));
-    let done = done.await.ok()?.unwrap_or_else(|panic| resume_unwind(panic));
-    drop(alive);
-    Some(done)
 }
 
 impl OpenedRepository {

@@ -1,7 +1,8 @@
 //! What is heard of a backup while it is made.
 
-use super::{BackupOutcome, Failure};
+use super::BackupOutcome;
 use backup::RunPulse;
+use jobs::Failure;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},

@@ -1,8 +1,9 @@
 //! What happens while a backup is made, for the log and for what is remembered.
 
-use super::{BackupOrder, BackupProgress, Failure, LiveJobs};
+use super::{BackupOrder, BackupProgress, LiveJobs};
 use crate::known::KnownRepositories;
 use backup::{Event, Watcher};
+use jobs::Failure;
 use repository::{ClusterName, listing::FallenRevision};
 use settings::in_settings;
 use std::{

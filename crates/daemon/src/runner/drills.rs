@@ -8,7 +8,7 @@ use super::{ClusterRunner, RunnerDirective, WAKE, catch_panic, time_until};
 use crate::{hooks::HookMessage, jobs::DrillResult};
 use futures::{FutureExt, future::join_all};
 use jiff::Timestamp;
-use repository::drills::{DrillCause, DrillFailure};
+use repository::drills::DrillFailure;
 use settings::{HookEvent, Schedule, in_settings, schedule::Due};
 use std::{pin::pin, time::Duration};
 
@@ -78,10 +78,7 @@ impl ClusterRunner {
             }
             Some(Ok(report)) if !self.is_stopped() => (report.started, None, report.failure),
             Some(Err(failure)) if !self.is_stopped() => {
-                let cause = match failure.reason.is_of_store() {
-                    true => DrillCause::RepositoryError,
-                    false => DrillCause::Other,
-                };
+                let cause = failure.reason.to_drill_cause();
                 let help = Some(in_settings(&failure.advice));
                 (started, None, Some(DrillFailure { cause, message: failure.error, help }))
             }

@@ -4,8 +4,9 @@
 //! exception is the probe of a queued backup, whose failure ends that attempt.
 
 use super::{ClusterRunner, RunnerContext, RunnerStep, catch_panic};
-use crate::jobs::{BackupProgress, Failure, FailureReason};
+use crate::jobs::BackupProgress;
 use futures::future::join_all;
+use jobs::{Failure, FailureReason};
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 

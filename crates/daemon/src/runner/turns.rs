@@ -14,8 +14,8 @@
 //! A request (SIGUSR1) is served by the next backup that this daemon creates, scheduled or not.
 //! When an outage ends, the backup that it prevented gets a new set of attempts.
 
-use crate::jobs::Failure;
 use jiff::Timestamp;
+use jobs::Failure;
 use settings::schedule::{Due, Schedule};
 use std::time::Duration;
 
@@ -313,7 +313,7 @@ impl<'p> RepositoryTurns<'p> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::FailureReason;
+    use jobs::FailureReason;
 
     const MINUTE: u64 = 60;
 

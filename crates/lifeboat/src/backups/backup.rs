@@ -252,7 +252,7 @@ impl BackupArgs {
     /// Reads the cluster's volume snapshot, unless `--hash-kv` asks for a comparison.
     fn with_volume(&self, job: Job, cluster: &ClusterSettings) -> Job {
         let compares = !matches!(self.hash_kv, None | Some(HashKv::Skip));
-        let source = match (job.source, daemon::configured_volume(cluster)) {
+        let source = match (job.source, jobs::configured_volume(cluster)) {
             (Source::Live { connector, endpoints }, Some(volume)) if !compares => {
                 Source::Volume { connector, endpoints, volume }
             }

@@ -15,24 +15,20 @@ use crate::{
 use backup::{
     BackupError, Event, HashKvPolicy, Job, Options, Source, Target, TargetError, Watcher,
 };
-use daemon::{capture::BASE_PATIENCE, jobs::on_a_thread};
 use futures::StreamExt;
+use jobs::{apart, lease_terms};
 use kube::{
     Api, Resource, ResourceExt,
     runtime::{WatchStreamExt, watcher::watch_object},
 };
-use repository::{Manifest, lease::Terms};
+use repository::Manifest;
 use serde::{Deserialize, Serialize};
 use std::{
     pin::pin,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 use tokio::time::{Instant, sleep_until};
 use units::humanize_bytes;
-
-/// How long to wait for another writer of the same cluster before the attempt fails.
-pub(super) const LEASE_PATIENCE: Duration = Duration::from_secs(90);
 
 /// A backup that is in the store.
 pub(super) struct FinishedBackup {
@@ -192,7 +188,8 @@ pub(super) async fn make_backup(
         let notes = notes.clone();
         move |event| notes.lock().unwrap_or_else(PoisonError::into_inner).record_event(event)
     });
-    let report = on_a_thread(job, watcher, interrupted).await;
+    let work = async move |interrupted| backup::run(&job, &watcher, interrupted).await;
+    let report = apart(interrupted, work).await;
     let report = report.map_err(|error: BackupError| Failure::caused_by(&error))?;
     let result = report.results.into_iter().next().expect("a result for the one target");
     let notes = std::mem::take(&mut *notes.lock().unwrap_or_else(PoisonError::into_inner));
@@ -235,7 +232,6 @@ pub(super) async fn prepare_task(
     let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
     let rules = RetentionRules::for_backup(context, backup).await?;
     let has_capture = context.captures.is_writing_to(&BackupLabels::of_spec(namespace, spec));
-    let patience = if has_capture { BASE_PATIENCE } else { LEASE_PATIENCE };
     let job = Job {
         cluster: super::cluster_name(backup)?,
         source: Source::Live { connector: reached.connector, endpoints: reached.endpoints },
@@ -250,7 +246,7 @@ pub(super) async fn prepare_task(
             hash_kv: spec.hash_mismatch.into(),
             make_room: RetentionRules::cleanup_policies(rules.as_ref(), &spec.store_name),
             holder: context.holder.clone(),
-            terms: Terms { patience, ..Terms::default() },
+            terms: lease_terms(has_capture),
             tool: super::manifest_tool(backup),
             ..Options::default()
         },

@@ -12,9 +12,9 @@ use backup::{
     verify::ObjectScope,
 };
 use codec::Identities;
-use daemon::jobs::choose_backup;
 use history::{HistoryAccess, ProofOptions, ProofOutcome};
 use jiff::Timestamp;
+use jobs::choose_backup;
 use repository::{Repository, drills::DrillCause, history::SegmentFindings, listing::ListedBackup};
 use settings::PointChoice;
 

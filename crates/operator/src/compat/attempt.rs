@@ -20,7 +20,7 @@ use crate::{
 };
 use advice::{Explain, FailureKind};
 use backup::{
-    BackupError, Facts, Options, Source, TargetError, Watcher,
+    Facts, Options, Source, TargetError, Watcher,
     plain::{FoundError, PlainError, PlainJob, found, plain},
 };
 use etcd_live::{ConnectOptions, Connector, TlsOptions};
@@ -268,11 +268,10 @@ impl PlainFileAttempt<'_> {
                 begun,
             })
         };
-        let work = daemon::jobs::apart(interrupted, work);
+        let work = jobs::apart(interrupted, work);
         let timeout = self.plan.timeout.unwrap_or(Duration::MAX);
         let made =
             tokio::time::timeout(timeout, work).await.map_err(|_| timeout_failure(timeout))?;
-        let made = made.ok_or_else(|| Failure::caused_by(&BackupError::Interrupted))?;
         made.map_err(|error| match &error {
             PlainError::Target(TargetError::Store(StoreError::Exists { .. })) => {
                 self.path_taken_failure()

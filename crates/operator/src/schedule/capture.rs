@@ -23,7 +23,6 @@ use crate::{
     failure::{ConditionReason, Failure},
     metrics::{BackupLabels, ObjectLabels},
 };
-use daemon::capture::CaptureSummary;
 use deployed::DeployedCapture;
 use deployment::{CaptureWorkloads, deployment_name};
 use futures::future::join_all;
@@ -31,6 +30,7 @@ use history::capture::CaptureOptions;
 use in_operator::{RunningCapture, ScheduleCapture};
 pub use in_pod::run_in_pod;
 use jiff::Timestamp;
+use jobs::capture::CaptureSummary;
 use kube::{
     Resource, ResourceExt,
     runtime::reflector::{ObjectRef, Store},

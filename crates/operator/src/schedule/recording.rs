@@ -8,8 +8,8 @@ use crate::{
     context::OperatorContext,
     failure::ConditionReason,
 };
-use daemon::capture::{CaptureSummary, RecordedHistory};
 use jiff::{SignedDuration, Timestamp};
+use jobs::capture::{CaptureSummary, RecordedHistory};
 use kube::{Resource, ResourceExt};
 
 /// The condition that says whether history can restore the newest changes.

@@ -1,9 +1,10 @@
 //! One attempt to defragment a cluster, under a lock that all of its daemons share.
 
 use super::LiveJobs;
-use crate::jobs::{Defragmentation, Failure, FailureReason};
+use crate::jobs::Defragmentation;
 use advice::{Advice, advise};
 use etcd_live::{Connection, Connector, Endpoint, LiveError, Refusal, one_line, real_members_of};
+use jobs::{Failure, FailureReason};
 use maintenance::{DAEMON_TTL_SECONDS, Event, LOCK_ID, MaintenanceError, Task};
 use repository::ClusterName;
 use std::time::Duration;

@@ -1,12 +1,13 @@
 //! Restore drills, as the settings describe them.
 
-use super::{LiveJobs, apart, unknown_name};
-use crate::jobs::{DrillResult, Failure, FailureReason};
+use super::{LiveJobs, unknown_name};
+use crate::jobs::DrillResult;
 use drill::{ApiServerOptions, Drill, DrillTarget};
 use etcd_live::one_line;
 use futures::future::BoxFuture;
 use history::RestorePoint;
 use jiff::{SignedDuration, Timestamp};
+use jobs::{Failure, FailureReason, apart};
 use repository::{
     ClusterName, Repository,
     drills::{DrillCause, DrillId, DrillReport},
@@ -82,7 +83,7 @@ impl LiveJobs {
             }
             Ok(outcome.report)
         };
-        apart(stop, work).await.unwrap_or(Err(Failure::from(&backup::BackupError::Interrupted)))
+        apart(stop, work).await
     }
 }
 

@@ -1,17 +1,17 @@
 //! Captures and verifies history, as the settings say.
 
 use super::LiveJobs;
-use crate::{
-    capture::{CaptureOwner, CaptureSummary, keep_capturing},
-    jobs::{
-        CaptureListener, CaptureUpdate, Failure, failures::join_hint, watching::remember_repository,
-    },
-};
+use crate::jobs::{CaptureListener, CaptureUpdate, watching::remember_repository};
 use advice::Advice;
 use etcd_live::{LiveError, choose};
 use history::{
     HistoryAccess, ProofOptions, ProofOutcome,
     capture::{CaptureJob, CaptureOptions},
+};
+use jobs::{
+    Failure,
+    capture::{CaptureOwner, CaptureSummary, keep_capturing},
+    join_hint,
 };
 use repository::{ClusterName, Repository, history::SegmentFindings};
 use settings::ClusterSettings;

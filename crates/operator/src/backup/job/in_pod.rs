@@ -14,7 +14,6 @@ use advice::Explain;
 use backup::{HashKvPolicy, Options, Source, Target};
 use codec::{Encoding, Recipients};
 use etcd_live::{ConnectOptions, Connector, Endpoint, TlsOptions};
-use repository::lease::Terms;
 use std::path::PathBuf;
 
 /// The file whose content Kubernetes shows as the pod's termination message.
@@ -144,7 +143,7 @@ impl BackupRequest {
                     self.retention.as_ref(),
                     &self.store_name,
                 ),
-                terms: Terms { patience: live::LEASE_PATIENCE, ..Terms::default() },
+                terms: jobs::lease_terms(false),
                 tool: self.tool.clone(),
                 ..Options::default()
             },

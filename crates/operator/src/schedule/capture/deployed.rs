@@ -17,8 +17,8 @@ use crate::{
     secrets,
     store::KnownRepository,
 };
-use daemon::capture::CaptureSummary;
 use jiff::Timestamp;
+use jobs::capture::CaptureSummary;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::{Resource, ResourceExt};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};

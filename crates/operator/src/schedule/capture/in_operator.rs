@@ -12,9 +12,9 @@ use crate::{
 };
 use advice::Advice;
 use codec::Identities;
-use daemon::capture::{CaptureOwner, CaptureSummary, keep_capturing};
 use history::capture::{CaptureJob, CaptureOptions};
 use jiff::Timestamp;
+use jobs::capture::{CaptureOwner, CaptureSummary, keep_capturing};
 use kube::{Resource, ResourceExt};
 use repository::{ClusterName, Repository};
 use std::{

@@ -12,9 +12,9 @@ use advice::Advice;
 use axum::{Router, extract::State, http::StatusCode, routing::get};
 use backup::Source;
 use codec::Identities;
-use daemon::capture::{CaptureOwner, CaptureSummary, RecordedHistory, keep_capturing};
 use history::capture::{CaptureJob, CaptureOptions};
 use jiff::Timestamp;
+use jobs::capture::{CaptureOwner, CaptureSummary, RecordedHistory, keep_capturing};
 use repository::{ClusterName, Repository};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -114,7 +114,7 @@ pub async fn run_in_pod(
     let report = SharedReport(Arc::new(Mutex::new(report)));
     let router = Router::new().route("/status", get(status)).route("/readyz", get(readyz));
     let router = router.with_state(report.clone());
-    tokio::spawn(daemon::http::answer(listener, move || (None, router.clone())));
+    tokio::spawn(jobs::http::answer(listener, move || (None, router.clone())));
     let segment_age = options.segment_age;
     let (files, survey_files) = Default::default();
     let capture = PodCapture { request: backup, options, report, files, survey_files };

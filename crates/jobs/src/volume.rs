@@ -1,9 +1,8 @@
 //! Runs the commands of a cluster's `volume-snapshot` section.
 
-use crate::hooks::{HookError, check_status, plain_command};
+use crate::plain_command;
 use backup::{Volume, VolumeCommands};
 use data_dir::StoppedMember;
-use etcd_live::one_line;
 use futures::{
     FutureExt,
     future::{BoxFuture, pending},
@@ -33,15 +32,21 @@ struct ConfiguredCommands {
 impl ConfiguredCommands {
     /// The command gets its own process group, so that Ctrl-C does not reach a release, and a
     /// timeout also ends a script's children.
-    async fn run(&self, line: &[String], stop: impl Future<Output = ()>) -> Result<(), HookError> {
+    async fn run(&self, line: &[String], stop: impl Future<Output = ()>) -> Result<(), String> {
         let (program, arguments) = line.split_first().expect("the config file was checked");
-        let cannot_run = |source| HookError::Run { program: program.clone(), source };
+        let cannot_run = |error: std::io::Error| {
+            format!("cannot run {}: {error}", userfile::name_of(program.as_ref()))
+        };
         let mut command = plain_command(program, arguments);
         command.env("LIFEBOAT_CLUSTER", self.cluster.as_str()).stdin(Stdio::null());
         let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
         tokio::select! {
             ended = timeout(self.settings.timeout.0, child.wait()) => if let Ok(status) = ended {
-                return check_status(program, status.map_err(cannot_run)?);
+                let status = status.map_err(cannot_run)?;
+                if !status.success() {
+                    return Err(format!("{program} failed with {status}"));
+                }
+                return Ok(());
             },
             () = stop => {}
         }
@@ -49,27 +54,16 @@ impl ConfiguredCommands {
             let _ = kill_process_group(group, Signal::KILL);
         }
         let _ = timeout(KILL_TIMEOUT, child.wait()).await;
-        Err(HookError::Timeout)
-    }
-
-    fn describe_failure(&self, result: Result<(), HookError>) -> Result<(), String> {
-        result.map_err(|error| match error {
-            HookError::Timeout => {
-                format!("timed out after {:?} (volume-snapshot.timeout)", self.settings.timeout.0)
-            }
-            error => one_line(&error),
-        })
+        Err(format!("timed out after {:?} (volume-snapshot.timeout)", self.settings.timeout.0))
     }
 }
 
 impl VolumeCommands for ConfiguredCommands {
     fn create<'a>(&'a self, stop: BoxFuture<'a, ()>) -> BoxFuture<'a, Result<(), String>> {
-        self.run(&self.settings.create, stop).map(|result| self.describe_failure(result)).boxed()
+        self.run(&self.settings.create, stop).boxed()
     }
 
     fn release(&self) -> BoxFuture<'_, Result<(), String>> {
-        self.run(&self.settings.release, pending())
-            .map(|result| self.describe_failure(result))
-            .boxed()
+        self.run(&self.settings.release, pending()).boxed()
     }
 }

@@ -5,18 +5,17 @@
 //! * What can be restored is known even while it cannot begin.
 //! * All captures share a few threads, and their starts are staggered.
 
+mod metrics;
 mod state;
 mod threads;
 
+pub use metrics::HistoryMetrics;
 pub use state::{CaptureSummary, RecordedHistory};
 
-use crate::{jobs::Failure, limits::explain_limit};
+use crate::{Failure, limits::explain_limit, starts::wait_for_turn};
 use advice::{Advice, Explain};
 use etcd_live::one_line;
-use futures::{
-    FutureExt,
-    future::{join, select},
-};
+use futures::{FutureExt, future::select};
 use history::{
     HistoryError,
     capture::{CaptureEvent, CaptureJob, capture},
@@ -31,12 +30,9 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, Semaphore, oneshot, watch},
+    sync::{Notify, oneshot, watch},
     time::{sleep, timeout},
 };
-
-/// How long a backup waits for the writer's lease where a capture may be making a base, which takes as long as any backup.
-pub const BASE_PATIENCE: Duration = Duration::from_hours(1);
 
 const CANNOT_START: &str = "cannot start history capture; retrying";
 
@@ -47,15 +43,6 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(1);
 
 /// The longest pause between listings that succeed. Each lists the cluster's entire history.
 const LONGEST_SURVEY_PAUSE: Duration = Duration::from_hours(1);
-
-/// This many captures start at once. The next follows when one is watching or has failed, so that
-/// a busy host starts fewer instead of timing out on all.
-pub(crate) const START_BATCH: u32 = 16;
-
-/// The shortest and longest turn of a start. A thousand take 25 s to about three minutes, so they
-/// resume before etcd compacts what they have missed.
-pub(crate) const START_PAUSE: Duration = Duration::from_millis(400);
-const START_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Whoever wants a capture. Failures are texts in the owner's own words, with what to do about them.
 pub trait CaptureOwner: Send + 'static {
@@ -114,15 +101,6 @@ fn explain(owner: &impl CaptureOwner, error: &str, advice: &Advice) -> String {
         Some((error, advice)) => owner.explain_failure(&error, &advice),
         None => owner.explain_failure(error, advice),
     }
-}
-
-/// The turn ends when the result is dropped, within the limits on its length.
-async fn wait_for_turn(pause: Duration) -> oneshot::Sender<()> {
-    static STARTS: Semaphore = Semaphore::const_new(START_BATCH as usize);
-    sleep(pause).await;
-    let (permit, (turn, ended)) = (STARTS.acquire().await, oneshot::channel());
-    tokio::spawn(join(sleep(START_PAUSE), timeout(START_PAUSE_MAX, ended)).map(|_| drop(permit)));
-    turn
 }
 
 struct CaptureSupervisor<O> {

@@ -49,5 +49,9 @@ fn start_thread(blocking_threads: usize) -> io::Result<CaptureThread> {
             Err(error) => _ = report.send(error),
         }
     })?;
-    started.recv().map_or(Ok(thread), Err)
+    match started.recv() {
+        Ok(error) => Err(error),
+        // The thread drops the sender once its runtime is running.
+        Err(_) => Ok(thread),
+    }
 }

@@ -1,6 +1,5 @@
 //! The metrics of captures, which `serve` and the operator have alike.
 
-use super::plain;
 use crate::capture::CaptureSummary;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -54,7 +53,12 @@ pub struct HistoryMetrics<L>(Vec<(Family<L, Gauge>, ReadValue)>);
 impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static> HistoryMetrics<L> {
     /// Adds the gauges to a registry.
     pub fn register(registry: &mut Registry) -> Self {
-        Self(GAUGES.map(|(name, help, read)| (plain(registry, name, help), read)).into())
+        let gauges = GAUGES.map(|(name, help, read)| {
+            let family = Family::<L, Gauge>::default();
+            registry.register(name, help, family.clone());
+            (family, read)
+        });
+        Self(gauges.into())
     }
 
     /// Shows the state of a capture, or removes the series of one that has ended.

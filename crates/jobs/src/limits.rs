@@ -10,7 +10,7 @@
 //! | each stalled backup: about four per unresponsive repository | about 10 |
 //!
 //! A blocking task that waits for another one in its pool can deadlock a full pool. Such work must
-//! run through [`apart`](crate::jobs::apart), or be limited to fewer tasks than the pool has
+//! run through [`apart`](crate::apart), or be limited to fewer tasks than the pool has
 //! threads.
 
 use advice::{Advice, advise};
@@ -70,7 +70,8 @@ fn read_file_limit() -> u64 {
 const RAISE_FILE_LIMIT: Advice =
     advise!("raise the hard limit on open files (LimitNOFILE= in a systemd unit), then restart");
 
-pub(crate) fn warn_if_file_limit_is_low(settings: &Settings) {
+/// Logs a warning if the settings need more open files than the process may have.
+pub fn warn_if_file_limit_is_low(settings: &Settings) {
     let captures = settings.clusters.iter().filter(|cluster| cluster.history.is_some()).count();
     let backups = settings.parallel_backups.min(settings.clusters.len());
     let needed = FILES_PER_PROCESS + captures * FILES_PER_CAPTURE + backups * FILES_PER_BACKUP;
@@ -107,7 +108,7 @@ pub(crate) fn explain_limit(error: &str) -> Option<(String, Advice)> {
 
 #[cfg(test)]
 mod tests {
-    use crate::jobs::Failure;
+    use crate::Failure;
     use std::io::Error;
 
     #[test]

@@ -1,0 +1,27 @@
+//! The jobs that the command line, the daemon and the operator have in common.
+//!
+//! | job | entry point |
+//! | --- | --- |
+//! | capture | [`capture::keep_capturing`] restarts [`history::capture::capture`] as needed |
+//! | backup | [`backup::run()`], with [`lease_terms`] and [`configured_volume`] |
+//! | prune | [`repository::prune::PrunePlan`] |
+//!
+//! [`Failure`] classifies their errors for metrics and conditions. [`limits`], [`starts`] and
+//! [`http`] support a process that runs jobs unattended.
+//!
+//! **Invariant:** the number of threads does not depend on the number of clusters. Captures share
+//! a few, so a capture must not block its thread.
+
+pub mod capture;
+mod choice;
+mod failure;
+pub mod http;
+pub mod limits;
+pub mod starts;
+mod unattended;
+mod volume;
+
+pub use choice::choose_backup;
+pub use failure::{Failure, FailureReason, join_hint};
+pub use unattended::{apart, lease_terms, plain_command};
+pub use volume::configured_volume;
