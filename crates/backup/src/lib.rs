@@ -3,7 +3,6 @@
 //! * [`run()`] makes one backup of one cluster, into one repository or several.
 //! * [`plain`] makes one as a plain file in a store, for who expects that there.
 //! * [`verify_backup`](verify::verify_backup) reads a backup back, and proves it as it lies in the store.
-//! * [`check`] does that for many, and notes what it finds.
 //! * [`fetch()`](fetch::fetch) brings a snapshot to where it can be restored from.
 //! * [`import`] takes what other tools have made.
 //! * [`mod@include`] keeps files beside a snapshot, and gives them back.
@@ -11,7 +10,6 @@
 //!
 //! **Invariant:** nothing is printed here, and nothing is called a backup that was not proved.
 
-pub mod check;
 mod error;
 mod event;
 mod facts;

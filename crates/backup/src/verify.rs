@@ -120,7 +120,7 @@ pub async fn verify_backup(
 }
 
 /// Like [`verify_backup`], and checks the Kubernetes objects of an intact database.
-pub(crate) async fn verify_with_objects(
+pub async fn verify_with_objects(
     store: &Store,
     manifest: &Manifest,
     identities: &Identities,
@@ -148,7 +148,7 @@ pub(crate) async fn verify_with_objects(
 
 /// Reads a backup's objects back without decrypting them, and compares their sizes and checksums
 /// with the manifest.
-pub(crate) async fn verify_stored(
+pub async fn verify_stored(
     store: &Store,
     manifest: &Manifest,
 ) -> Result<Vec<BackupProblem>, VerifyError> {

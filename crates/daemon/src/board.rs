@@ -6,13 +6,13 @@ mod requests;
 mod stalls;
 
 use crate::{
-    jobs::{DrillResult, MadeBackup, NewestBackup, PruneResult, StoreSurvey, VerificationResult},
+    jobs::{DrillResult, MadeBackup, NewestBackup, StoreSurvey},
     metrics::{ClusterLabels, Failed, Metrics, PlaceLabels},
 };
 use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
-use jobs::{Failure, FailureReason, capture::CaptureSummary};
-use repository::{ClusterName, listing::FallenRevision};
+use jobs::{Failure, FailureReason, capture::CaptureSummary, verify::VerifyReport};
+use repository::{ClusterName, listing::FallenRevision, prune::PruneReport};
 use requests::Requests;
 use serde::Serialize;
 use stalls::Stalls;
@@ -110,9 +110,9 @@ fn failure_labels(place: &PlaceLabels, failure: &Failure) -> Failed {
     Failed { cluster, repository, reason: failure.reason }
 }
 
-fn describe_damage(found: &VerificationResult) -> Option<String> {
+fn describe_damage(found: &VerifyReport) -> Option<String> {
     let damage = match found.damaged.first() {
-        Some(id) => format!("backup {id} is damaged"),
+        Some((id, _)) => format!("backup {id} is damaged"),
         None => found.damaged_history.first()?.replace(char::is_control, " "),
     };
     Some(format!("{damage}; check the storage backend, and run `lifeboat verify --all`"))
@@ -249,7 +249,7 @@ impl StatusBoard {
         cluster: &ClusterName,
         repository: &str,
         at: Timestamp,
-        found: &VerificationResult,
+        found: &VerifyReport,
     ) {
         let place = metric_labels(cluster, repository);
         let damaged = found.damaged.len() as u64;
@@ -344,11 +344,11 @@ impl StatusBoard {
         cluster: &ClusterName,
         repository: &str,
         at: Timestamp,
-        pruned: &PruneResult,
+        pruned: &PruneReport,
     ) {
         let place = metric_labels(cluster, repository);
-        self.metrics.pruned.get_or_create(&place).inc_by(pruned.removed);
-        self.metrics.locked.get_or_create(&place).set(gauge(pruned.locked));
+        self.metrics.pruned.get_or_create(&place).inc_by(pruned.removed.len() as u64);
+        self.metrics.locked.get_or_create(&place).set(gauge(pruned.count_locked() as u64));
         self.metrics.last_prune.get_or_create(&place).set(seconds(at));
     }
 
@@ -549,7 +549,7 @@ mod tests {
     fn a_verification_that_has_read_nothing_is_no_success() {
         let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
         let verified = |sound| {
-            let found = VerificationResult { sound, ..VerificationResult::default() };
+            let found = VerifyReport { sound, ..VerifyReport::default() };
             board.record_verification(&prod, "disk", Timestamp::UNIX_EPOCH, &found);
             board.status_lines()[0].state.verified
         };

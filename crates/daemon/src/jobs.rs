@@ -10,13 +10,17 @@ pub use progress::{BackupProgress, TargetEnd};
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use jobs::{Failure, capture::CaptureSummary};
+use jobs::{
+    Failure,
+    capture::CaptureSummary,
+    verify::{VerifyReport, VerifyScope},
+};
 use repository::{
     BackupId, ClusterName,
     drills::{DrillCause, DrillReport},
     listing::FallenRevision,
+    prune::PruneReport,
 };
-use settings::PointChoice;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 use units::Revision;
@@ -55,7 +59,7 @@ pub trait DaemonJobs: Send + Sync + 'static {
         cluster: &'a ClusterName,
         repository: &'a str,
         scope: VerifyScope,
-    ) -> BoxFuture<'a, Result<VerificationResult, Failure>>;
+    ) -> BoxFuture<'a, Result<VerifyReport, Failure>>;
 
     /// Runs a restore drill until it ends or `stop` is ready, and stores its report. Dropped, it
     /// cleans up in the background.
@@ -89,7 +93,7 @@ pub trait DaemonJobs: Send + Sync + 'static {
         &'a self,
         cluster: &'a ClusterName,
         repository: &'a str,
-    ) -> BoxFuture<'a, Result<PruneResult, Failure>>;
+    ) -> BoxFuture<'a, Result<PruneReport, Failure>>;
 
     /// Defragments the members that need it, unless that has to wait. If exactly `overdue`
     /// members are ahead in the order, it no longer waits for them.
@@ -146,17 +150,6 @@ pub enum Defragmentation {
         /// For the log.
         reason: String,
     },
-}
-
-/// What a verification reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VerifyScope {
-    /// The next of that many shares of the backups, and new history.
-    Share(u32),
-    /// The latest or a random backup, and new history.
-    Chosen(PointChoice),
-    /// One backup.
-    Backup(BackupId),
 }
 
 /// A backup that is wanted.
@@ -249,28 +242,4 @@ pub struct DrillResult {
     pub recovery_seconds: Option<f64>,
     /// Why it failed, unless it passed.
     pub cause: Option<DrillCause>,
-}
-
-/// What a verification found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VerificationResult {
-    /// Backups that are sound.
-    pub sound: u64,
-    /// Whether some were checked by their stored checksums only, because there is no key.
-    pub is_checksums_only: bool,
-    /// Backups that are not.
-    pub damaged: Vec<BackupId>,
-    /// What is wrong with each range of history that is damaged.
-    pub damaged_history: Vec<String>,
-}
-
-/// How much pruning has deleted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PruneResult {
-    /// Backups that were deleted.
-    pub removed: u64,
-    /// How many bytes are free again.
-    pub freed_bytes: u64,
-    /// Objects that the store keeps for now.
-    pub locked: u64,
 }

@@ -19,9 +19,7 @@ mod volumes;
 use crate::{
     board::StatusBoard,
     hooks::{HookMessage, Hooks},
-    jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, TargetEnd, VerifyScope,
-    },
+    jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, TargetEnd},
 };
 use advice::advise;
 use futures::{
@@ -30,7 +28,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
-use jobs::{Failure, FailureReason};
+use jobs::{Failure, FailureReason, verify::VerifyScope};
 use outages::Dependency;
 use repository::{ClusterName, lease::Clock, listing::FallenRevision};
 use settings::{HookEvent, Schedule, in_settings};
@@ -503,8 +501,8 @@ impl ClusterRunner {
         match result {
             Ok(pruned) => {
                 board.record_prune(cluster, repository, self.shared.clock.now(), &pruned);
-                let crate::jobs::PruneResult { removed, freed_bytes, locked } = pruned;
-                tracing::info!(%cluster, repository, removed, freed_bytes, locked, "pruned");
+                let (removed, locked) = (pruned.removed.len(), pruned.count_locked());
+                tracing::info!(%cluster, repository, removed, freed_bytes = pruned.bytes_freed, locked, "pruned");
             }
             Err(failure) => {
                 board.record_prune_failure(cluster, repository, &failure);

@@ -8,7 +8,7 @@ use crate::{
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
-    jobs::{DaemonJobs, LiveJobs, VerifyScope, is_keyless},
+    jobs::{DaemonJobs, LiveJobs, is_keyless},
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -19,7 +19,7 @@ use futures::{
     FutureExt,
     future::{join, join_all},
 };
-use jobs::{limits::warn_if_file_limit_is_low, starts::earliest_turn};
+use jobs::{limits::warn_if_file_limit_is_low, starts::earliest_turn, verify::VerifyScope};
 use repository::{
     ClusterName,
     lease::{Clock, SystemClock},
@@ -491,7 +491,7 @@ fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError>
     let plan = |cluster: &ClusterSettings| {
         let verify = cluster.verify.as_ref();
         let scope = |it: &VerifySettings| {
-            it.at.map_or(VerifyScope::Share(it.sample.of.get()), VerifyScope::Chosen)
+            it.at.map_or(VerifyScope::Share(it.sample.of), VerifyScope::Chosen)
         };
         let verify = verify.map(|it| Ok((it.schedule()?, scope(it)))).transpose()?;
         Ok(ClusterPlan {

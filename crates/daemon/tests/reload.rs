@@ -5,16 +5,16 @@
 use daemon::{
     board::StatusBoard,
     hooks::Hooks,
-    jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, NewestBackup, PruneResult,
-        StoreSurvey, VerificationResult, VerifyScope,
-    },
+    jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, NewestBackup, StoreSurvey},
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
-use jobs::{Failure, FailureReason};
-use repository::{BackupId, ClusterName, drills::DrillReport, lease::Clock};
+use jobs::{
+    Failure, FailureReason,
+    verify::{VerifyReport, VerifyScope},
+};
+use repository::{BackupId, ClusterName, drills::DrillReport, lease::Clock, prune::PruneReport};
 use settings::Schedule;
 use std::{
     sync::{
@@ -111,12 +111,12 @@ impl DaemonJobs for Counting {
         _: &'a ClusterName,
         _: &'a str,
         _: VerifyScope,
-    ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
+    ) -> BoxFuture<'a, Result<VerifyReport, Failure>> {
         async {
             self.begun.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_secs(60)).await;
             self.ended.fetch_add(1, Ordering::Relaxed);
-            Ok(VerificationResult::default())
+            Ok(VerifyReport::default())
         }
         .boxed()
     }
@@ -155,8 +155,8 @@ impl DaemonJobs for Counting {
         &'a self,
         _: &'a ClusterName,
         _: &'a str,
-    ) -> BoxFuture<'a, Result<PruneResult, Failure>> {
-        async { Ok(PruneResult::default()) }.boxed()
+    ) -> BoxFuture<'a, Result<PruneReport, Failure>> {
+        async { Ok(PruneReport::default()) }.boxed()
     }
 }
 
@@ -174,7 +174,7 @@ impl World {
             cluster: cluster.parse().unwrap(),
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
             schedule: Schedule::new("@daily", "UTC").unwrap(),
-            verify: Some((hourly, VerifyScope::Share(7))),
+            verify: Some((hourly, VerifyScope::Share(7.try_into().unwrap()))),
             drill: Some(Schedule::new("0 9 * * *", "UTC").unwrap()),
             defragment: None,
             prune: false,

@@ -13,20 +13,21 @@ mod memory;
 use daemon::{
     board::StatusBoard,
     hooks::Hooks,
-    jobs::{
-        BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, PruneResult,
-        StoreSurvey, VerificationResult, VerifyScope,
-    },
+    jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, StoreSurvey},
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::{SignedDuration, Timestamp};
-use jobs::{Failure, FailureReason};
+use jobs::{
+    Failure, FailureReason,
+    verify::{VerifyReport, VerifyScope},
+};
 use memory::{Gate, World};
 use repository::{
     BackupId, ClusterName, Manifest,
     lease::{self, BackupRun, Clock, Holder, LeaseError, Terms, WriterLease},
     manifest::ManifestContent,
+    prune::PruneReport,
 };
 use settings::Schedule;
 use std::{
@@ -221,16 +222,16 @@ impl DaemonJobs for Simulated {
         _: &'a ClusterName,
         _: &'a str,
         _: VerifyScope,
-    ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
-        async { Ok(VerificationResult::default()) }.boxed()
+    ) -> BoxFuture<'a, Result<VerifyReport, Failure>> {
+        async { Ok(VerifyReport::default()) }.boxed()
     }
 
     fn prune<'a>(
         &'a self,
         _: &'a ClusterName,
         _: &'a str,
-    ) -> BoxFuture<'a, Result<PruneResult, Failure>> {
-        async { Ok(PruneResult::default()) }.boxed()
+    ) -> BoxFuture<'a, Result<PruneReport, Failure>> {
+        async { Ok(PruneReport::default()) }.boxed()
     }
 }
 

@@ -1,13 +1,8 @@
 //! Records damage that a drill has found, so that restores avoid it and `status` keeps reporting it.
 
 use crate::{DrillError, recorder::Recorder};
-use backup::{
-    Watcher,
-    check::{CheckRun, HistoryCheck},
-    verify::ObjectScope,
-};
 use history::{ProofOptions, ProofReport};
-use jiff::Timestamp;
+use jobs::verify::{VerifyRequest, VerifyScope};
 use repository::drills::DrillCause;
 use source::RepositoryPoint;
 
@@ -22,22 +17,11 @@ pub(crate) async fn record_damage(
     if error.cause() != DrillCause::DamagedBackup || backup.is_damaged {
         return;
     }
-    let check = CheckRun {
-        repository: &access.repository,
-        cluster: &access.cluster,
-        identities: &access.identities,
-        spool_dir: &access.spool_dir,
-        quick: false,
-        allow_keyless: false,
-        objects: ObjectScope::Skip,
-        record: true,
-        // An intact backup must not count as a clean verification of the cluster.
-        history: HistoryCheck { is_incomplete: true, ..HistoryCheck::default() },
-    };
-    let checked =
-        check.run(&[backup], None, Timestamp::now(), |_| Watcher::none(), |_, _| {}).await;
     let id = backup.id();
-    if !checked.sound.is_empty() {
+    let scope = VerifyScope::Suspect(id);
+    let request = VerifyRequest::new(&access.repository, &access.cluster, &access.spool_dir, scope);
+    let checked = request.run(&access.identities).await.unwrap_or_default();
+    if checked.sound > 0 {
         // The damaged part may have passed an earlier verification.
         let verified = access.verify(ProofOptions { again: true, record: true }).await;
         recorder.warn(match verified.as_ref().ok().and_then(ProofReport::find_damage) {

@@ -28,6 +28,7 @@ use repository::{
     drills::{DrillCause, DrillId, DrillReport, DrillStep},
 };
 use scratch::create_scratch;
+use settings::PointChoice;
 use std::{path::PathBuf, pin::pin, sync::Arc};
 
 /// The point to drill.
@@ -37,6 +38,15 @@ pub enum DrillTarget {
     Point(RestorePoint),
     /// A point that is chosen at random among those that can be restored.
     Random,
+}
+
+impl From<PointChoice> for DrillTarget {
+    fn from(choice: PointChoice) -> Self {
+        match choice {
+            PointChoice::Latest => Self::Point(RestorePoint::Latest),
+            PointChoice::Random => Self::Random,
+        }
+    }
 }
 
 /// The API server to start on the restored data.

@@ -2,6 +2,7 @@
 //!
 //! | job | entry point |
 //! | --- | --- |
+//! | verify | [`verify::VerifyRequest`] |
 //! | capture | [`capture::keep_capturing`] restarts [`history::capture::capture`] as needed |
 //! | backup | [`backup::run()`], with [`lease_terms`] and [`configured_volume`] |
 //! | prune | [`repository::prune::PrunePlan`] |
@@ -13,15 +14,14 @@
 //! a few, so a capture must not block its thread.
 
 pub mod capture;
-mod choice;
 mod failure;
 pub mod http;
 pub mod limits;
 pub mod starts;
 mod unattended;
+pub mod verify;
 mod volume;
 
-pub use choice::choose_backup;
 pub use failure::{Failure, FailureReason, join_hint};
 pub use unattended::{apart, lease_terms, plain_command};
 pub use volume::configured_volume;

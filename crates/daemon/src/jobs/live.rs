@@ -6,33 +6,31 @@ mod history;
 
 use super::{
     BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
-    MadeBackup, NewestBackup, PruneResult, StoreSurvey, TargetEnd, VerificationResult, VerifyScope,
+    MadeBackup, NewestBackup, StoreSurvey, TargetEnd,
     watching::{EventRecorder, WatchedFacts},
 };
 use crate::known::KnownRepositories;
 use advice::{Explain, advise};
-use backup::{
-    BackupError, TargetError, TargetResult, Watcher,
-    check::{CheckRun, CheckSelection, CheckVerdict, HistoryCheck, SelectedBackups},
-};
+use backup::{BackupError, TargetError, TargetResult};
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
-use jobs::{Failure, FailureReason, apart, choose_backup, configured_volume, lease_terms};
+use jobs::{
+    Failure, FailureReason, apart, configured_volume, lease_terms,
+    verify::{SelectError, VerifyReport, VerifyRequest, VerifyScope},
+};
 use repository::{
-    BackupId, ClusterName, Manifest, Repository, RepositoryError,
+    ClusterName, Manifest, Repository, RepositoryError,
     checks::find_last_success,
     drills::DrillReport,
-    history::SegmentFindings,
     lease::{self, Clock, Holder, LeaseError},
     listing::ListedBackup,
-    prune::{PruneError, PruneOptions, PrunePlan, UnattendedPruner},
+    prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
     retention::Policy,
 };
 use settings::{AccessError, ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
-    num::NonZeroU32,
     ops::Deref,
     path::PathBuf,
     sync::Arc,
@@ -271,101 +269,26 @@ impl LiveJobs {
         cluster: &ClusterName,
         name: &str,
         scope: VerifyScope,
-    ) -> Result<VerificationResult, Failure> {
+    ) -> Result<VerifyReport, Failure> {
         let place = self.place(name)?;
-        let failed = |error: RepositoryError| Failure::from(&error);
         // The first backup will make it one; until then nothing is there to be wrong.
-        let Some(repository) = self.open(name).await? else {
-            return Ok(VerificationResult::default());
+        let Some(repository) = self.open(name).await? else { return Ok(VerifyReport::default()) };
+        let request = VerifyRequest {
+            allow_checksums_only: place.is_keyless,
+            ..VerifyRequest::new(&repository, cluster, &self.spool, scope)
         };
-        let begun = self.clock.now();
-        let listing = repository.backups(cluster).await.map_err(failed)?;
-        let is_keyless = place.is_keyless
-            && (place.encoding.is_encrypted()
-                || listing.backups.iter().any(|backup| backup.manifest.encryption.is_some()));
-        let SelectedBackups { share, backups } = match scope {
-            VerifyScope::Share(of) => {
-                let of = NonZeroU32::new(of).unwrap_or(NonZeroU32::MIN);
-                let selection = if is_keyless {
-                    CheckSelection::KeylessShare(of)
-                } else {
-                    CheckSelection::Share(of)
-                };
-                selection.of(&repository, &listing).await.map_err(failed)?
+        let report = request.run(&place.identities).await.map_err(|error| Failure::from(&error))?;
+        log_findings(cluster, name, &report);
+        match (report.failure(), &request.scope) {
+            (Some(failure), _) if !report.has_damage() => Err(failure),
+            (_, VerifyScope::Backup(id)) if report.gone.contains(id) => {
+                Err(Failure::from(&SelectError::Missing(*id)))
             }
-            VerifyScope::Chosen(choice) => {
-                let chosen = choose_backup(&listing, choice, begun).map_err(|error| Failure {
-                    reason: FailureReason::Verification,
-                    error,
-                    advice: advise!("create a new backup, and run `lifeboat verify --all`"),
-                    retryable: false,
-                })?;
-                SelectedBackups { share: None, backups: Vec::from_iter(chosen) }
-            }
-            VerifyScope::Backup(id) => {
-                SelectedBackups { share: None, backups: Vec::from_iter(listing.get(id)) }
-            }
-        };
-        // This comes first, because the record of the check includes its result.
-        let history = match scope {
-            VerifyScope::Share(_) | VerifyScope::Chosen(_) => {
-                self.verify_history(repository.clone(), cluster, name).await
-            }
-            VerifyScope::Backup(_) => Ok(SegmentFindings::default()),
-        };
-        let checking = CheckRun {
-            repository: &repository,
-            cluster,
-            identities: &place.identities,
-            spool_dir: &self.spool,
-            quick: false,
-            allow_keyless: is_keyless,
-            objects: backup::verify::ObjectScope::Skip,
-            record: true,
-            history: match &history {
-                Ok(found) => HistoryCheck {
-                    is_incomplete: false,
-                    is_damaged: !found.damaged.is_empty(),
-                    checksummed: found.checksummed.clone(),
-                },
-                Err(_) => HistoryCheck { is_incomplete: true, ..HistoryCheck::default() },
-            },
-        };
-        let mut unknown = None;
-        let tell = |backup: &ListedBackup, verdict: CheckVerdict| match verdict {
-            CheckVerdict::Sound(_) | CheckVerdict::Gone => {}
-            CheckVerdict::Damaged(findings) => {
-                tracing::error!(%cluster, backup = %backup.id(), ?findings, "backup is damaged");
-            }
-            CheckVerdict::Unknown(error) => unknown = Some(Failure::from(&error)),
-        };
-        let checked = checking.run(&backups, share, begun, |_| Watcher::none(), tell).await;
-        // Even where it cannot be noted, what was found is told.
-        for error in &checked.unrecorded {
-            tracing::warn!(%cluster, repository = name, error = one_line(error), "cannot record a verification result");
-        }
-        let sound = (checked.sound.len() + checked.checksummed.len()) as u64;
-        if let (VerifyScope::Backup(id), 0) = (scope, sound) {
-            unknown.get_or_insert_with(|| missing_backup(id));
-        }
-        let damaged_history = history.map(|found| found.damaged).unwrap_or_else(|failure| {
-            unknown.get_or_insert(failure);
-            Vec::new()
-        });
-        match unknown {
-            Some(failure) if checked.damaged.is_empty() && damaged_history.is_empty() => {
-                Err(failure)
-            }
-            _ => Ok(VerificationResult {
-                sound,
-                is_checksums_only: !checked.checksummed.is_empty(),
-                damaged: checked.damaged,
-                damaged_history,
-            }),
+            _ => Ok(report),
         }
     }
 
-    async fn prune(&self, cluster: &ClusterName, name: &str) -> Result<PruneResult, Failure> {
+    async fn prune(&self, cluster: &ClusterName, name: &str) -> Result<PruneReport, Failure> {
         let place = self.place(name)?;
         let policy = self.cluster(cluster)?.retention.as_ref().unwrap_or(&place.retention);
         let opened = Repository::open(place.store.clone()).await;
@@ -373,7 +296,7 @@ impl LiveJobs {
         if let Some(locked) =
             self.pruner.find_recent(&repository, cluster, policy, self.clock.now())
         {
-            return Ok(PruneResult { removed: 0, freed_bytes: 0, locked: locked as u64 });
+            return Ok(PruneReport { presumed_locked: locked, ..PruneReport::default() });
         }
         let failed = |error: PruneError| Failure::from(&error);
         let options = PruneOptions::default();
@@ -382,11 +305,7 @@ impl LiveJobs {
         if let Some(error) = done.failed.first() {
             return Err(Failure::from(error));
         }
-        Ok(PruneResult {
-            removed: done.removed.len() as u64,
-            freed_bytes: done.bytes_freed,
-            locked: done.count_locked() as u64,
-        })
+        Ok(done)
     }
 }
 
@@ -428,7 +347,7 @@ impl DaemonJobs for LiveJobs {
         cluster: &'a ClusterName,
         repository: &'a str,
         scope: VerifyScope,
-    ) -> BoxFuture<'a, Result<VerificationResult, Failure>> {
+    ) -> BoxFuture<'a, Result<VerifyReport, Failure>> {
         self.verify(cluster, repository, scope).boxed()
     }
 
@@ -458,7 +377,7 @@ impl DaemonJobs for LiveJobs {
         &'a self,
         cluster: &'a ClusterName,
         repository: &'a str,
-    ) -> BoxFuture<'a, Result<PruneResult, Failure>> {
+    ) -> BoxFuture<'a, Result<PruneReport, Failure>> {
         self.prune(cluster, repository).boxed()
     }
 
@@ -539,12 +458,21 @@ fn stored_bytes(manifest: &Manifest) -> u64 {
     manifest.object.stored.bytes + include
 }
 
-fn missing_backup(id: BackupId) -> Failure {
-    Failure {
-        reason: FailureReason::Verification,
-        error: format!("backup {id} was not found in the repository"),
-        advice: advise!("check the retention policy, and whether anything else deletes backups"),
-        retryable: false,
+fn log_findings(cluster: &ClusterName, repository: &str, report: &VerifyReport) {
+    for (backup, findings) in &report.damaged {
+        tracing::error!(%cluster, %backup, ?findings, "backup is damaged");
+    }
+    for warning in &report.history.warnings {
+        tracing::warn!(%cluster, repository, "{warning}");
+    }
+    for (timeline, revisions, outcome) in &report.history.results {
+        // The runner reports damage, also to the hooks.
+        if !matches!(outcome, ::history::ProofOutcome::Damaged(_)) {
+            tracing::info!(%cluster, repository, "history is {outcome} in {revisions} of timeline {}", timeline.number);
+        }
+    }
+    for error in &report.unrecorded {
+        tracing::warn!(%cluster, repository, error = one_line(error), "cannot record a verification result");
     }
 }
 

@@ -1,7 +1,8 @@
 //! Backups and history are read back at times of their own.
 
 use super::{ClusterRunner, WAKE, catch_panic, time_until};
-use crate::{hooks::HookMessage, jobs::VerifyScope};
+use crate::hooks::HookMessage;
+use jobs::verify::VerifyScope;
 use settings::{HookEvent, schedule::Due};
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ impl ClusterRunner {
         };
         for repository in repositories() {
             if board.verification_slot(cluster, repository).is_none_or(|done| done < slot) {
-                self.verify(repository, *scope).await;
+                self.verify(repository, scope.clone()).await;
                 if !self.is_stopped() {
                     board.record_verification_slot(cluster, repository, slot);
                 }
@@ -94,7 +95,7 @@ impl ClusterRunner {
                     }
                     return;
                 }
-                let damaged: Vec<_> = found.damaged.iter().map(ToString::to_string).collect();
+                let damaged: Vec<_> = found.damaged.iter().map(|(id, _)| id.to_string()).collect();
                 tracing::error!(%cluster, repository, ?damaged, "damaged backups");
                 let event = HookMessage {
                     repository: Some(repository.to_owned()),

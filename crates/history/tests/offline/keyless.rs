@@ -1,35 +1,23 @@
 //! Verification without the key.
 
 use super::*;
-use backup::check::{CheckRun, HistoryCheck};
-use repository::checks::{CheckShare, find_last_success};
+use jobs::verify::{VerifyReport, VerifyRequest, VerifyScope};
+use repository::checks::find_last_success;
 
 /// Runs a scheduled check, and returns the damage in history.
 async fn verify_segments(archive: &Archive) -> Vec<String> {
-    let HistoryAccess { repository, cluster, .. } = &archive.access;
-    let found = repository.verify_new_segments(cluster).await.unwrap();
-    let history = HistoryCheck { checksummed: found.checksummed, ..HistoryCheck::default() };
-    verify_backups(archive, history).await;
-    found.damaged
+    verify_without_key(archive, VerifyScope::All).await.damaged_history
 }
 
-async fn verify_backups(archive: &Archive, history: HistoryCheck) {
+async fn verify_without_key(archive: &Archive, scope: VerifyScope) -> VerifyReport {
     let HistoryAccess { repository, cluster, spool_dir, .. } = &archive.access;
-    let (identities, listing) = (&Identities::none(), repository.backups(cluster).await.unwrap());
-    let run = CheckRun {
-        repository,
-        cluster,
-        identities,
-        spool_dir,
-        quick: false,
-        allow_keyless: true,
-        objects: backup::verify::ObjectScope::Skip,
-        record: true,
-        history,
+    let request = VerifyRequest {
+        allow_checksums_only: true,
+        ..VerifyRequest::new(repository, cluster, spool_dir, scope)
     };
-    let (backups, share) = (Vec::from_iter(&listing.backups), Some(CheckShare::ALL));
-    let results = run.run(&backups, share, Timestamp::now(), |_| Watcher::none(), |_, _| {}).await;
-    assert!(results.unrecorded.is_empty());
+    let report = request.run(&Identities::none()).await.unwrap();
+    assert!(report.unrecorded.is_empty() && report.failure().is_none(), "{report:?}");
+    report
 }
 
 fn truncate(archive: &Archive, segment: SegmentName) {
@@ -54,14 +42,32 @@ async fn damage_in_a_late_segment_is_recorded_unless_another_has_its_revisions()
 }
 
 #[tokio::test]
-async fn a_check_that_could_not_read_history_is_no_success_and_is_repeated() {
+async fn a_check_that_did_not_read_history_is_no_success_and_is_repeated() {
     let archive = Archive::new("3.6.14").await;
     let HistoryAccess { repository, cluster, .. } = &archive.access;
     truncate(&archive, archive.store(360, 380).await);
-    let failed = HistoryCheck { is_incomplete: true, ..HistoryCheck::default() };
-    verify_backups(&archive, failed).await;
+    let base = repository.backups(cluster).await.unwrap().backups[0].id();
+    verify_without_key(&archive, VerifyScope::Suspect(base)).await;
     let checks = repository.read_checks(cluster).await.unwrap();
     assert!(checks[0].keyless && checks[0].checksummed.len() == 1);
     assert_eq!(find_last_success(&checks), None);
     assert_eq!(verify_segments(&archive).await.len(), 1);
+}
+
+#[tokio::test]
+async fn encrypted_history_on_an_unencrypted_base_is_not_verified_without_the_key() {
+    let mut archive = Archive::new("3.6.14").await;
+    archive.store(360, 380).await;
+    std::fs::remove_dir_all(archive.folder.path().join("prod/snapshots")).unwrap();
+    (archive.target.encoding, archive.target.may_expose) = (Encoding::default(), true);
+    archive.store_first_state("3.6.14", time_of(360)).await;
+
+    let HistoryAccess { repository, cluster, spool_dir, .. } = &archive.access;
+    let strict = VerifyRequest::new(repository, cluster, spool_dir, VerifyScope::Newest);
+    let report = strict.run(&Identities::none()).await.unwrap();
+    assert!(report.sound == 1 && report.history_error.is_some(), "{report:?}");
+    assert_eq!(find_last_success(&repository.read_checks(cluster).await.unwrap()), None);
+
+    let report = verify_without_key(&archive, VerifyScope::Newest).await;
+    assert!(report.is_checksums_only && !report.has_damage(), "{report:?}");
 }

@@ -11,6 +11,7 @@ use repository::{ClusterName, Manifest, Repository, listing::Target};
 use settings::{DEFAULT_FILE, RepositoryAccess, RepositorySettings, Settings, SettingsError};
 use std::{
     io::{self, IsTerminal},
+    ops::Range,
     path::{Path, PathBuf},
 };
 use stores::{Store, StoreOptions, WhileWaiting};
@@ -369,8 +370,16 @@ impl BackupFilter {
 
     /// Whether a backup of that time is meant.
     pub(crate) fn covers(&self, started: Timestamp) -> bool {
-        self.since.is_none_or(|since| started >= since.0)
-            && self.until.is_none_or(|until| started < until.0)
+        self.period().is_none_or(|period| period.contains(&started))
+    }
+
+    /// The period that the flags specify, if any does.
+    pub(super) fn period(&self) -> Option<Range<Timestamp>> {
+        self.since.or(self.until)?;
+        Some(
+            self.since.map_or(Timestamp::MIN, |it| it.0)
+                ..self.until.map_or(Timestamp::MAX, |it| it.0),
+        )
     }
 }
 

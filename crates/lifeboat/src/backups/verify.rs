@@ -1,9 +1,9 @@
 //! `verify`: backups read back and proved.
 
 use super::{
-    args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs, spool_dir},
+    args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs, join_names, spool_dir},
     events::Show,
-    history::proof::verify_history,
+    history::proof::print_history,
     list::unreadable_failure,
 };
 use crate::{
@@ -14,16 +14,11 @@ use crate::{
     report::{Exit, Failure, help},
 };
 use advice::Explain;
-use backup::{
-    check::{CheckRun, CheckSelection, CheckVerdict, SelectedBackups},
-    verify::ObjectScope,
-};
-use codec::Identities;
-use history::{HistoryAccess, ProofOptions};
-use jiff::Timestamp;
+use backup::verify::ObjectScope;
+use jobs::verify::{BackupVerdict, VerifyRequest, VerifyScope};
 use repository::{
     BackupId, ClusterName, Repository,
-    listing::{FindError, ListedBackup, Listing, Target},
+    listing::{FindError, ListedBackup, Target},
 };
 use serde::Serialize;
 use std::{num::NonZeroU32, path::PathBuf, str::FromStr};
@@ -109,39 +104,42 @@ struct VerdictJson<'a> {
 }
 
 impl<'a> VerdictJson<'a> {
-    fn of(backup: &'a ListedBackup, verdict: &CheckVerdict, quick: bool) -> Self {
+    fn of(backup: &'a ListedBackup, verdict: &BackupVerdict) -> Self {
         let (result, findings) = match verdict {
-            CheckVerdict::Sound(_) if quick => ("whole", Vec::new()),
-            CheckVerdict::Sound(_) => ("verified", Vec::new()),
-            CheckVerdict::Damaged(findings) => ("damaged", findings.clone()),
-            CheckVerdict::Unknown(error) => ("unknown", vec![etcd_live::one_line(error)]),
-            CheckVerdict::Gone => ("gone", Vec::new()),
+            BackupVerdict::Present | BackupVerdict::Checksummed => ("whole", Vec::new()),
+            BackupVerdict::Verified(_) => ("verified", Vec::new()),
+            BackupVerdict::Damaged(findings) => ("damaged", findings.clone()),
+            BackupVerdict::Unknown(error) => ("unknown", vec![etcd_live::one_line(error)]),
+            BackupVerdict::Gone => ("gone", Vec::new()),
         };
         let objects = match verdict {
-            CheckVerdict::Sound(Some(found)) => ObjectsJson::new(&found.report),
+            BackupVerdict::Verified(Some(found)) => ObjectsJson::new(&found.report),
             _ => None,
         };
         Self { cluster: &backup.manifest.cluster, name: backup.id(), result, findings, objects }
     }
 }
 
-/// Which of the backups that are named were found so far. In a repository of several clusters each is one cluster's alone.
-struct Sought {
-    /// Whether another cluster may have what one has not.
-    in_several: bool,
-    /// In the order of the arguments.
-    is_found: Vec<bool>,
+/// The results so far, of all clusters.
+#[derive(Default)]
+struct Totals {
+    /// Whether another cluster may have a backup that one lacks.
+    has_several_clusters: bool,
+    /// The arguments that have matched a backup.
+    found: Vec<Target>,
+    checked: usize,
+    failure: Option<Failure>,
+}
+
+impl Totals {
+    /// Keeps the first failure, unless a later one is the first damage.
+    fn add(&mut self, failure: Option<Failure>) {
+        let failures = self.failure.take().into_iter().chain(failure);
+        self.failure = failures.min_by_key(|failure| failure.exit != Exit::Damaged);
+    }
 }
 
 impl VerifyArgs {
-    /// History is left out where single backups are asked for, or nothing is to be decoded.
-    fn covers_history(&self) -> bool {
-        !self.quick
-            && self.targets.is_empty()
-            && self.filter.since.is_none()
-            && self.filter.until.is_none()
-    }
-
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.targets);
         let place = self.repository.place()?;
@@ -149,42 +147,51 @@ impl VerifyArgs {
         let interrupt = Interrupt::watch()?;
         context.block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
-            let (mut failure, mut looked_at) = (None, 0);
             let clusters = self.filter.clusters(&repository).await?;
-            let mut sought = Sought {
-                in_several: clusters.len() > 1,
-                is_found: vec![false; self.targets.len()],
-            };
+            let spool_dir = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
+            let mut totals =
+                Totals { has_several_clusters: clusters.len() > 1, ..Totals::default() };
             for cluster in &clusters {
+                let request = VerifyRequest {
+                    period: self.filter.period(),
+                    quick: self.quick,
+                    objects: objects.clone(),
+                    record: !self.no_record && !repository.store().is_read_only(),
+                    ..VerifyRequest::new(&repository, cluster, &spool_dir, self.scope())
+                };
                 tokio::select! {
                     biased;
                     () = interrupt.wait() => return Err(Failure::interrupted()),
-                    result = self.cluster(context, &place, &repository, cluster, &objects, &mut sought) => {
-                        let (count, found) = result?;
-                        looked_at += count;
-                        failure = worse(failure, found);
-                    }
+                    result = self.verify(context, &place, &request, &mut totals) => result?,
                 }
             }
-            failure = worse(failure, self.not_found(&sought, &clusters));
-            match failure {
+            totals.add(self.not_found(&totals.found, &clusters));
+            match totals.failure {
                 Some(failure) => Err(failure),
-                None if looked_at == 0 => Err(self.nothing_read(&repository, &clusters)),
+                None if totals.checked == 0 => Err(self.nothing_read(&repository, &clusters)),
                 None => Ok(()),
             }
         })
     }
 
+    fn scope(&self) -> VerifyScope {
+        match self.sample {
+            Some(Sample(of)) => VerifyScope::Share(of),
+            None if !self.targets.is_empty() => VerifyScope::Named(self.targets.clone()),
+            None if self.all || self.quick => VerifyScope::All,
+            None => VerifyScope::Newest,
+        }
+    }
+
     /// The first name that no cluster has a backup of.
-    fn not_found(&self, sought: &Sought, clusters: &[ClusterName]) -> Option<Failure> {
-        let names = self.targets.iter().zip(&sought.is_found).filter(|(_, is_found)| !**is_found);
-        let mut names = names.filter_map(|(target, _)| match target {
+    fn not_found(&self, found: &[Target], clusters: &[ClusterName]) -> Option<Failure> {
+        let names = self.targets.iter().filter(|target| !found.contains(target));
+        let mut names = names.filter_map(|target| match target {
             Target::Name(name) => Some(name),
             _ => None,
         });
         let name = names.next().filter(|_| !clusters.is_empty())?;
-        let clusters: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
-        let message = format!("no backup of {} is named {name}", clusters.join(", "));
+        let message = format!("no backup of {} is named {name}", join_names(clusters));
         Some(Failure::new(
             Exit::Failed,
             message,
@@ -192,171 +199,85 @@ impl VerifyArgs {
         ))
     }
 
-    /// Who relies on this command must hear that there was nothing to rely on.
+    /// A verification that has read nothing must not pass.
     fn nothing_read(&self, repository: &Repository, clusters: &[ClusterName]) -> Failure {
-        let url = repository.store().url();
-        let names: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
-        let is_filtered = self.filter.since.is_some() || self.filter.until.is_some();
-        let (message, help) = match (names.is_empty(), is_filtered) {
-            (true, _) => (
-                format!("nothing to verify: {url} has no backups"),
-                "create one with `lifeboat backup`",
-            ),
-            (false, true) => (
-                format!(
-                    "nothing to verify: no backup of {} in {url} started in that time range",
-                    names.join(", ")
-                ),
+        let (url, names) = (repository.store().url(), join_names(clusters));
+        let (why, help) = match (clusters, self.filter.period()) {
+            ([], _) => (format!("{url} has no backups"), "create one with `lifeboat backup`"),
+            (_, Some(_)) => (
+                format!("no backup of {names} in {url} started in that time range"),
                 "see `lifeboat list`, and change --since or --until",
             ),
-            (false, false) => (
-                format!("nothing to verify: {url} has no backup of {}", names.join(", ")),
+            (_, None) => (
+                format!("{url} has no backup of {names}"),
                 "see `lifeboat list`, or create a backup with `lifeboat backup`",
             ),
         };
-        Failure::new(Exit::Failed, message, help)
+        Failure::new(Exit::Failed, format!("nothing to verify: {why}"), help)
     }
 
-    /// How many backups were looked at, and the worst that was found.
-    async fn cluster(
+    async fn verify(
         &self,
         context: &CommandContext,
         place: &ChosenRepository,
-        repository: &Repository,
-        cluster: &ClusterName,
-        objects: &ObjectScope,
-        sought: &mut Sought,
-    ) -> Result<(usize, Option<Failure>), Failure> {
-        let begun = Timestamp::now();
-        let mut listing = match self.single_target() {
-            Some(target) => repository.backups_near(cluster, target, begun).await?,
-            None => repository.backups(cluster).await?,
-        };
-        listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));
-        let mut failure = unreadable_failure(&listing);
-        let SelectedBackups { share, backups } = self.choose(repository, &listing, sought).await?;
-        if let Some(share) = share.filter(|_| self.sample.is_some()) {
-            let all = listing.backups.len();
-            info_line!("{cluster}: sample {share}, {} of {all} backups", backups.len());
+        request: &VerifyRequest<'_>,
+        totals: &mut Totals,
+    ) -> Result<(), Failure> {
+        let (cluster, plan) = (request.cluster, request.plan().await?);
+        totals.add(unreadable_failure(&plan.listing));
+        for target in &self.targets {
+            match plan.not_found.iter().find(|(missing, _)| *missing == target) {
+                None => totals.found.push(target.clone()),
+                Some((_, FindError::NoSuchName { .. } | FindError::Empty { .. }))
+                    if totals.has_several_clusters => {}
+                Some((_, error)) => return Err(error.clone().into()),
+            }
         }
-        let identities = match self.quick {
-            true => Identities::none(),
-            false => place.identities_of(&self.identities, backups.iter().map(|b| &b.manifest))?,
-        };
-        let record = !self.no_record && !repository.store().is_read_only();
-        let checking = CheckRun {
-            repository,
-            cluster,
-            identities: &identities,
-            spool_dir: &spool_dir(self.spool_dir.as_ref(), &self.repository)?,
-            quick: self.quick,
-            allow_keyless: false,
-            objects: objects.clone(),
-            history: backup::check::HistoryCheck::default(),
-            record,
-        };
+        if let Some(share) = plan.share.filter(|_| self.sample.is_some()) {
+            let all = plan.listing.backups.len();
+            info_line!("{cluster}: sample {share}, {} of {all} backups", plan.backups.len());
+        }
+        let to_read = plan.backups.iter().filter(|_| !self.quick).map(|backup| &backup.manifest);
+        let identities = place.identities_of(&self.identities, to_read)?;
         let watch = |backup: &ListedBackup| Show::reading(backup.manifest.db.bytes).watcher();
-        let mut told = Ok(());
-        let tell = |backup: &ListedBackup, verdict: CheckVerdict| {
-            failure = worse(failure.take(), failure_of(backup, &verdict));
-            let printed = tell(context, &VerdictJson::of(backup, &verdict, self.quick));
-            told = std::mem::replace(&mut told, Ok(())).and(printed);
-            if let CheckVerdict::Sound(Some(found)) = &verdict {
+        let mut output_error = None;
+        let print = |backup: &ListedBackup, verdict: &BackupVerdict| {
+            totals.add(failure_of(backup, verdict));
+            if let Err(error) = tell(context, &VerdictJson::of(backup, verdict)) {
+                output_error.get_or_insert(error);
+            }
+            if let BackupVerdict::Verified(Some(found)) = verdict {
                 for error in &found.unusable_configs {
                     stderr_line!("warning: included file: {}", etcd_live::one_line(error));
                 }
                 report_objects(&format!("backup {}", backup.id()), &found.report);
             }
         };
-        let checked = checking.run(&backups, share, begun, watch, tell).await;
-        for error in &checked.unrecorded {
+        let report = plan.run(&identities, watch, print).await;
+        for error in &report.unrecorded {
             stderr_line!(
                 "warning: cannot record the verification result in the repository: {error}"
             );
         }
-        let looked_at = checked.sound.len() + checked.damaged.len() + checked.unknown.len();
-        if self.covers_history() {
-            let spool_dir = checking.spool_dir.to_owned();
-            let access = HistoryAccess {
-                repository: repository.clone(),
-                cluster: cluster.clone(),
-                identities,
-                spool_dir,
-            };
-            let options = ProofOptions { again: self.all, record };
-            failure = worse(failure, verify_history(context, &access, options).await.err());
-        }
-        told.map(|()| (looked_at, failure))
-    }
-
-    /// The one backup that is meant, if it can be found without the manifests of all.
-    fn single_target(&self) -> Option<&Target> {
-        match (self.targets.as_slice(), self.which()) {
-            _ if self.filter.since.is_some() || self.filter.until.is_some() => None,
-            ([], CheckSelection::Newest) => Some(&Target::Newest),
-            ([target], _) => Some(target),
-            _ => None,
-        }
-    }
-
-    fn which(&self) -> CheckSelection {
-        match self.sample {
-            Some(Sample(of)) => CheckSelection::Share(of),
-            None if self.all || self.quick => CheckSelection::All,
-            None => CheckSelection::Newest,
-        }
-    }
-
-    async fn choose<'l>(
-        &self,
-        repository: &Repository,
-        listing: &'l Listing,
-        sought: &mut Sought,
-    ) -> Result<SelectedBackups<'l>, Failure> {
-        if self.targets.is_empty() {
-            return Ok(self.which().of(repository, listing).await?);
-        }
-        let mut backups = Vec::new();
-        for (target, is_found) in self.targets.iter().zip(&mut sought.is_found) {
-            match listing.find(target, Timestamp::now()) {
-                Ok(found) => {
-                    *is_found = true;
-                    backups.push(found.backup);
-                }
-                Err(FindError::NoSuchName { .. } | FindError::Empty { .. })
-                    if sought.in_several => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(SelectedBackups { share: None, backups })
+        totals.checked += report.selected.len() - report.gone.len();
+        totals.add(report.history_error.map(Failure::from));
+        totals.add(print_history(context, cluster, &report.history).err());
+        output_error.map_or(Ok(()), Err)
     }
 }
 
 /// What a verdict makes of the exit code.
-fn failure_of(backup: &ListedBackup, verdict: &CheckVerdict) -> Option<Failure> {
+fn failure_of(backup: &ListedBackup, verdict: &BackupVerdict) -> Option<Failure> {
     match verdict {
-        CheckVerdict::Sound(_) | CheckVerdict::Gone => None,
-        CheckVerdict::Damaged(_) => Some(Failure::damaged(
+        BackupVerdict::Damaged(_) => Some(Failure::damaged(
             format!("backup {} is damaged", backup.id()),
             "restore from another backup; `lifeboat prune` removes this one once a newer one is verified",
         )),
-        CheckVerdict::Unknown(error) => {
+        BackupVerdict::Unknown(error) => {
             let message = format!("cannot verify backup {}", backup.id());
             Some(Failure::caused(error.kind().into(), message, error, help(error)))
         }
-    }
-}
-
-/// Damage is worse than not knowing.
-fn worse(first: Option<Failure>, second: Option<Failure>) -> Option<Failure> {
-    match (first, second) {
-        (Some(first), Some(second))
-            if first.exit == Exit::Damaged || second.exit != Exit::Damaged =>
-        {
-            Some(first)
-        }
-        (first, None) => first,
-        (_, second) => second,
+        _ => None,
     }
 }
 

@@ -9,15 +9,15 @@ use crate::{
     volume::StoreAccess,
 };
 use codec::Identities;
-use drill::{Drill, DrillError, DrillOutcome, DrillTarget};
+use drill::{Drill, DrillError, DrillOutcome};
 use etcd_live::one_line;
-use history::RestorePoint;
 use jiff::Timestamp;
 use repository::{
     ClusterName, Repository,
     drills::{DrillCause, DrillStep},
 };
 use serde::{Deserialize, Serialize};
+use settings::PointChoice;
 use std::{fs, io, path::Path, sync::Arc};
 
 /// The names of the files that [`install_program`] writes.
@@ -77,11 +77,8 @@ pub async fn run_in_pod(
     }
     let drill = Drill {
         repository,
-        cluster: request.cluster,
-        target: match request.at {
-            CheckPoint::Latest => DrillTarget::Point(RestorePoint::Latest),
-            CheckPoint::Random => DrillTarget::Random,
-        },
+        cluster: request.cluster.clone(),
+        target: request.choice().into(),
         identities: Arc::new(move || identities.clone()),
         scratch_parent: std::env::temp_dir(),
         reserve_backup_space: false,
@@ -100,6 +97,13 @@ pub async fn run_in_pod(
 }
 
 impl CheckRequest {
+    pub(super) fn choice(&self) -> PointChoice {
+        match self.at {
+            CheckPoint::Latest => PointChoice::Latest,
+            CheckPoint::Random => PointChoice::Random,
+        }
+    }
+
     async fn open_repository(
         &self,
         files: &SecretFiles,

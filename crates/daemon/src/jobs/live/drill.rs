@@ -5,14 +5,12 @@ use crate::jobs::DrillResult;
 use drill::{ApiServerOptions, Drill, DrillTarget};
 use etcd_live::one_line;
 use futures::future::BoxFuture;
-use history::RestorePoint;
 use jiff::{SignedDuration, Timestamp};
 use jobs::{Failure, FailureReason, apart};
 use repository::{
     ClusterName, Repository,
     drills::{DrillCause, DrillId, DrillReport},
 };
-use settings::PointChoice;
 use status::DrillFacts;
 use std::sync::Arc;
 
@@ -28,7 +26,7 @@ impl LiveJobs {
         since: Timestamp,
     ) -> Option<DrillId> {
         let settings = self.cluster(cluster).ok()?.drill.as_ref()?;
-        let requested = to_target(settings.at).describe();
+        let requested = DrillTarget::from(settings.at).describe();
         let repository = self.open(name).await.ok()??;
         let period = since..=self.clock.now().checked_add(CLOCK_SKEW_MAX).ok()?;
         for id in repository.list_drills(cluster).await.ok()?.into_iter().rev() {
@@ -63,7 +61,7 @@ impl LiveJobs {
             let drill = Drill {
                 repository,
                 cluster: cluster.clone(),
-                target: to_target(settings.at),
+                target: settings.at.into(),
                 identities: Arc::new(move || identities.clone()),
                 scratch_parent,
                 reserve_backup_space: true,
@@ -84,13 +82,6 @@ impl LiveJobs {
             Ok(outcome.report)
         };
         apart(stop, work).await
-    }
-}
-
-fn to_target(choice: PointChoice) -> DrillTarget {
-    match choice {
-        PointChoice::Latest => DrillTarget::Point(RestorePoint::Latest),
-        PointChoice::Random => DrillTarget::Random,
     }
 }
 

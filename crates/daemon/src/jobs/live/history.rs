@@ -4,16 +4,13 @@ use super::LiveJobs;
 use crate::jobs::{CaptureListener, CaptureUpdate, watching::remember_repository};
 use advice::Advice;
 use etcd_live::{LiveError, choose};
-use history::{
-    HistoryAccess, ProofOptions, ProofOutcome,
-    capture::{CaptureJob, CaptureOptions},
-};
+use history::capture::{CaptureJob, CaptureOptions};
 use jobs::{
     Failure,
     capture::{CaptureOwner, CaptureSummary, keep_capturing},
     join_hint,
 };
-use repository::{ClusterName, Repository, history::SegmentFindings};
+use repository::{ClusterName, Repository};
 use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -70,45 +67,6 @@ impl LiveJobs {
             interrupt: self.interrupt.clone(),
             certificates: self.certificates.clone(),
         }
-    }
-
-    /// Proves the history that is new, whoever has captured it, and describes what is damaged.
-    pub(super) async fn verify_history(
-        &self,
-        repository: Repository,
-        cluster: &ClusterName,
-        name: &str,
-    ) -> Result<SegmentFindings, Failure> {
-        let place = self.place(name)?;
-        if place.encoding.is_encrypted() && place.is_keyless {
-            let found = repository.verify_new_segments(cluster).await;
-            let found = found.map_err(|error| Failure::from(&error))?;
-            for warning in &found.warnings {
-                tracing::warn!(%cluster, repository = name, "{warning}");
-            }
-            return Ok(found);
-        }
-        let access = HistoryAccess {
-            repository,
-            cluster: cluster.clone(),
-            identities: place.identities.clone(),
-            spool_dir: self.spool.clone(),
-        };
-        let report = access.verify(ProofOptions { again: false, record: true }).await;
-        let report = report.map_err(|error| Failure::from(&error))?;
-        for warning in &report.warnings {
-            tracing::warn!(%cluster, repository = name, "{warning}");
-        }
-        let mut damaged = Vec::new();
-        for (timeline, revisions, outcome) in report.results {
-            let text =
-                format!("history is {outcome} in {revisions} of timeline {}", timeline.number);
-            match outcome {
-                ProofOutcome::Damaged(why) => damaged.push(format!("{text}: {why}")),
-                _ => tracing::info!(%cluster, repository = name, "{text}"),
-            }
-        }
-        Ok(SegmentFindings { damaged, ..SegmentFindings::default() })
     }
 }
 

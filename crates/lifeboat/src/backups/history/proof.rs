@@ -5,15 +5,15 @@ use crate::{
     output::{self, Format},
     report::Failure,
 };
-use history::{HistoryAccess, ProofOptions, ProofOutcome};
+use history::{ProofOutcome, ProofReport};
+use repository::ClusterName;
 use serde_json::json;
 
-pub(crate) async fn verify_history(
+pub(crate) fn print_history(
     context: &CommandContext,
-    access: &HistoryAccess,
-    options: ProofOptions,
+    cluster: &ClusterName,
+    report: &ProofReport,
 ) -> Result<(), Failure> {
-    let (report, cluster) = (access.verify(options).await?, &access.cluster);
     report.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
     for (timeline, revisions, outcome) in &report.results {
         let (finding, note) = match outcome {
