@@ -41,10 +41,12 @@ done
 
 # --- Prometheus
 promtool=${LIFEBOAT_PROMTOOL:?run: env=\$(tools/install.sh test) && eval \"\$env\"}
-for check in 'check rules prometheus/lifeboat.rules.yaml' 'test rules prometheus/lifeboat.rules.test.yaml'; do
-  # shellcheck disable=SC2086 # words of a command
-  if "$promtool" $check >"$work/promtool" 2>&1; then ok "promtool $check"; else bad "promtool $check"; cat "$work/promtool" >&2; fi
-done
+if "$promtool" check rules prometheus/lifeboat.rules.yaml >"$work/promtool" 2>&1; then
+  ok 'promtool check rules'
+else
+  bad 'promtool check rules'; cat "$work/promtool" >&2
+fi
+says_nothing 'promtool test rules' /usr/bin/python3 ../tools/alert-tests.py prometheus/lifeboat.rules.test.yaml
 
 # --- what only a person or a script can see
 /usr/bin/python3 ../tools/deploy-rules.py || failed=1

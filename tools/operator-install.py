@@ -34,7 +34,7 @@ class Rendered:
 
     def __init__(self, name, texts):
         self.name = name
-        self.objects = [one for text in texts for one in yaml.safe_load_all(text) if one]
+        self.objects = [one for text in texts for one in yaml.load_all(text, yaml.CSafeLoader) if one]
 
     def of(self, *kinds):
         return [one for one in self.objects if one["kind"] in kinds]
@@ -223,8 +223,8 @@ def check_monitoring(folder):
     promtool = subprocess.run([os.environ["LIFEBOAT_PROMTOOL"], "check", "rules", folder / "rules.yaml"], capture_output=True, text=True, check=False)
     check(promtool.returncode == 0, f"promtool takes the rules {promtool.stderr}")
     (folder / "test.yaml").write_text(pathlib.Path("deploy/prometheus/operator.rules.test.yaml").read_text())
-    tested = subprocess.run([os.environ["LIFEBOAT_PROMTOOL"], "test", "rules", folder / "test.yaml"], capture_output=True, text=True, check=False)
-    check(tested.returncode == 0, f"the alerts fire when they should {tested.stdout if tested.returncode else ''}")
+    tested = subprocess.run([sys.executable, "tools/alert-tests.py", folder / "test.yaml"], capture_output=True, text=True, check=False)
+    check(tested.returncode == 0, f"the alerts fire when they should {tested.stdout}{tested.stderr}")
     (dashboard,) = [one for one in rendered.of("ConfigMap") if "lifeboat-operator.json" in one["data"]]
     panels = json.loads(dashboard["data"]["lifeboat-operator.json"])
     check(len({panel["id"] for panel in panels["panels"]}) == len(panels["panels"]), "every panel has an id of its own")
