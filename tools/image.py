@@ -52,8 +52,15 @@ def said_by(*command):
     return subprocess.run(command, check=False, capture_output=True, text=True).stdout
 
 
+def loader_of(path: str) -> list[str]:
+    """ldd omits the loader of a position-independent program that needs no library."""
+    with open(path, "rb") as file:
+        return re.findall(r"/lib\w*/ld-linux[\w.-]+", file.read(4096).decode("latin-1"))
+
+
 def libraries_of(files: list[str]) -> list[str]:
-    return sorted({library for file in files for library in re.findall(r"/\S+\.so\S*", said_by("ldd", file))})
+    libraries = {library for file in files for library in re.findall(r"/\S+\.so\S*", said_by("ldd", file))}
+    return sorted(libraries.union(*map(loader_of, files)))
 
 
 def lifeboat(binary):

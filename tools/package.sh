@@ -55,7 +55,7 @@ build_deb() {
   install -m 755 deploy/packages/after-install.sh "$tree/DEBIAN/postinst"
   install -m 755 deploy/packages/before-removal.sh "$tree/DEBIAN/prerm"
   install -m 755 deploy/packages/after-removal.sh "$tree/DEBIAN/postrm"
-  dpkg-deb --root-owner-group -Zgzip -z6 --build "$tree" "$1" >/dev/null
+  dpkg-deb --root-owner-group -Zgzip -z"${DPKG_DEB_COMPRESSOR_LEVEL:-6}" --build "$tree" "$1" >/dev/null
 }
 
 build_rpm() {

@@ -2,25 +2,39 @@
 # All checks on a Kubernetes of one node, which is begun once:
 #   tools/kube/all.sh BINARY [PART...]       parts: check operator restore volume-snapshots recover protect
 #
-# Each is a script of its own, tools/kube/PART.sh, and says what it shows. `check`, which waits more than it works, runs beside `restore`;
+# Each is a script of its own, tools/kube/PART.sh, and says what it shows. `check`, which waits more than it works, runs in the background;
 # `recover` and `protect`, which replace the cluster by a restored one, come last.
+#
+# By default, each feature has one scenario. LIFEBOAT_EXHAUSTIVE=1, which tools/install.sh must also
+# have seen, adds `volume-snapshots` and the scenarios that each script's header names.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tools/kube/lib.sh
 parts=" ${*:2} "
-[ $# -gt 1 ] || parts=' check operator restore volume-snapshots recover protect '
+if [ $# -le 1 ]; then
+  parts=' check operator restore recover protect '
+  ! is_exhaustive || parts+='volume-snapshots '
+fi
 
 begin_kube "${@:1:1}"
-begin_s3
+start_s3
 
 wanted() { [[ $parts = *" $1 "* ]]; }
 run() { ! wanted "$1" || KUBE_SHARED=yes tools/kube/"$1".sh "$binary"; }
 
-run operator
 beside=''
-if wanted check; then
+start_check() {
+  wanted check || return 0
   KUBE_SHARED=yes tools/kube/check.sh "$binary" &
   beside=$!
+}
+
+if is_exhaustive; then
+  run operator # alone, because it kills the API server
+  start_check
+else
+  start_check
+  run operator
 fi
 failed=0
 run restore || failed=1

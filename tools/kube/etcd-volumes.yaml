@@ -68,10 +68,7 @@ spec:
           --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$POD.etcd:2379
           --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$POD.etcd:2380
           --initial-cluster etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
-        readinessProbe:
-          periodSeconds: 2
-          timeoutSeconds: 5
-          exec: {command: [sh, -c, 'etcdctl --endpoints http://$POD.etcd:2379 endpoint health']}
+        readinessProbe: {periodSeconds: 2, timeoutSeconds: 5, httpGet: {path: /health, port: 2379}}
         volumeMounts:
         - {name: data, mountPath: /data}
   volumeClaimTemplates:

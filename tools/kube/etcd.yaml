@@ -37,16 +37,8 @@ spec:
           --cert-file /pki/tls.crt --key-file /pki/tls.key --trusted-ca-file /pki/ca.crt --client-cert-auth
           --listen-client-urls https://0.0.0.0:2379 --advertise-client-urls https://$POD.@NAME@:2379
           --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$POD.@NAME@:2380
-          --initial-cluster @MEMBERS@
-        readinessProbe:
-          periodSeconds: 2
-          timeoutSeconds: 5
-          exec:
-            command:
-            - sh
-            - -c
-            - etcdctl --cacert /pki/ca.crt --cert /pki/tls.crt --key /pki/tls.key
-              --endpoints https://$POD.@NAME@:2379 endpoint health
+          --listen-metrics-urls http://0.0.0.0:2381 --initial-cluster @MEMBERS@
+        readinessProbe: {periodSeconds: 2, timeoutSeconds: 5, httpGet: {path: /health, port: 2381}}
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: pki, mountPath: /pki, readOnly: true}

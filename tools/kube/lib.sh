@@ -7,6 +7,7 @@
 #   begin_s3                     a real S3 beside the node, with the bucket `backups`; `s3` asks it, by curl
 #   store_secret, store          its credentials as a Secret, and BackupStores in it
 #   until_true SECONDS WHAT COMMAND...
+#   is_exhaustive                whether LIFEBOAT_EXHAUSTIVE=1 requests every scenario
 # Functions of a script that are called if they are there: tell_all, what a person would ask for when it fails.
 # The cause of a failure is printed last, because the summary of ./test keeps only 20 lines.
 #
@@ -20,6 +21,7 @@ me=kube-$(basename "$0" .sh)
 
 say() { printf '%s: [%3ds] %s\n' "$me" "$SECONDS" "$*"; }
 fail() { say "$*"; note_cause "$*"; exit 1; }
+is_exhaustive() { [ "${LIFEBOAT_EXHAUSTIVE:-}" = 1 ]; }
 
 # note_cause MESSAGE [DETAILS]: keeps the first failure for clean_up, with the lines that led to it.
 cause=''
@@ -43,10 +45,10 @@ traced() (
   "$@"
 )
 
-# until_true SECONDS WHAT COMMAND...: asked every 0.3 s, or as `pause` says. The seconds are those of an idle machine; a busy one
-# may take four times as long.
+# until_true SECONDS WHAT COMMAND...: polls three times quickly and then every second, or as `pause`
+# says, because each kubectl takes CPU time from the node. A busy machine gets four times SECONDS.
 until_true() {
-  local deadline=$((SECONDS + 4 * $1)) what=$2
+  local deadline=$((SECONDS + 4 * $1)) what=$2 tries=0
   shift 2
   until "$@" >/dev/null 2>&1; do
     if [ "$SECONDS" -ge "$deadline" ]; then
@@ -54,7 +56,7 @@ until_true() {
       note_cause "waited too long: $what ($*); the last try:" "$(traced "$@" || true)"
       return 1
     fi
-    sleep "${pause:-0.3}"
+    if ((++tries <= 3)); then sleep "${pause:-0.3}"; else sleep "${pause:-1}"; fi
   done
   say "$what"
 }
@@ -113,9 +115,7 @@ own_namespace() {
 
 # Pods reach it too; its keys are `key` and `a-secret`. Each script writes below a prefix of its own.
 begin_s3() {
-  : "${LIFEBOAT_WEED:?run: env=\$(tools/install.sh kube) && eval \"\$env\"}"
-  [ -z "${KUBE_SHARED:-}" ] || return 0
-  start_s3
+  [ -n "${KUBE_SHARED:-}" ] || start_s3
   until_true 60 'S3 is ready' takes_objects
 }
 
@@ -159,6 +159,7 @@ JSON
 }
 
 start_s3() {
+  : "${LIFEBOAT_WEED:?run: env=\$(tools/install.sh kube) && eval \"\$env\"}"
   mkdir "$work/weed"
   write_s3_identities unused
   cd "$work/weed"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A real host as kubeadm makes it: Debian with systemd, sshd, containerd and kubelet, a control plane of Kubernetes 1.37 with etcd 3.7,
+# A real host as kubeadm makes it: Debian with systemd, sshd, containerd and kubelet, a Kubernetes control plane with etcd 3.7,
 # and pods of other kinds beside it. tools/kube/lib.sh sources this.
 #
 #   apart WORDS...           runs the script once more, among processes and in a network of its own; the rest is for that one
@@ -80,6 +80,7 @@ begin_node() {
   ip link set lo up
   mount -t overlay -o "lowerdir=$LIFEBOAT_HOSTS,upperdir=$NODE/upper,workdir=$NODE/work" node "$disk"
   cp -r tools/kube/node/. "$disk"
+  echo "kubernetesVersion: $("$LIFEBOAT_KUBE_ASSETS/kubeadm" version -o short)" >>"$disk/etc/kubeadm.yaml"
   echo node1 >"$disk/etc/hostname"
   echo '127.0.0.1 localhost node1' >"$disk/etc/hosts"
   echo 'nameserver 10.200.0.1' >"$disk/etc/resolv.conf"

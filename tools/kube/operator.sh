@@ -10,6 +10,7 @@
 # 4. Its ServiceAccount can do nothing else. A restore drill passes in the cluster's etcd image, and a verification in ours.
 # 5. It is removed as README.md says: clusters, backups, kinds and objects stay. The chart, installed by Helm's own engine with rights
 #    in one namespace alone, goes on where it stopped; is upgraded, and removed. Without kinds, the backups are still there.
+# Without LIFEBOAT_EXHAUSTIVE=1, only 1, the drill, the verification and the first removal run.
 # Needs root, LIFEBOAT_WEED, LIFEBOAT_ETCD_3_4, LIFEBOAT_HELM, age-keygen (tools/install.sh kube) and what the
 # header of tools/kube/node.sh says. Not shown: that the NetworkPolicy holds, as this node's network knows none.
 set -euo pipefail
@@ -30,13 +31,11 @@ tell_all() {
 
 begin_kube "$@"
 own_namespace prod
-begin_s3
 
 # --- install, and clusters
 install_operator 2
 # A drill runs our binary in this image. Only the released one is static.
 make_image localhost/etcd:3.4 "$LIFEBOAT_ETCD_3_4"/etcd{,ctl} --libraries-of "$binary"
-make_image localhost/kubectl:test "$LIFEBOAT_KUBE_ASSETS/kubectl"
 # secrets NAME REPLICAS: certificates, under the names that people have today and under those of the old etcd-operator.
 secrets() {
   local pki=$work/pki-$1
@@ -51,6 +50,7 @@ begin_etcd etcd34 3 localhost/etcd:3.4 etcd34-tls
 begin_etcd etcd37 1 "$programs" etcd37-tls
 kubectl create service clusterip one --tcp=2379 --dry-run=client -o yaml | sed 's/app: one/app: etcd37/' | kubectl apply -f - >/dev/null
 
+begin_s3
 age-keygen -o "$work/identity.txt" 2>/dev/null
 store_secret
 kubectl create secret generic identity --from-file="$work/identity.txt" >/dev/null
@@ -153,9 +153,11 @@ has_run() { [ "$(of "etcdbackupschedule/$1" lastRunNow)" = "$2" ] && [ -z "$(of 
 # told NAME REASON: an event of that object.
 told() { kubectl get events -o "jsonpath={range .items[?(@.involvedObject.name=='$1')]}{.reason}{'\n'}{end}" | has "$2" -x; }
 
-schedule slow slow
-until_true 20 'a backup that was asked for runs, and takes its time' of_schedule slow Running -now-
-slow=$(of_schedule slow Running -now-)
+if is_exhaustive; then
+  schedule slow slow
+  until_true 20 'a backup that was asked for runs, and takes its time' of_schedule slow Running -now-
+  slow=$(of_schedule slow Running -now-)
+fi
 backup set34 open "$set34"
 backup headless34 sealed 'name: @, service: {name: etcd34, scheme: https}, tls: {secretName: etcd34-old}'
 backup service37 open 'name: @, service: {name: one, scheme: https}, tls: {secretName: etcd37-old, serverName: etcd37.prod.svc}'
@@ -172,6 +174,71 @@ for name in headless34 job37; do
   verified sealed $name --identity "$work/identity.txt" || fail "$name: $(cat "$work/verify.log")"
 done
 say 'what is in the bucket is proved by lifeboat verify, with the private key where it is encrypted'
+
+# Starts a drill and a verification.
+start_checks() {
+  kubectl apply -f - >/dev/null <<YAML
+apiVersion: lifeboat.dev/v1alpha1
+kind: EtcdBackupSchedule
+metadata: {name: checked, annotations: {lifeboat.dev/drill-now: first, lifeboat.dev/verify-now: first}}
+spec:
+  schedule: "@yearly"
+  suspend: true
+  drill: {schedule: "@yearly"}
+  verify: {schedule: "@yearly"}
+  template: {spec: {storeName: sealed, cluster: {${set34//@/headless34}}}}
+YAML
+}
+has_ended() { [ -n "$(of etcdbackupschedule/checked "$1.last.passed")" ]; }
+expect_checks_to_pass() {
+  local check result
+  for check in drill verify; do
+    until_true 90 "the $check Job has ended" has_ended $check
+    result=$(of etcdbackupschedule/checked $check.last)
+    [ "$(of etcdbackupschedule/checked $check.last.passed)" = true ] || fail "$result"
+    say "$result"
+  done
+  s3 -o /dev/null "http://$host:8333/backups/operator/sealed/headless34/drills/$(of etcdbackupschedule/checked drill.last.report).json"
+  kubectl delete etcdbackupschedule checked >/dev/null
+}
+
+# What must stay: objects, backups, etcd's pods.
+remaining() {
+  kubectl get lifeboat -o name | sort # by kind they come in any order
+  kubectl get pods -l 'app in (etcd34, etcd37)' -o 'jsonpath={range .items[*]}{.metadata.uid} {.status.containerStatuses[0].ready}{"\n"}{end}'
+  kubectl get crd -o name | grep 'lifeboat.dev$'
+  echo "$(stored) backups"
+}
+remains() { [ "$(remaining)" = "$1" ]; }
+no_operators() { [ -z "$(operators -A)" ]; }
+# removed COMMAND...: it removes the operator, and nothing else.
+removed() {
+  local before
+  before=$(remaining)
+  "$@" >"$work/removed.log" 2>&1 || fail "$(cat "$work/removed.log")"
+  until_true 60 'no operator is left' no_operators
+  # A pod of etcd may be not ready for a moment; what is gone does not come back.
+  until_true 30 'nothing else is gone' remains "$before" || { diff <(echo "$before") <(remaining); return 1; }
+  say "clusters, objects, kinds and $(stored) backups are still there"
+}
+# What deploy/operator/README.md tells people.
+as_told() { sed -n '/^## Uninstall/,$p' deploy/operator/README.md | grep '^kubectl delete' | bash -euo pipefail; }
+remove_crds() {
+  local before
+  before=$(stored)
+  kubectl delete crd -l app.kubernetes.io/part-of=lifeboat --timeout=240s >/dev/null
+  [ "$(stored)" = "$before" ]
+  kubectl delete namespace lifeboat --wait=false >/dev/null
+  say 'all is well: without kinds, the backups are still there'
+}
+
+if ! is_exhaustive; then
+  start_checks
+  expect_checks_to_pass
+  removed as_told
+  remove_crds
+  exit 0
+fi
 
 # --- 2. schedules
 schedule often open 'retention: {keepLast: 1}'
@@ -212,18 +279,7 @@ if [ "$outage" -lt 4 ]; then [ "$(started)" = "$before" ] || fail "operators wer
 [ "$(started | cut -d' ' -f1)" = "$(echo "$before" | cut -d' ' -f1)" ] || fail "other operators: $(started), before: $before"
 say "the same operators go on; they were started again so often: $(started | cut -d' ' -f2 | paste -sd' ')"
 
-# A drill and a verification, which run while the script waits for other things.
-kubectl apply -f - >/dev/null <<YAML
-apiVersion: lifeboat.dev/v1alpha1
-kind: EtcdBackupSchedule
-metadata: {name: checked, annotations: {lifeboat.dev/drill-now: first, lifeboat.dev/verify-now: first}}
-spec:
-  schedule: "@yearly"
-  suspend: true
-  drill: {schedule: "@yearly"}
-  verify: {schedule: "@yearly"}
-  template: {spec: {storeName: sealed, cluster: {${set34//@/headless34}}}}
-YAML
+start_checks # they run while the script waits for other things
 
 # --- 4. what is deleted, and what it may do
 backup doomed open "$set34" 'deletionPolicy: Delete'
@@ -234,6 +290,7 @@ stores open/doomed/ 0 || fail 'the backup outlives its object'
 stores open/set34/ 1 || fail 'a backup is gone with its object, whose policy is Retain'
 say 'deleting an object deletes the backup with policy Delete, and no other'
 
+make_image localhost/kubectl:test "$LIFEBOAT_KUBE_ASSETS/kubectl"
 kubectl apply -f - >/dev/null <<YAML
 apiVersion: v1
 kind: Pod
@@ -285,15 +342,7 @@ succeeds "$slow" 150
 verified slow slow || fail "$slow: $(cat "$work/verify.log")"
 say 'the backup that the killed leader had begun was made by the next one'
 
-has_ended() { [ -n "$(of etcdbackupschedule/checked "$1.last.passed")" ]; }
-for check in drill verify; do
-  until_true 90 "the $check Job has ended" has_ended $check
-  result=$(of etcdbackupschedule/checked $check.last)
-  [ "$(of etcdbackupschedule/checked $check.last.passed)" = true ] || fail "$result"
-  say "$result"
-done
-s3 -o /dev/null "http://$host:8333/backups/operator/sealed/headless34/drills/$(of etcdbackupschedule/checked drill.last.report).json"
-kubectl delete etcdbackupschedule checked >/dev/null
+expect_checks_to_pass
 
 # --- 5. removed
 for name in held stuck; do backup $name open "$set37" 'deletionPolicy: Delete'; done
@@ -313,27 +362,6 @@ at_rest() {
     [ "$(of_schedule often Succeeded | wc -l)" = 1 ] && stores open/often/ 1
 }
 until_true 60 'nothing runs' at_rest
-# What must stay: objects, backups, etcd's pods.
-remaining() {
-  kubectl get lifeboat -o name | sort # by kind they come in any order
-  kubectl get pods -l 'app in (etcd34, etcd37)' -o 'jsonpath={range .items[*]}{.metadata.uid} {.status.containerStatuses[0].ready}{"\n"}{end}'
-  kubectl get crd -o name | grep 'lifeboat.dev$'
-  echo "$(stored) backups"
-}
-remains() { [ "$(remaining)" = "$1" ]; }
-no_operators() { [ -z "$(operators -A)" ]; }
-# removed COMMAND...: it removes the operator, and nothing else.
-removed() {
-  local before
-  before=$(remaining)
-  "$@" >"$work/removed.log" 2>&1 || fail "$(cat "$work/removed.log")"
-  until_true 60 'no operator is left' no_operators
-  # A pod of etcd may be not ready for a moment; what is gone does not come back.
-  until_true 30 'nothing else is gone' remains "$before" || { diff <(echo "$before") <(remaining); return 1; }
-  say "clusters, objects, kinds and $(stored) backups are still there"
-}
-# What deploy/operator/README.md tells people.
-as_told() { sed -n '/^## Uninstall/,$p' deploy/operator/README.md | grep '^kubectl delete' | bash -euo pipefail; }
 removed as_told
 # gone KIND NAME: at once, with nobody to help.
 gone() { kubectl delete "$1" "$2" --timeout=60s >/dev/null; }
@@ -373,8 +401,5 @@ backup by-upgraded sealed "$set34"
 succeeds by-upgraded
 [ -z "$(kubectl get etcdbackup -n other foreign -o 'jsonpath={.status}')" ] || fail 'it follows another namespace'
 removed helm uninstall team
-before=$(stored)
-kubectl delete crd -l app.kubernetes.io/part-of=lifeboat --timeout=240s >/dev/null
-[ "$(stored)" = "$before" ]
-kubectl delete namespace other lifeboat --wait=false >/dev/null
-say 'all is well: without kinds, the backups are still there'
+kubectl delete namespace other --wait=false >/dev/null
+remove_crds

@@ -5,6 +5,7 @@
 # Installs the .deb and runs `lifeboat init`. Backups and history must continue after a certificate
 # renewal, a rotation of the store's keys and a power loss. Then etcd's data, /etc/kubernetes and the
 # kubelet's files are deleted, and the cluster is recovered by running the recovery sheet as printed.
+# Without LIFEBOAT_EXHAUSTIVE=1, the reboot is skipped, and the test ends when the API server is back.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tools/kube/lib.sh
@@ -43,7 +44,7 @@ expect_protection() {
 }
 
 # --- setup
-tools/package.sh "$binary" "$work/packages" 2>"$work/package.log"
+DPKG_DEB_COMPRESSOR_LEVEL=1 tools/package.sh "$binary" "$work/packages" 2>"$work/package.log"
 accept_key first
 started=$SECONDS
 inside dpkg --install "$work"/packages/*.deb >"$work/dpkg.log"
@@ -64,10 +65,12 @@ expect_protection renewed
 [ "$(service_pid)" = "$pid" ] || fail 'the service was restarted'
 
 # --- a reboot
-cut_power
-power_on
-until_true 120 'the API server is back' kubectl get configmap renewed --request-timeout=2s
-expect_protection rebooted
+if is_exhaustive; then
+  cut_power
+  power_on
+  until_true 120 'the API server is back' kubectl get configmap renewed --request-timeout=2s
+  expect_protection rebooted
+fi
 
 # --- total loss; the last object is in no backup, only in history
 kubectl create configmap latest >/dev/null
@@ -82,6 +85,7 @@ with_key second sh -c "cd '$work/recovery' && sh ../sheet"
 until_true 120 'the API server responds' kubectl get configmap latest --request-timeout=2s
 say "recovered with the sheet's $(grep -v '^set ' "$work/sheet" | grep -c '^[[a-z]') commands in $((SECONDS - started)) s"
 [ "$(inside stat -c %a / /etc /var/lib | sort -u)" = 755 ] || fail 'the sheet changed system directories'
+is_exhaustive || exit 0
 
 kubectl run pod --image="$programs" --image-pull-policy=Never --restart=Never -- true >/dev/null
 has_ended() { [ "$(kubectl get pod pod -o 'jsonpath={.status.phase}')" = Succeeded ]; }

@@ -59,7 +59,7 @@ until_true 120 'kubelet has started an API server, which waits for etcd' waits_f
 export LIFEBOAT_STATE_DIR=$work/runs
 "$binary" recover plan "$work/prod.yaml" --cluster prod --discover node1 --ssh-config "$work/ssh.config" --backup "$work/backups"
 note_answer() {
-  until kubectl get nodes --request-timeout=2s; do sleep 0.2; done
+  until kubectl get nodes --request-timeout=2s; do sleep 1; done
   date +%s.%N >"$work/answered"
 } >/dev/null 2>&1
 begun=$(date +%s.%N)
@@ -71,7 +71,8 @@ say "it did so $(awk -v from="$begun" '{printf "%.1f", $1 - from}' "$work/answer
 [ "$(kubectl get configmap before -o 'jsonpath={.data.greeting}')" = 'hello from before' ]
 ! kubectl get configmap after >/dev/null 2>&1 || fail 'the later object is there: that is not the backup'
 kubectl run pod --image="$programs" --image-pull-policy=Never --restart=Never -- true >/dev/null
-# The scheduler and the controllers find their way back by themselves.
+# The scheduler and the controllers find their way back by themselves, once the restored Leases expire.
+is_exhaustive || kubectl delete lease -n kube-system kube-scheduler kube-controller-manager >/dev/null
 has_ended() { [ "$(kubectl get pod pod -o 'jsonpath={.status.phase}')" = Succeeded ]; }
 until_true 120 'the API server has the objects of the backup, and a new pod has run to its end' has_ended
 inside sh -c 'ls -d /var/lib/etcd/member.lifeboat-*' >/dev/null

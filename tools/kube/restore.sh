@@ -11,6 +11,7 @@
 # 4. The data directories, and the snapshot itself, are written into a volume that nothing uses.
 # 5. History is captured in a Deployment. etcd is written to and compacted while no operator runs, and a restore to a time within that
 #    window brings back exactly the data of that time.
+# Without LIFEBOAT_EXHAUSTIVE=1, only 1 runs.
 # Needs root, LIFEBOAT_WEED (tools/install.sh kube) and what the header of tools/kube/node.sh says.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -49,8 +50,12 @@ until_true 120 'the operator is ready' kubectl rollout status deployment/lifeboa
 etcdctl() { kubectl exec etcd-0 -- etcdctl --endpoints http://etcd-0.etcd:2379 --command-timeout 30s "$@"; }
 # written WORDS: again if etcd has no leader for a moment.
 written() { until_true 60 "$*" etcdctl "$@"; }
-# shellcheck disable=SC2016 # for the shell in the pod
-kubectl exec etcd-0 -- sh -c 'for n in $(seq 200); do until etcdctl put key$n value$n; do sleep 1; done; done' >/dev/null
+# put_keys FIRST LAST: in one transaction, which etcd limits to 128 operations.
+put_keys() {
+  { echo; seq "$1" "$2" | sed 's/.*/put key& value&/'; echo; echo; } | kubectl exec -i etcd-0 -- etcdctl txn
+}
+until_true 60 '100 keys are written' put_keys 1 100
+until_true 60 '200 keys are written' put_keys 101 200
 
 store_secret
 store s3 restore
@@ -110,7 +115,7 @@ reason() { kubectl get etcdrestore "$1" -o 'jsonpath={.status.conditions[?(@.typ
 # reason_is NAME REASON
 reason_is() { [ "$(reason "$1")" = "$2" ]; }
 # ended NAME: it has come to an end.
-ended() { is "etcdrestore/$1" Succeeded || is "etcdrestore/$1" Failed; }
+ended() { kubectl get "etcdrestore/$1" -o 'jsonpath={.status.phase}' | has 'Succeeded\|Failed' -x; }
 # with_old RUN SUFFIX: each volume has that folder.
 with_old() { for n in 0 1 2; do [ -d "$work/volumes/$n/etcd/member.lifeboat-$1$2" ] || return 1; done; }
 run_of() { kubectl get etcdrestore "$1" -o 'jsonpath={.status.run}'; }
@@ -146,6 +151,7 @@ with_old "$(run_of back)" '' || fail 'the old data are gone'
 three_members() { [ "$(etcdctl member list | wc -l)" = 3 ]; }
 until_true 30 'there are three members' three_members
 say 'all data of the backup are back, and the old ones are kept'
+is_exhaustive || exit 0
 
 # --- 2. taken back
 is_since() { [ "$(etcdctl get since --print-value-only)" = 'the restore' ]; }

@@ -14,5 +14,7 @@ imageGCHighThresholdPercent: 100
 ---
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-kubernetesVersion: v1.37.2
 networking: {podSubnet: 10.244.0.0/16}
+# `recover` reads etcd's release from the tag, and an older kubeadm would name 3.6.
+etcd: {local: {imageTag: 3.7.0-0}}
+# tools/kube/node.sh appends kubernetesVersion.
