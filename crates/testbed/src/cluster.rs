@@ -19,6 +19,7 @@ use crate::etcd::Etcd;
 use crate::ports::Port;
 use crate::tls::Certificates;
 use crate::wait::until;
+use crate::watchdog::end_with_test;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How clients and peers talk to the members.
@@ -398,7 +399,7 @@ impl Cluster {
         let log = File::options().create(true).append(true).open(&member.log);
         let log = log.expect("the log folder is writable");
         member.log_before = log.metadata().expect("an open file has a length").len();
-        command.stdin(Stdio::null());
+        end_with_test(&mut command).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("a file handle can be doubled")).stderr(log);
         member.process = Some(command.spawn().expect("the server can be started"));
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::wait::until;
+use crate::watchdog::end_with_test;
 
 /// A running server, which ends with this value.
 #[derive(Debug)]
@@ -25,7 +26,7 @@ impl Server {
     ) -> Self {
         let output = File::options().create(true).append(true).open(log);
         let output = output.expect("the log folder is writable");
-        let process = command
+        let process = end_with_test(command)
             .stdin(Stdio::null())
             .stdout(output.try_clone().expect("a file handle can be doubled"))
             .stderr(output)

@@ -1,8 +1,13 @@
 //! The testbed itself: what the end-to-end tests take for granted.
 
+use std::io::{BufRead, BufReader, ErrorKind, Read};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+
 use testbed::{Cluster, Etcd, Security};
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn clusters_of_every_version_take_the_sample_and_agree_on_its_hash() {
     for version in Etcd::ALL {
         let cluster = Cluster::builder(version).start();
@@ -25,6 +30,7 @@ fn a_killed_member_comes_back_with_its_data() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn members_and_learners_join_a_running_cluster() {
     let mut cluster = Cluster::builder(Etcd::V3_5).members(1).start();
     cluster.put("a", "1");
@@ -32,4 +38,22 @@ fn members_and_learners_join_a_running_cluster() {
     cluster.add_learner();
     assert_eq!(cluster.etcdctl(["member", "list"]).stdout.lines().count(), 3);
     cluster.stop(second);
+}
+
+#[test]
+fn a_killed_test_leaves_no_etcd_running() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut test = Command::new(env!("CARGO_BIN_EXE_testbed"));
+    test.args(["cluster", "--members=1", "--plain"]).env("TMPDIR", directory.path());
+    let mut test = test.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let flag = BufReader::new(test.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    let mut connection =
+        TcpStream::connect(flag.trim_start_matches("--endpoints=http://")).unwrap();
+    connection.set_read_timeout(Some(testbed::PATIENCE)).unwrap();
+
+    test.kill().unwrap();
+    test.wait().unwrap();
+
+    let end = connection.read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{end:?}");
 }

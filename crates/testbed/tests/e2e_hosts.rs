@@ -8,6 +8,7 @@ use std::time::Instant;
 use testbed::{Etcd, EtcdOnHosts, Hosts, Run, Security, UnitStyle};
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn three_hosts_boot_and_run_members_of_either_version_as_units_with_tls() {
     let began = Instant::now();
     let hosts = Hosts::start(3);
@@ -47,6 +48,7 @@ fn three_hosts_boot_and_run_members_of_either_version_as_units_with_tls() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_cluster_with_auth_asks_for_the_password() {
     let hosts = Hosts::start(1);
     let plain = EtcdOnHosts::builder(Etcd::V3_5).security(Security::Plain).auth("s3cret");
@@ -57,6 +59,7 @@ fn a_cluster_with_auth_asks_for_the_password() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn ssh_knows_the_hosts_and_refuses_one_whose_key_has_changed() {
     let mut hosts = Hosts::start(2);
     let ssh = |config: &Path, to: &str| {
@@ -81,6 +84,7 @@ fn ssh_knows_the_hosts_and_refuses_one_whose_key_has_changed() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_host_without_power_comes_back_with_its_data() {
     let hosts = Hosts::start(3);
     let cluster = EtcdOnHosts::builder(Etcd::V3_4).start(&hosts);
@@ -105,6 +109,7 @@ fn a_host_without_power_comes_back_with_its_data() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_host_loses_its_network_and_its_disk_fills_up() {
     let hosts = Hosts::start(2);
     hosts[1].cut_network();
@@ -123,6 +128,7 @@ fn a_host_loses_its_network_and_its_disk_fills_up() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn the_stand_ins_of_kubernetes_are_ready_while_etcd_answers() {
     let hosts = Hosts::start(1);
     let cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
@@ -174,11 +180,12 @@ fn what_a_killed_run_left_is_swept_by_the_next() {
     assert!(!processes.is_empty());
     child.kill().unwrap();
     child.wait().unwrap();
+    let running = || processes.intersection(&processes_now()).cloned().collect::<Vec<_>>();
+    let have_ended = || running().is_empty().then_some(());
+    testbed::until("the end of its host", have_ended, || format!("{:?}", running()));
 
     let (hosts, own) = boot(&second);
     assert!(!left_in(&folder, &first).exists(), "its disk is gone");
-    let still: Vec<_> = processes.intersection(&processes_now()).cloned().collect();
-    assert!(still.is_empty(), "{still:?}");
     assert!(left_in(&own, &second).exists());
     drop(hosts);
     assert!(!left_in(&own, &second).exists());

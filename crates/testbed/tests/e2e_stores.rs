@@ -19,6 +19,7 @@ fn the_store_keeps_objects_and_lists_them_also_after_a_power_cut() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn the_store_lists_more_keys_than_one_answer_holds() {
     let store = S3::start();
     store.make_bucket("many");

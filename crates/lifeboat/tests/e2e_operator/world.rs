@@ -274,7 +274,11 @@ impl World {
         let log = self.folder.path().join(format!("{name}.log"));
         command.env("KUBECONFIG", self.kube.kubeconfig_of_operator()).env("POD_NAME", name);
         let file = File::create(&log).unwrap();
-        let child = command.stderr(file).stdout(Stdio::null()).spawn().unwrap();
+        let child = testbed::end_with_test(&mut command)
+            .stderr(file)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
         Operator { child, log }
     }
 

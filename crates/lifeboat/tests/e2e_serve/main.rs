@@ -109,7 +109,7 @@ impl Daemon {
         command.arg(settings.file()).env("AWS_EC2_METADATA_DISABLED", "true");
         command.env("LIFEBOAT_STATE_DIR", settings.path("state"));
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
-        let process = command.spawn().unwrap();
+        let process = testbed::end_with_test(&mut command).spawn().unwrap();
         let mut daemon = Self { process, log, origin: String::new(), curl: Vec::new() };
         let address = until("its port", || daemon.listens(), || daemon.said());
         daemon.origin = format!("{scheme}://{address}");

@@ -6,8 +6,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::{text_of, wait_until};
+use crate::watchdog::after_exit;
 
 /// The file in a run's folder that lists its groups, written before they are made.
 const LIST: &str = "groups";
@@ -65,6 +67,14 @@ pub(super) fn kill(group: &Path) {
             || format!("{group:?}"),
         );
     }
+}
+
+/// A watchdog that kills the processes in all groups of a run when this process ends.
+pub(super) fn watchdog(folder: &Path) -> Command {
+    let mut shell =
+        after_exit(r#"while read -r group; do echo 1 >"$group/cgroup.kill"; done <"$1""#);
+    shell.arg(folder.join(LIST));
+    shell
 }
 
 /// The processes of a group and of those below it.

@@ -6,6 +6,7 @@
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::process::Child;
 
 use super::{groups, machine, network, try_run};
 
@@ -22,7 +23,8 @@ const WATCHERS: (&str, u32) = ("/proc/sys/fs/inotify/max_user_instances", 4096);
 #[derive(Debug)]
 pub(super) struct TestRun {
     number: u8,
-    _lock: File,
+    /// Holds the lock as its output, so it cannot kill the hosts of the next run with this number.
+    watchdog: Child,
 }
 
 impl TestRun {
@@ -45,7 +47,8 @@ impl TestRun {
         }
         let (number, lock) = taken.expect("250 runs at once are not all taken");
         std::fs::create_dir_all(folder_of(number)).expect("/run is writable for root");
-        Self { number, _lock: lock }
+        let watchdog = groups::watchdog(&folder_of(number)).stdout(lock).spawn();
+        Self { number, watchdog: watchdog.expect("sh can be started") }
     }
 
     pub(super) fn number(&self) -> u8 {
@@ -60,6 +63,7 @@ impl TestRun {
 impl Drop for TestRun {
     fn drop(&mut self) {
         sweep(self.number);
+        let _ = self.watchdog.wait(); // closes its input first
     }
 }
 

@@ -23,7 +23,11 @@ impl Frontend {
         let address = format!("127.0.0.1:{}", port.number);
         let mut command = Command::new(program);
         command.args(arguments.replace("ADDRESS", &address).split(' '));
-        let process = command.current_dir(cluster.folder()).stdout(Stdio::null()).spawn().unwrap();
+        let process = testbed::end_with_test(&mut command)
+            .current_dir(cluster.folder())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
         let frontend = Self { process, address, _port: port };
         let status = || lifeboat().run(["endpoint", "status", "--endpoints", &frontend.address]);
         until("a response", || (status().code == Some(0)).then_some(()), || status().to_string());
