@@ -16,7 +16,7 @@ cd "$(dirname "$0")/.."
 trap 'exit 130' INT
 
 [[ $# -gt 0 && $1 != -* ]] || { sed -n '2,/^set /s/^# \?//p' tools/install.sh >&2; exit 2; }
-parts=("$@")
+parts=("${@/#exhaustive/e2e}") # both need the same servers
 [ "$*" != test ] || parts=(lint deny deploy e2e kube packages fuzz demo)
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }

@@ -5,7 +5,7 @@
 
 scratch=$(mktemp -d)
 background='' # the process ID of the part in the background
-touch "$scratch"/{results,failures}
+touch "$scratch"/{results,failures,times}
 
 # descendants PID
 descendants() {
@@ -54,6 +54,7 @@ nextest() {
   cargo_for_tests nextest run --workspace --locked --color never "${@:2}" 2>&1 | tee "$log" || code=$?
   sed -n '/^ *Summary /,$p' "$log" | awk '/ panicked at / { left = 12 } /^ +[A-Z-]+ \[/ || left-- > 0' |
     cut -c-300 >>"$scratch/failures"
+  sed -nE 's/^ *PASS \[ *([0-9]+)\.[0-9]+s\] \([^)]*\)/\1 s/p' "$log" >>"$scratch/times"
   passed=$(sed -nE 's/^ *Summary .* ([0-9]+) passed.*/\1/p' "$log")
   failed=$(sed -nE 's/^ *Summary .* ([0-9]+) failed.*/\1/p' "$log")
   # A build error or a timeout also counts as a failure.
@@ -100,6 +101,7 @@ finish_background() {
 # Prints the summary, and fails if any check did. Failures are repeated, since often only the end of
 # a long log is kept.
 summarise() {
+  [ ! -s "$scratch/times" ] || printf '\n=== slowest tests\n%s\n' "$(sort -rn "$scratch/times" | sed -n 1,10p)"
   [ ! -s "$scratch/failures" ] || printf '\n=== failures\n%s\n' "$(head -n 100 "$scratch/failures")"
   printf '\n=== summary, after %d:%02d minutes\n' $((SECONDS / 60)) $((SECONDS % 60))
   awk '{ print; passed += $2; failed += $4 }

@@ -364,7 +364,8 @@ async fn one_hour(seed: u64) -> (usize, usize) {
 #[test]
 fn two_daemons_in_trouble_for_an_hour_do_each_slot_once() {
     let first = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
-    let seeds = first.map_or(0..SEEDS, |seed: u64| seed..seed + 1);
+    let count = testbed::sample_or_exhaustive(SEEDS / 5, SEEDS);
+    let seeds = first.map_or(0..count, |seed: u64| seed..seed + 1);
     let (mut slots, mut abandoned) = (0, 0);
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -380,7 +381,7 @@ fn two_daemons_in_trouble_for_an_hour_do_each_slot_once() {
     }
     println!("{slots} slots done, {abandoned} runs abandoned");
     assert!(
-        first.is_some() || abandoned > 100,
+        first.is_some() || abandoned as u64 > count * 2 / 3,
         "the trouble was real: {abandoned} runs were taken over"
     );
 }

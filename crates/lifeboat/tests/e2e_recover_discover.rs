@@ -153,6 +153,7 @@ fn a_file_that_leaves_nothing_open_is_planned_at_once_and_again() {
 /// Goal: docs/runbook.md, step 2, and docs/restore/manual-restore.md, step 1: what only the last
 /// data directory holds is brought back.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_cluster_is_found_and_rescued_from_the_only_data_directory_that_is_left() {
     let hosts = Hosts::start(3);
     let cluster = EtcdOnHosts::builder(Etcd::V3_7).start(&hosts);
@@ -186,7 +187,8 @@ fn a_cluster_is_found_and_rescued_from_the_only_data_directory_that_is_left() {
         .arg(&file)
         .arg("--backup")
         .arg(&rescue)
-        .arg("--yes")
+        .args(["--yes", "--agent"])
+        .arg(hosts.lifeboat_launcher())
         .env("LIFEBOAT_STATE_DIR", hosts.folder().join("state"))
         .output()
         .expect("lifeboat is built");

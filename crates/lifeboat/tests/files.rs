@@ -99,7 +99,7 @@ fn a_flipped_bit_anywhere_in_a_snapshot_is_found() {
     let file = folder.path().join("flipped.db");
     let mut bytes = std::fs::read(fixture("3.5.16/base.db")).unwrap();
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
-    for _ in 0..500 {
+    for _ in 0..testbed::sample_or_exhaustive(50, 500) {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;

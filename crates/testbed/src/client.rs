@@ -92,7 +92,7 @@ impl Client {
         self.etcdctl(["compaction", &self.revision().to_string()]);
         self.transact(&puts(3));
         self.etcdctl(["del", "sample/01", "--prefix"]);
-        for n in 0..20 {
+        for n in 0..8 {
             self.put(&format!("single/{n}"), &format!("value {n}"));
         }
         self.put("empty", "");

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use crate::command::Run;
+use crate::effort::sample_or_exhaustive;
 
 /// The etcd that replaces all others when `LIFEBOAT_TEST_ETCD` names its directory. This is how
 /// `./test features` runs with whichever release the machine has.
@@ -43,14 +44,19 @@ impl Etcd {
         ONLY_ETCD.as_ref().map_or(self, |(release, _)| *release)
     }
 
-    /// Runs the check with each of [`RELEASES`](Self::RELEASES), all at once, since such a check
+    /// The oldest and the newest release, or all [`RELEASES`](Self::RELEASES) in `./test release`.
+    pub fn sampled_releases() -> Vec<Self> {
+        sample_or_exhaustive(vec![Self::V3_4, Self::V3_7], Self::RELEASES.to_vec())
+    }
+
+    /// Runs the check with the [sampled releases](Self::sampled_releases), all at once, since it
     /// mostly waits. With `LIFEBOAT_TEST_ETCD`, runs it with that etcd only.
     pub fn for_each_release(check: impl Fn(Self) + Sync) {
         if let Some((release, _)) = &*ONLY_ETCD {
             return check(*release);
         }
         std::thread::scope(|scope| {
-            for release in Self::RELEASES {
+            for release in Self::sampled_releases() {
                 let check = &check;
                 scope.spawn(move || check(release));
             }

@@ -146,6 +146,16 @@ impl Hosts {
         folder
     }
 
+    /// A script for `--agent` that runs the test build of `lifeboat` from a read-only mount.
+    ///
+    /// Sending that binary to three hosts and hashing it would be half of a test's processor time.
+    pub fn lifeboat_launcher(&self) -> PathBuf {
+        let launcher = self.folder().join("lifeboat-launcher");
+        let script = format!("#!/bin/sh\nexec {}/lifeboat \"$@\"\n", machine::BUILD_DIRECTORY);
+        std::fs::write(&launcher, script).expect("our own folder is writable");
+        launcher
+    }
+
     fn lay_out(&mut self) {
         let number = u8::try_from(self.machines.len() + 1).expect("a test has few hosts");
         let host = Host::lay_out(&self.test_run, number, &self.ssh, self.settings.disk_bytes);

@@ -103,9 +103,8 @@ fn what_go_compresses_by_lzw_is_unwrapped() {
     let program = r#"package main
 import ("compress/lzw"; "io"; "os")
 func main() { w := lzw.NewWriter(os.Stdout, lzw.LSB, 8); io.Copy(w, os.Stdin); w.Close() }"#;
-    let command = format!(
-        "cat > m.go <<'END'\n{program}\nEND\nGOFLAGS=-mod=mod GOCACHE=$PWD/cache go run m.go < s.db > out"
-    );
+    let command =
+        format!("cat > m.go <<'END'\n{program}\nEND\nGOFLAGS=-mod=mod go run m.go < s.db > out");
     comes_out_of(&command, &[Layer::Lzw]);
 }
 

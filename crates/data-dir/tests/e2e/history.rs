@@ -13,7 +13,7 @@ fn at(member: &StoppedMember, point: &str) -> StoppedMember {
 }
 
 #[test]
-fn two_hundred_revisions_are_what_the_server_said_then_whatever_was_compacted_since() {
+fn random_revisions_are_what_the_server_said_then_whatever_was_compacted_since() {
     Etcd::for_each_release(|release| {
         let ((cluster, mut workload), mut random) =
             (start(release, 1, 100 + release as u64), SplitMix(release as u64));
@@ -25,7 +25,7 @@ fn two_hundred_revisions_are_what_the_server_said_then_whatever_was_compacted_si
         let (whole, purged) =
             (lay_out(&cluster, "whole", &image), lay_out(&cluster, "purged", &image.purge_log(80)));
         let with_backup = StoppedMember { bases: vec![backup], ..purged.clone() };
-        for _ in 0..50 {
+        for _ in 0..testbed::sample_or_exhaustive(15, 50) {
             let revision = 2 + random.below(workload.revision.unsigned_abs() - 1).cast_signed();
             let point = &format!("revision:{revision}");
             for member in

@@ -1,4 +1,4 @@
-//! Two hundred power cuts: 25 for each release, alone and as one of three.
+//! Power cuts: 25 for each release, alone and as one of three.
 
 use crate::{assert_true_state, back_up, lay_out, save, start};
 use data_dir::{BaseOrigin, DatabaseCheck, KeyVerdict, OfflineError, SavedOffline, StoppedMember};
@@ -13,7 +13,10 @@ fn a_member_that_is_alone_comes_back_whole() {
 
 #[test]
 fn one_of_three_members_comes_back_whole() {
-    Etcd::RELEASES.into_iter().for_each(|release| cut_power(release, 3));
+    // The sample has the releases that the test above omits.
+    for release in testbed::sample_or_exhaustive(&[Etcd::V3_5, Etcd::V3_6][..], &Etcd::RELEASES) {
+        cut_power(*release, 3);
+    }
 }
 
 fn cut_power(release: Etcd, members: usize) {

@@ -39,7 +39,7 @@ pub(crate) fn identity(cluster: &Cluster) -> String {
 #[test]
 fn a_member_that_is_alone_starts_after_each_kind_of_repair_and_is_what_it_was() {
     // One after the other: a child that another thread forks would hold the lock of a repair for a moment.
-    for release in Etcd::RELEASES {
+    for release in Etcd::sampled_releases() {
         let (mut cluster, mut workload) = start(release, 1, 7);
         workload.run(90);
         let (backup, older) = (back_up(&cluster), DiskImage::take(&cluster.members()[0]));
@@ -130,7 +130,7 @@ fn a_member_that_is_alone_starts_after_each_kind_of_repair_and_is_what_it_was() 
 
 #[test]
 fn one_of_three_gets_a_database_but_never_another_log() {
-    for release in Etcd::RELEASES {
+    for release in Etcd::sampled_releases() {
         let (mut cluster, mut workload) = start(release, 3, 9);
         workload.run(150);
         let was = identity(&cluster);

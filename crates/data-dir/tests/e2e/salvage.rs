@@ -83,7 +83,7 @@ fn a_backup_that_is_older_than_the_log_replaces_lost_pages_and_damaged_values() 
 
 #[test]
 fn a_member_without_a_database_keeps_its_identity_and_the_keys_of_its_log() {
-    for release in Etcd::RELEASES {
+    for release in Etcd::sampled_releases() {
         let (mut cluster, mut workload) = start(release, 1, 1);
         write_keys(&mut workload, "cold", 60);
         write_keys(&mut workload, "hot", 60);

@@ -22,7 +22,7 @@ fn revision_of(run: &Run) -> i64 {
 /// kill all three at once after the last answer, when no log says yet that its entry is committed.
 #[test]
 fn the_best_of_three_killed_members_has_every_acknowledged_write() {
-    for version in Etcd::RELEASES {
+    for version in Etcd::sampled_releases() {
         let mut cluster = Cluster::builder(version)
             .security(Security::Plain)
             .flag("--backend-batch-interval=60s")

@@ -51,7 +51,7 @@ fn every_release_is_answered_for_in_its_own_columns_and_fields() {
         let hash_at = format!("endpoint hashkv --rev {}", cluster.write_sample());
         let endpoint = cluster.client_url(0);
         cluster.add_learner();
-        for &release in tools {
+        for &release in testbed::sample_or_exhaustive(&[server][..], tools) {
             for format in ["simple", "table", "json", "fields"] {
                 for command in [
                     "member list",
@@ -87,7 +87,10 @@ fn every_release_describes_a_snapshot_as_its_own_tool_does() {
     let folder = tempfile::tempdir().unwrap();
     let etcdutl = lifeboat().linked_as("etcdutl", folder.path());
     for release in Etcd::RELEASES {
-        for file in ["3.4.23/final.db", "3.5.30/final.db", "3.6.14/final.db", "3.7.4/final.db"] {
+        let files = ["3.4.23/final.db", "3.5.30/final.db", "3.6.14/final.db", "3.7.4/final.db"];
+        let is_tested =
+            |file: &&str| testbed::sample_or_exhaustive(file.starts_with(release.minor()), true);
+        for file in files.into_iter().filter(is_tested) {
             for format in ["simple", "table", "json", "fields"] {
                 // The real tool writes to what it reads.
                 let copy = folder.path().join("copy.db");

@@ -47,6 +47,7 @@ pub(crate) fn scene() -> Scene {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn etcd_as_a_plain_command_comes_back_and_is_taken_back() {
     let mut scene = scene();
     let right = std::mem::replace(&mut scene.more_etcd, "  version: '3.6'\n".to_owned());

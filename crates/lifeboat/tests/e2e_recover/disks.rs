@@ -38,6 +38,7 @@ fn all_is_where_it_was(scene: &Scene) {
 /// Goal: new data lie where the old ones lay, and nothing comes over them at the next boot. Method: the first member has its directory on
 /// another disk, the second its log, and of the third a link leads there; all are lost, brought back, booted, and taken back.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn disks_links_and_what_else_is_in_a_data_directory_stay_where_they_are() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
     scene.lose_all_members();

@@ -69,13 +69,13 @@ fn doctor_explains_a_failed_unit_on_its_host_and_over_ssh() {
 
     let over_ssh = || {
         let mut doctor = lifeboat().command(["doctor", "-w", "json", "--agent"]);
-        Run::of(doctor.arg(stripped_binary()).arg(scene.spec()))
+        Run::of(doctor.arg(&scene.agent).arg(scene.spec()))
     };
     let finding = diagnose(over_ssh, "member_behind");
     let command = finding["cure"][0]["command"].as_str().unwrap();
     let script = format!(r#"lifeboat() {{ "$0" "$@"; }}; {command} --yes"#);
     let mut cure = Tool::new("sh").command(["-c", &script]);
-    Run::of(cure.arg(stripped_binary()).env("LIFEBOAT_STATE_DIR", &scene.state_dir)).ok();
+    Run::of(cure.arg(&scene.agent).env("LIFEBOAT_STATE_DIR", &scene.state_dir)).ok();
     scene.write_generation("cured");
     assert_healthy();
 }

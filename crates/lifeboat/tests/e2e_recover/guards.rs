@@ -233,6 +233,7 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
 /// Goal: a run that another one followed stops nothing. Method: the second is begun on a machine that knows nothing of
 /// the first.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_run_that_a_later_one_followed_is_not_taken_back_before_it() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5));
     // A third one has planned, and is asleep until the first has ended: what it has planned is not true any more.
@@ -289,6 +290,7 @@ fn a_run_that_a_later_one_followed_is_not_taken_back_before_it() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5));
     scene.lose_all_members();

@@ -1,5 +1,5 @@
 //! `kill -9` of `recover`, at the boundary of every step and at random instants: `run` again finishes, and `rollback`
-//! brings the old cluster back with its data. `LIFEBOAT_KILLS=73 ./test e2e` makes 100 of them and more.
+//! brings the old cluster back with its data. `LIFEBOAT_KILLS=73 ./test exhaustive` makes 100 of them and more.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -132,7 +132,7 @@ fn a_run_killed_at_any_step_is_rolled_back() {
             break;
         }
         lives.roll_back(&generation);
-        step += 1;
+        step += testbed::sample_or_exhaustive(3, 1);
     }
     assert!(step >= 7, "{step} kills");
 }
@@ -140,6 +140,7 @@ fn a_run_killed_at_any_step_is_rolled_back() {
 /// Goal: repeating a run that was killed after its end loses nothing. That is a second recovery,
 /// and its rollback names the first one, whose rollback brings the old data back.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_run_killed_after_its_end_and_repeated_takes_two_rollbacks() {
     let mut lives = lives();
     let generation = lives.write_generation();
@@ -214,6 +215,7 @@ pub(crate) fn kills() -> usize {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn kills_at_random_instants_lose_nothing() {
     killed_at_random(1, kills());
 }

@@ -49,6 +49,7 @@ fn number_of(line: &str) -> (usize, usize) {
 /// is cut when a step begins, and put back after the run has ended: by Ctrl-C, and by itself. It is also cut before the
 /// run is begun, and before it is taken up again, and put back when it is waited for.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_4));
     scene.lose_all_members();

@@ -62,6 +62,8 @@ struct Scene {
     members: Vec<usize>,
     /// Where plans and journals are.
     state_dir: PathBuf,
+    /// The program that is copied to the hosts.
+    agent: PathBuf,
     revision: i64,
     keys: Vec<KeyValue>,
     hosts: Hosts,
@@ -114,6 +116,7 @@ impl Scene {
             misplaced: None,
             members: (0..hosts.len()).collect(),
             state_dir: hosts.folder().join("state"),
+            agent: hosts.lifeboat_launcher(),
             revision: 0,
             keys: Vec::new(),
             hosts,
@@ -188,8 +191,8 @@ impl Scene {
     ) -> Command {
         let mut recover = lifeboat().command(["recover", command]);
         match command {
-            "run" => _ = recover.arg(self.spec()).args(["--yes", "--agent"]).arg(stripped_binary()),
-            "plan" => drop(recover.arg(self.spec()).arg("--agent").arg(stripped_binary())),
+            "run" => _ = recover.arg(self.spec()).args(["--yes", "--agent"]).arg(&self.agent),
+            "plan" => drop(recover.arg(self.spec()).arg("--agent").arg(&self.agent)),
             "adopt" => drop(recover.arg(self.spec())),
             "rollback" => drop(recover.args(["prod", "--yes"])),
             _ => drop(recover.arg("prod")),

@@ -20,7 +20,7 @@ const PASSWORD: &str = "pw-5a1f0c";
 /// `recover replace MEMBER` for this cluster, not yet started.
 fn replace(scene: &Scene, member: &str, more: &[&str]) -> Command {
     let mut replace = lifeboat().command(["recover", "replace"]);
-    replace.arg(scene.spec()).arg(member).arg("--agent").arg(crate::stripped_binary());
+    replace.arg(scene.spec()).arg(member).arg("--agent").arg(&scene.agent);
     replace.arg("--state-dir").arg(&scene.state_dir).args(more).stdin(Stdio::null());
     replace
 }
@@ -162,6 +162,7 @@ fn a_member_whose_disk_was_emptied_is_replaced_while_the_others_serve() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_member_with_damaged_data_is_replaced_with_auth_on_and_its_old_data_are_kept() {
     let mut scene = Scene::without_clients(
         EtcdOnHosts::builder(Etcd::V3_4).style(UnitStyle::ConfigFile).auth(PASSWORD),
@@ -197,6 +198,7 @@ fn a_member_with_damaged_data_is_replaced_with_auth_on_and_its_old_data_are_kept
 
 /// After a restore the leader has not its whole log, so the new member is sent the database.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     let hosts = Hosts::builder().disk_bytes(3 << 30).start(4);
     let cluster = EtcdOnHosts::builder(Etcd::V3_6).security(Security::Plain).start(&hosts[..3]);
@@ -209,7 +211,7 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     restore
         .arg(spec(2))
         .args(["--yes", "--even-though-healthy", "--agent"])
-        .arg(crate::stripped_binary());
+        .arg(&scene.agent);
     restore.arg("--backup").arg(scene.snapshot()).arg("--state-dir").arg(&scene.state_dir);
     Run::of(restore.stdin(Stdio::null())).ok();
     client.write_sample();
@@ -229,7 +231,7 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     scene.hosts[3].ssh("systemctl daemon-reload");
 
     let mut replace = lifeboat().command(["recover", "replace"]);
-    replace.arg(spec(3)).args(["m3", "--yes", "--agent"]).arg(crate::stripped_binary());
+    replace.arg(spec(3)).args(["m3", "--yes", "--agent"]).arg(&scene.agent);
     replace.arg("--state-dir").arg(&scene.state_dir).stdin(Stdio::null());
     // The old one still runs, where the file does not say.
     Run::of(&mut replace).code_is(5).stderr_has(&["m3 is healthy at", &old]);
@@ -264,6 +266,7 @@ fn write_spec_on(scene: &Scene, on: &[usize]) -> std::path::PathBuf {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn the_clusters_file_is_found_for_a_replacement_too() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5));
     let lost = last_member_id(&scene);
@@ -273,13 +276,14 @@ fn the_clusters_file_is_found_for_a_replacement_too() {
     let mut replace = lifeboat().command(["recover", "replace"]);
     replace.arg(&file).args(["m3", "--dry-run", "--cluster", "prod"]);
     replace.args(["--discover", &addresses.join(","), "--ssh-user", "root", "--ssh-config"]);
-    replace.arg(scene.hosts.ssh_config()).arg("--agent").arg(crate::stripped_binary());
+    replace.arg(scene.hosts.ssh_config()).arg("--agent").arg(&scene.agent);
     replace.arg("--state-dir").arg(&scene.state_dir).stdin(Stdio::null());
     let run = Run::of(&mut replace).ok();
     assert!(run.stdout.contains(&format!("member remove {lost}")), "{run}");
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_member_that_is_a_plain_command_is_replaced() {
     let scene = command::scene();
     let lost = last_member_id(&scene);
@@ -293,6 +297,7 @@ fn a_member_that_is_a_plain_command_is_replaced() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_member_that_is_a_static_pod_is_replaced_and_its_manifest_is_as_it_was() {
     let mut scene =
         Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7).style(UnitStyle::ConfigFile));
@@ -312,6 +317,7 @@ fn a_member_that_is_a_static_pod_is_replaced_and_its_manifest_is_as_it_was() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_replacement_killed_at_every_step_comes_to_its_end() {
     let mut scene =
         Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_4).security(Security::Plain));
@@ -339,6 +345,7 @@ fn a_replacement_killed_at_every_step_comes_to_its_end() {
 
 /// The host dies too, with the new member half made: the others are rid of both, and it is used again when it is back.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_host_that_dies_in_a_replacement_is_not_waited_for_by_a_rollback() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7).security(Security::Plain));
     let lost = last_member_id(&scene);

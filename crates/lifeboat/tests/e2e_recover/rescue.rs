@@ -165,6 +165,7 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
 
 /// Goal: of two survivors that do not run, the one that died last is taken; a run that is killed at each of its steps comes to its end.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn of_two_stopped_members_of_3_4_the_newer_one_is_taken_however_often_the_run_is_killed() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_4));
     scene.kill(2);
@@ -218,6 +219,7 @@ fn number_of(line: &str) -> usize {
 
 /// Goal: a run that was cut off before the data were built leaves the member as it was, once it is taken back.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_rescue_that_is_killed_at_any_step_is_rolled_back_and_the_member_of_3_4_runs_again() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_4));
     scene.write_more();
@@ -261,6 +263,7 @@ fn is_starting(scene: &Scene) -> bool {
 /// Goal: whenever it is killed, the only data that are left come back. Method: half of the kills are within the time that it takes to
 /// stop the member, and to make and fetch the snapshot.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_rescue_that_is_killed_at_random_instants_loses_nothing() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
     scene.write_more();
@@ -286,6 +289,7 @@ fn a_rescue_that_is_killed_at_random_instants_loses_nothing() {
 
 /// Goal: the only data that are left lie on a host that shall have no member any more; by way of sudo, and with the log elsewhere.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn data_of_a_host_that_goes_come_back_on_one_that_stays() {
     let hosts = Hosts::builder().disk_bytes(3 << 30).start(3);
     for host in hosts.iter() {
@@ -311,6 +315,7 @@ fn data_of_a_host_that_goes_come_back_on_one_that_stays() {
 
 /// Goal: damage that only a walk through the whole database finds, under an etcd that runs, is made good by the log.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_damaged_database_is_made_anew_of_its_log() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
     scene.write_more();
@@ -392,6 +397,7 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
 
 /// Goal: with users and passwords on, the log is applied as well; the database alone can be taken, too.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn with_authentication_the_log_is_read_and_the_database_alone_can_be_taken() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6).auth("rescued"));
     scene.more_etcd = "  user: root\n  password-file: /etc/etcd/password\n".to_owned();

@@ -17,6 +17,7 @@ fn assert_only_first_has_etcd(scene: &Scene) {
 /// Goal: one member is enough to begin with, and three grow of it again, on hosts whose own data were set aside. Method:
 /// the file has a member for the first host alone, and then for all again; the members are lost each time.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn three_members_become_one_and_one_becomes_three() {
     let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
     scene.members = vec![0];

@@ -53,7 +53,8 @@ fn assert_owner_kept(scene: &Scene) {
 /// members said of it, as the revision is left as it was.
 #[test]
 fn all_members_of_3_4_are_lost_and_one_command_brings_them_back() {
-    let scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_4));
+    let mut scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_4));
+    scene.agent = crate::stripped_binary();
     let hash = scene.cluster.client().common_hashkv(scene.revision);
     scene.lose_all_members();
     // The program arrives with a zstd that works, with one that fails, and without any.
@@ -199,6 +200,7 @@ fn a_committed_run_is_not_taken_back() {
 
 /// Goal: over a cluster that lives, nothing writes to etcd any more when etcd stops.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn clients_stop_before_etcd_and_start_after_it() {
     let scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_7));
     Run::of(&mut scene.run_though_healthy()).ok();

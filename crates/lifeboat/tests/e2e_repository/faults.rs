@@ -127,10 +127,5 @@ fn seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn a_store_that_fails_by_chance_loses_nothing_and_nothing_is_claimed_that_is_not_whole() {
-    seeds(0..3);
-}
-
-#[test]
-fn another_three_seeds_lose_nothing_either() {
-    seeds(3..6);
+    seeds(0..testbed::sample_or_exhaustive(2, 6));
 }

@@ -22,7 +22,7 @@ fn assert_flips_are_found(seed: u64, object_name: &str, repo: impl Fn(&Path) -> 
     let data = target.join("data");
 
     let mut random = Random(seed);
-    for flip in 0..FLIPS {
+    for flip in (0..FLIPS).step_by(testbed::sample_or_exhaustive(20, 1)) {
         // The first bytes are of another kind than the rest: a header, and the first frame's.
         let offset = if flip < 100 { flip * 2 + random.below(2) } else { random.below(bytes) };
         let bit = random.below(8);
@@ -46,12 +46,12 @@ fn assert_flips_are_found(seed: u64, object_name: &str, repo: impl Fn(&Path) -> 
 }
 
 #[test]
-fn each_of_500_flipped_bits_of_a_compressed_object_is_found_and_not_restored() {
+fn each_flipped_bit_of_a_compressed_object_is_found_and_not_restored() {
     assert_flips_are_found(1, "db.zst", |folder| Repo::folder(&folder.join("repo")));
 }
 
 #[test]
-fn each_of_500_flipped_bits_of_an_encrypted_object_is_found_and_not_restored() {
+fn each_flipped_bit_of_an_encrypted_object_is_found_and_not_restored() {
     assert_flips_are_found(2, "db.zst.age", |folder| {
         Repo::folder(&folder.join("repo")).encrypted(&Keys::make_in(folder))
     });

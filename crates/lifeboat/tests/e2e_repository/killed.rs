@@ -174,6 +174,7 @@ fn large_snapshot(cluster: &Cluster) -> PathBuf {
 /// What a killed process leaves of a large upload is no object, hinders nobody, and stays until the store's lifecycle
 /// rule removes it.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn fourteen_kills_of_backup_prune_and_copy_in_s3_lose_nothing() {
     let s3 = S3::start();
     let cluster = Cluster::builder(Etcd::V3_7).members(1).security(Security::Plain).start();

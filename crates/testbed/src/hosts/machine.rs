@@ -24,6 +24,9 @@ const HOST_KEY: &str = "/etc/ssh/ssh_host_ed25519_key";
 /// When to ask a host again to shut down. systemd kills what has not ended after 90 s, so it should be down by then.
 const TOLD_AGAIN: Duration = Duration::from_secs(100);
 
+/// Where a host sees the directory with the test build of `lifeboat`.
+pub(super) const BUILD_DIRECTORY: &str = "/opt/build";
+
 /// The file that fills a disk.
 const FILLER: &str = "/var/filler";
 
@@ -254,6 +257,9 @@ impl Host {
             let (here, there) = (etcd.folder(), etcd.folder_on_host());
             command.arg(format!("--bind-ro={}:{there}", here.display()));
         }
+        let test = std::env::current_exe().expect("/proc is mounted");
+        let build = test.ancestors().nth(2).expect("cargo builds tests in PROFILE/deps");
+        command.arg(format!("--bind-ro={}:{BUILD_DIRECTORY}", build.display()));
         command
     }
 
