@@ -7,6 +7,9 @@
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
 # starts and several versions can coexist. System packages are listed before they are installed;
 # ./demo and plain ./test need none but the C compiler. Progress goes to stderr.
+#
+# With micromamba on PATH, Kubernetes 1.34 is downloaded. Otherwise, or with LIFEBOAT_EXHAUSTIVE=1,
+# Kubernetes 1.37 is built, which takes ten minutes or more.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
@@ -123,21 +126,30 @@ any_etcd() {
 
 debian_etcd() { below usr/bin from_suite "$1" etcd-server etcd-client; }
 
+conda_kubernetes() { from_conda kubernetes-{server,client}=1.34.3; }
+
+# build_crictl DIRECTORY: builds only crictl from the Kubernetes module.
+build_crictl() {
+  say "building crictl from its Go modules (about a minute)"
+  grep -v k8s.io/kubernetes/cmd/ tools/install/go/kubernetes-1.37.mod >"$1/go.mod"
+  with_go tools/install/go-programs.sh "$1/go.mod" "$1"
+}
+
 # Prints the directory with the programs of Kubernetes and an etcd, as KUBEBUILDER_ASSETS has them.
 kubernetes() {
-  local directory etcd
-  directory=$(built kubernetes-1.37)
+  local directory etcd crictl
+  if is_exhaustive || ! has_conda; then
+    directory=$(built kubernetes-1.37)
+  else
+    directory=$(conda_kubernetes)
+    if wanted kube; then
+      crictl=$(cached crictl "$(cat tools/install/{go-programs.sh,go/kubernetes-1.37.mod})" build_crictl)
+      ln -f "$crictl/crictl" "$directory/crictl" # a symbolic link would dangle inside the node
+    fi
+  fi
   etcd=$(built etcd-3.7)
   ln -sfn "$etcd/etcd" "$directory/etcd"
   echo "$directory"
-}
-
-conda_kubernetes() {
-  say "fetching Kubernetes from conda-forge"
-  retry micromamba create --quiet --yes --no-rc --root-prefix "$1/root" --prefix "$1/environment" \
-    --override-channels --channel conda-forge kubernetes-server=1.34.3 kubernetes-client=1.34.3
-  mv "$1"/environment/bin/{kube-apiserver,kube-controller-manager,kubectl} "$1"
-  rm -rf "$1/root" "$1/environment"
 }
 
 # Prints a directory with kube-apiserver, kube-controller-manager and kubectl, for ./demo. Building
@@ -150,8 +162,8 @@ any_control_plane() {
     mapfile -t programs < <(command -v kube-apiserver kube-controller-manager kubectl |
       xargs -d '\n' realpath --no-symlinks)
     cached kubernetes-on-path "${programs[*]}" link_programs "${programs[@]}"
-  elif have micromamba && [ "$(uname -m)" = x86_64 ]; then
-    cached kubernetes-conda 1.34.3 conda_kubernetes
+  elif has_conda; then
+    conda_kubernetes
   else
     say "with micromamba on PATH, Kubernetes would be downloaded instead of built"
     built kubernetes-1.37
@@ -245,7 +257,9 @@ if wanted lint deploy; then
   put LIFEBOAT_LINTERS wheels linters
   add_to_path echo "$LIFEBOAT_LINTERS/bin"
 fi
-! wanted deploy || add_to_path built actionlint
+if wanted deploy; then
+  if has_conda; then add_to_path from_conda actionlint=1.7.12; else add_to_path built actionlint; fi
+fi
 
 ! wanted e2e old kube || put LIFEBOAT_ETCD_3_4 debian_etcd bookworm
 ! wanted e2e old packages bench || put LIFEBOAT_ETCD_3_5 debian_etcd trixie
@@ -279,7 +293,7 @@ if wanted deploy e2e old kube bench; then
 fi
 ! wanted control-plane || put LIFEBOAT_CONTROL_PLANE any_control_plane
 ! wanted kube || put LIFEBOAT_CONTAINERD built containerd-2.1
-! wanted kube ||
+! wanted kube || ! is_exhaustive ||
   put LIFEBOAT_CSI cached csi "$(cat tools/install/{csi/*,go-programs.sh,go/kubernetes-1.37.mod})" build_csi
 # A name service module and its C library, which is newer than bookworm's.
 ! wanted packages || put LIFEBOAT_FOREIGN_NSS from_suite trixie libnss-myhostname libc6 libcap2

@@ -6,6 +6,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/lifeboat
 say() { echo "install: $*" >&2; }
 die() { say "$*"; exit 1; }
 have() { command -v "$1" >/dev/null; }
+is_exhaustive() { [ "${LIFEBOAT_EXHAUSTIVE:-}" = 1 ]; }
 
 # as_root COMMAND...: sudo resets PATH even with --preserve-env, so PATH is passed explicitly.
 as_root() {

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # common.sh sets $cache
-# Provides programs without root: from PATH, from this machine's apt sources, from Python wheels or
-# from Go modules. Everything that is fetched is stored in the cache; nothing is installed.
+# Provides programs without root: from PATH, from this machine's apt sources, from Python wheels,
+# from conda-forge or from Go modules. Everything is stored in the cache; nothing is installed.
 
 export GOMODCACHE=$cache/go/modules GOCACHE=$cache/go/build
 
@@ -79,6 +79,21 @@ wheels() {
   local list=tools/install/wheels/$1.txt
   cached "$1" "$(grep -v '^#' "$list")" install_wheels "${2:-python3}" "$list"
 }
+
+has_conda() { have micromamba && [ "$(uname -m)" = x86_64 ]; }
+
+# fetch_from_conda PACKAGE=VERSION... DIRECTORY
+fetch_from_conda() {
+  local packages=("${@:1:$#-1}") directory=${!#}
+  say "fetching from conda-forge: ${packages[*]}"
+  retry micromamba create --quiet --yes --no-rc --root-prefix "$directory/root" \
+    --prefix "$directory/environment" --override-channels --channel conda-forge "${packages[@]}"
+  mv "$directory"/environment/bin/* "$directory"
+  rm -rf "$directory/root" "$directory/environment"
+}
+
+# from_conda PACKAGE=VERSION...: prints a directory with their programs, without their libraries.
+from_conda() { cached "${1%=*}-conda" "$*" fetch_from_conda "$@"; }
 
 # Prints the directory of a Go that can fetch the toolchain that a module names: 1.21 or later.
 modern_go() {

@@ -1,6 +1,6 @@
 //! Kubernetes' API server, with an etcd of its own and nothing else: objects are kept, checked and watched, but no pod runs.
 //!
-//! `tools/install.sh test` says where `kube-apiserver` and `etcd` lie (1.37, in `LIFEBOAT_KUBE_ASSETS`). `KUBEBUILDER_ASSETS`, a
+//! `tools/install.sh test` says where `kube-apiserver` and `etcd` lie (in `LIFEBOAT_KUBE_ASSETS`). `KUBEBUILDER_ASSETS`, a
 //! folder as `setup-envtest` makes one, has another version, and goes before. A server that runs already is taken instead if
 //! `LIFEBOAT_TEST_KUBECONFIG` names its kubeconfig: never the one that `KUBECONFIG` happens to name, as tests change what they find.
 //!
