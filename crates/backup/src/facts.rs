@@ -128,7 +128,8 @@ pub(crate) fn doubt_of(member: &Candidate) -> Option<SourceDoubt> {
     }
 }
 
-fn member_of_snapshot(member: &etcd_schema::Member) -> Member {
+/// Converts a snapshot's member to the form that a manifest has.
+pub fn member_of_snapshot(member: &etcd_schema::Member) -> Member {
     Member {
         id: member.id.to_string(),
         name: member.name.clone(),

@@ -6,14 +6,12 @@ use crate::{
     recorder::Recorder,
 };
 use etcd_schema::{AUTH_ENABLED, AlarmType, bucket};
-use repository::drills::DrillCause;
-use restore::{Destination, RestoreError, RestorePlan, Room, TargetVersion};
-use snapshot::{DigestRule, Fetched, Snapshot};
-use source::{KeyView, RepositoryPoint};
+use restore::{Destination, RestoreError, Room, TargetVersion};
+use snapshot::Snapshot;
+use source::{CheckedPoint, KeyView, LoadedPoint, RepositoryPoint, RestoreRequest};
 use std::{
     fs::File,
     io::{self, Seek},
-    ops::ControlFlow,
     os::unix::fs::FileExt,
     path::Path,
 };
@@ -33,51 +31,31 @@ pub(crate) fn check_space(
 ) -> Result<(), RestoreError> {
     let copies = 2 + u64::from(reserve_backup_space);
     let needed = copies * point.chosen.estimate_bytes() + ETCD_OVERHEAD_BYTES;
-    Room::of(&[(scratch.parent().unwrap_or(scratch).to_owned(), needed)])?
-        .iter()
-        .try_for_each(Room::check)
+    Room::require(scratch.parent().unwrap_or(scratch), needed).map(drop)
 }
 
-/// Returns a verified copy of the snapshot. The restore turns the original into etcd's database.
-pub(crate) fn verify_copy(
-    snapshot: &Snapshot<Fetched>,
-    rule: DigestRule,
+/// Checks the point as a restore does, and indexes a copy of its snapshot. etcd is later compared
+/// with that copy, because the restore turns the original into its database.
+pub(crate) fn verify(
+    loaded: LoadedPoint,
     point: &RepositoryPoint,
-) -> Result<KeyView, DrillError> {
+) -> Result<(CheckedPoint, KeyView), DrillError> {
+    let (rule, checked) = (loaded.rule, loaded.check(|_| {})?);
+    let snapshot = &checked.snapshot;
     let (mut original, scratch) = (snapshot.try_clone_file()?, &point.access.spool_dir);
     let copy = tempfile::tempfile_in(scratch).and_then(|mut copy| {
         original.rewind()?;
         io::copy(&mut original, &mut copy).map(|_| copy)
     });
     let copy = copy.map_err(|error| DrillError::io("copy the snapshot in", scratch, &error))?;
-    let keys = KeyView::open(Snapshot::of_file(snapshot.path(), &copy)?, rule, &mut drop)
-        .map_err(|error| DrillError::explain(DrillCause::Other, &error))?;
-
-    let (chosen, recorded) = (&point.chosen, &point.chosen.backup.manifest.etcd);
-    let mut facts =
-        vec![("revision", chosen.revision().to_unsigned(), keys.revision().to_unsigned())];
-    let snapshot = keys.snapshot();
-    if let Some(counted) = point.keys {
-        // Unlike the view, a manifest counts the marker of an earlier revision bump.
-        facts.push(("key count", counted, snapshot.live_keys()?));
-    }
-    // A replay has compared its base with the manifest, and its result with etcd's own hashes.
-    if !chosen.replays_changes() {
-        facts.push(("hash", recorded.hash.into(), snapshot.survey().status_hash.into()));
-        facts.push(("HashKV", recorded.hash_kv.hash.into(), snapshot.hash_kv(None)?.hash.into()));
-    }
-    match facts.into_iter().find(|(_, recorded, found)| recorded != found) {
-        None => Ok(keys),
-        Some((fact, recorded, found)) => Err(DrillError::new(
-            DrillCause::DamagedBackup,
-            format!("the repository records {fact} {recorded}, but the snapshot has {found}"),
-            "run `lifeboat verify` to check the backup, and create a new one",
-        )),
-    }
+    let keys = KeyView::open(Snapshot::of_file(snapshot.path(), &copy)?, rule, &mut drop)?;
+    point.compare_snapshot(keys.snapshot())?;
+    point.compare_replayed_keys(keys.snapshot())?;
+    Ok((checked, keys))
 }
 
 /// Warns of what a real restore of this data has to take into account.
-pub(crate) fn record_warnings(keys: &KeyView, point: &RepositoryPoint, recorder: &Recorder) {
+pub(crate) fn record_warnings(keys: &KeyView, recorder: &Recorder) {
     let (survey, bytes) = (keys.snapshot().survey(), keys.snapshot().database_bytes());
     if keys.is_empty() {
         recorder.warn("the point has no keys");
@@ -86,9 +64,6 @@ pub(crate) fn record_warnings(keys: &KeyView, point: &RepositoryPoint, recorder:
         if survey.alarms.iter().any(|active| active.alarm == alarm as i32) {
             recorder.warn(format!("the cluster had a {name} alarm, which a restore clears"));
         }
-    }
-    if !point.chosen.backup.manifest.etcd.hash_kv.differed.is_empty() {
-        recorder.warn("the cluster's members had different data when the backup was created");
     }
     if bytes > DEFAULT_QUOTA_BYTES {
         recorder.warn(format!(
@@ -100,27 +75,20 @@ pub(crate) fn record_warnings(keys: &KeyView, point: &RepositoryPoint, recorder:
 
 /// Restores one member of a new cluster, as `lifeboat restore` does. Returns its first revision.
 pub(crate) fn restore_member(
-    snapshot: Snapshot<Fetched>,
-    rule: DigestRule,
+    checked: CheckedPoint,
     point: &RepositoryPoint,
     target: TargetVersion,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<Revision, DrillError> {
-    let snapshot = snapshot.walk_for(rule, &mut drop)?;
     // The cluster ID is derived from the token, so it is not that of any real cluster.
     let token = format!("{MEMBER}-{:016x}", crate::random());
     let cluster = restore::parse_cluster(&format!("{MEMBER}={PEER_URL}"), &token, &[])
         .map_err(RestoreError::from)?;
     let data_dir = point.access.spool_dir.join(DATA_DIR);
     let destination = Destination::Member { name: MEMBER.to_owned(), data_dir, wal_dir: None };
-    let plan = RestorePlan::new(&snapshot, cluster, destination, target, point.bump(None))?;
-    if is_stopped() {
-        return Err(RestoreError::Interrupted.into());
-    }
-    let proceed = |_| if is_stopped() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
-    let (revision, staged) = (plan.revision(), plan.build(&proceed)?);
-    staged.commit(snapshot.prove(rule, &mut drop)?)?;
-    Ok(revision)
+    let request =
+        RestoreRequest { cluster, destination, target: Some(target), bump: point.bump(None) };
+    Ok(checked.restore(&request, drop, is_stopped)?.revision)
 }
 
 /// Clears the `authEnabled` flag of the restored database, because a drill has no password. The

@@ -154,6 +154,12 @@ impl From<restore::RestoreError> for DrillError {
     }
 }
 
+impl From<source::SourceError> for DrillError {
+    fn from(error: source::SourceError) -> Self {
+        Self::explain(DrillCause::Other, &error)
+    }
+}
+
 impl From<snapshot::SnapshotError> for DrillError {
     fn from(error: snapshot::SnapshotError) -> Self {
         Self::explain(DrillCause::Other, &error)

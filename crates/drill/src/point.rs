@@ -63,12 +63,6 @@ impl Drill {
             keys: point.keys,
         };
         recorder.update(|report| report.point = Some(recorded));
-        if !chosen.is_exact && matches!(at, RestorePoint::Past(_)) {
-            recorder.warn("the requested point is not stored; the nearest earlier one was used");
-        }
-        if chosen.fallen.is_some() {
-            recorder.warn("the revision has fallen between backups; see `lifeboat list`");
-        }
         point.check_decryptable().map_err(HistoryError::from)?;
         let detail = format!("revision {}", chosen.revision());
         Ok((point, detail))
@@ -136,9 +130,8 @@ impl Drill {
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let (at, identities) = (RestorePoint::Latest, || (self.identities)());
-        let point = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
-        let point = point.await.ok()?;
-        point.access.read_etcd_version(&point.chosen).await.ok()?
+        let point = RepositoryPoint::resolve(repository, cluster, &at, identities, &options);
+        point.await.ok()?.etcd_version
     }
 
     /// Returns the failure of a drill of `latest` if damage or a gap makes newer data unrestorable.
@@ -149,6 +142,7 @@ impl Drill {
         if !matches!(self.target, DrillTarget::Point(RestorePoint::Latest)) {
             return Ok(None);
         }
+        // The choice may have listed only the backups and the history near the point.
         let listing = self.repository.backups(&self.cluster).await?;
         let status = HistoryStatus::new(&self.repository.history(&self.cluster).await?, &listing);
         let (chosen, revision) = (&point.chosen, point.chosen.revision());

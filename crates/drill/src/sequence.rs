@@ -21,42 +21,38 @@ impl Drill {
         scratch: &Arc<Scratch>,
         recorder: &Recorder,
     ) -> Result<(), DrillError> {
-        let reading = async {
-            let version = point.access.read_etcd_version(&point.chosen).await?;
-            Ok((version, self.find_newer_damage(&point).await?))
+        let newer_damage = match self.find_newer_damage(&point).await {
+            Ok(damage) => damage,
+            Err(error) => return recorder.fail("fetch", error.into()).await,
         };
-        let (version, newer_damage) = match reading.await {
-            Ok(read) => read,
-            Err(error) => {
-                damage::record_damage(&error, &point, recorder).await;
-                return recorder.fail("fetch", error).await;
-            }
-        };
+        // Without a key count, history was not read, and may show another version.
         let mut binary = None;
-        if version.is_some() {
-            binary = Some(self.choose_etcd(version.as_deref(), scratch, recorder).await?);
+        if point.etcd_version.is_some() && point.keys.is_some() {
+            binary =
+                Some(self.choose_etcd(point.etcd_version.as_deref(), scratch, recorder).await?);
         }
 
         let fetching = async {
             data::check_space(&point, scratch.path(), self.reserve_backup_space)?;
-            let (snapshot, rule) = point.fetch_database(Watcher::none()).await?;
-            let mut detail = format!("{} snapshot", humanize_bytes(snapshot.database_bytes()));
+            let loaded = point.fetch_database(Watcher::none()).await?;
+            let mut detail =
+                format!("{} snapshot", humanize_bytes(loaded.snapshot.database_bytes()));
             let base = point.chosen.backup.manifest.etcd.revision;
             if let revisions @ 1.. = point.chosen.revision().writes_since(base) {
                 detail += &format!(", revisions replayed: {revisions}");
             }
-            Ok(((snapshot, rule), detail))
+            Ok((loaded, detail))
         };
         let loading = async {
-            let (snapshot, rule) = recorder.step("fetch", fetching).await?;
+            let loaded = recorder.step("fetch", fetching).await?;
             let shared = Arc::clone(&point);
             let verifying = run_blocking(move || {
-                let keys = data::verify_copy(&snapshot, rule, &shared)?;
-                Ok(((snapshot, rule, keys), "all pages and records are intact".to_owned()))
+                let verified = data::verify(loaded, &shared)?;
+                Ok((verified, "all pages and records are intact".to_owned()))
             });
             recorder.step("verify", verifying).await
         };
-        let (snapshot, rule, keys) = match loading.await {
+        let (checked, keys) = match loading.await {
             Ok(loaded) => loaded,
             Err(error) => {
                 damage::record_damage(&error, &point, recorder).await;
@@ -64,7 +60,7 @@ impl Drill {
             }
         };
         recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(keys.len() as u64)));
-        data::record_warnings(&keys, &point, recorder);
+        data::record_warnings(&keys, recorder);
 
         // The manifest of an imported snapshot may have no version.
         let binary = match binary {
@@ -79,7 +75,7 @@ impl Drill {
         let (shared, owner) = (Arc::clone(&point), Arc::downgrade(scratch));
         let restoring = run_blocking(move || {
             let is_stopped = || owner.strong_count() == 0;
-            let first = data::restore_member(snapshot, rule, &shared, target, &is_stopped)?;
+            let first = data::restore_member(checked, &shared, target, &is_stopped)?;
             let mut detail = format!("one member, revision bumped to {first}");
             if has_auth {
                 data::disable_authentication(&shared.access.spool_dir)?;

@@ -155,7 +155,7 @@ impl ExportContent<'_> {
     fn write_snapshot(&self, file: &File, path: &Path) -> Result<Snapshot<Verified>, ExportError> {
         // Free pages are not copied.
         let bytes = self.source.survey().pages * self.source.db().page_size().bytes_u64();
-        Room::of(&[(path.to_owned(), bytes)])?.iter().try_for_each(Room::check)?;
+        Room::require(path, bytes)?;
         Ok(bump_snapshot(self.source, self.bump, (file, path), self.is_interrupted)?)
     }
 

@@ -53,8 +53,8 @@ pub struct ChosenPoint {
     pub next: Option<BackupId>,
     /// The highest revision in any backup or timeline of the cluster, which clients may have seen.
     pub highest: Revision,
-    /// The same as `highest`, but unset in a repository without history.
-    pub recorded: Revision,
+    /// Whether the repository has any history of the cluster.
+    pub has_history: bool,
 }
 
 impl ChosenPoint {
@@ -88,7 +88,7 @@ impl ChosenPoint {
             fallen,
             next,
             highest: backup.manifest.etcd.revision,
-            recorded: Revision::UNSET,
+            has_history: false,
         }
     }
 }
@@ -210,9 +210,7 @@ impl HistoryAccess {
             }
         };
         chosen.highest = listing.highest_revision.max(catalog.highest_revision());
-        if !catalog.timelines.is_empty() {
-            chosen.recorded = chosen.highest;
-        }
+        chosen.has_history = !catalog.timelines.is_empty();
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
         self.check_time(point, &mut chosen, (catalog, listing), now, warn).await?;

@@ -10,25 +10,18 @@ pub(crate) fn list_doubts(
     chosen: &ChosenPoint,
     status: &HistoryStatus,
 ) -> Vec<String> {
-    let (mut doubts, after) = (Vec::new(), chosen.revision());
-    let Some(replay) = &chosen.replay else { return doubts };
+    let after = chosen.revision();
+    let Some(replay) = &chosen.replay else { return Vec::new() };
     // What was meant may lie anywhere up to this revision.
     let last = match point {
-        RestorePoint::Past(HistoryPoint::Revision(wanted)) if !chosen.is_exact => {
-            doubts.push(format!(
-                "history does not have revision {wanted}; the nearest before it is {after}"
-            ));
-            *wanted
-        }
+        RestorePoint::Past(HistoryPoint::Revision(wanted)) if !chosen.is_exact => *wanted,
         RestorePoint::Past(HistoryPoint::Time(_)) if !chosen.is_exact => after.saturating_add(1),
         RestorePoint::Past(past) => past.search_key().map_or(after, |search| search.up_to()),
         RestorePoint::Latest => Revision::MAX,
         _ => after,
     };
-    if let Some(timeline) = status.timelines.iter().find(|it| it.id == replay.timeline) {
-        doubts.extend(describe_gaps(timeline, RevisionRange { after, last }));
-    }
-    doubts
+    let timeline = status.timelines.iter().find(|it| it.id == replay.timeline);
+    timeline.map(|it| describe_gaps(it, RevisionRange { after, last })).unwrap_or_default()
 }
 
 /// Describes the holes and the pruned gaps that begin among these revisions.

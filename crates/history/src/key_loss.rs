@@ -3,6 +3,7 @@
 use crate::{
     ChosenPoint, HistoryAccess, HistoryError, RestorePoint,
     key_trend::{KeyCount, KeyTrend},
+    reader::ReadSummary,
 };
 use etcd_schema::KeyValue;
 use jiff::{SignedDuration, Timestamp};
@@ -54,13 +55,13 @@ impl fmt::Display for KeyLoss {
 
 impl HistoryAccess {
     /// Returns the number of keys at the point, and the loss if most of the earlier keys are gone.
-    /// This reads the changes that the point replays, so encrypted history needs an identity.
+    /// `trend` is from [`scan_point`](Self::scan_point).
     pub async fn count_keys(
         &self,
         chosen: &ChosenPoint,
+        trend: KeyTrend,
     ) -> Result<(u64, Option<KeyLoss>), HistoryError> {
         let base = &chosen.backup.manifest;
-        let trend = self.follow_to_point(chosen, 0).await?;
         let keys = trend.current().keys;
         // All backups are listed only if a sample of them does not rule a loss out.
         let sample = self.repository.sample_earlier_manifests(base, LOOKBACK).await;
@@ -71,7 +72,7 @@ impl HistoryAccess {
         let listing = self.repository.backups_by_index(&self.cluster).await?;
         let earlier = list_earlier_backups(&listing, base);
         let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max().unwrap_or(0);
-        let trend = if peak > keys * 2 { self.follow_to_point(chosen, peak).await? } else { trend };
+        let trend = if peak > keys * 2 { self.scan_point(chosen, peak).await?.0 } else { trend };
         if !trend.has_lost_most() {
             return Ok((keys, None));
         }
@@ -104,20 +105,24 @@ impl HistoryAccess {
         let mut revisions = stretch.bases.iter().map(|next| next.manifest.etcd.revision);
         let last = revisions.find(|next| *next > base.etcd.revision);
         let last = last.unwrap_or(stretch.revisions.last);
-        let trend = self.follow_keys(base, stretch.timeline.start.id, last, peak).await?;
+        let (trend, timeline) = (KeyTrend::new(count_of(base), peak), stretch.timeline.start.id);
+        let (trend, ..) = self.fold_trend(trend, timeline, last, |(), _, _| {}).await?;
         Ok(trend.find_last_good().unwrap_or_else(|| trend.current()))
     }
 
-    async fn follow_to_point(
+    /// Follows the number of keys up to a point, and returns the cluster's etcd version there.
+    /// This reads the changes that the point replays, so encrypted history needs an identity.
+    pub async fn scan_point(
         &self,
         chosen: &ChosenPoint,
         earlier_peak: u64,
-    ) -> Result<KeyTrend, HistoryError> {
+    ) -> Result<(KeyTrend, Option<String>), HistoryError> {
         let base = &chosen.backup.manifest;
-        match &chosen.replay {
-            Some(plan) => self.follow_keys(base, plan.timeline, plan.revision, earlier_peak).await,
-            None => Ok(KeyTrend::new(count_of(base), earlier_peak)),
-        }
+        let trend = KeyTrend::new(count_of(base), earlier_peak);
+        let Some(plan) = &chosen.replay else { return Ok((trend, base.etcd.version.clone())) };
+        let (trend, (), summary) =
+            self.fold_trend(trend, plan.timeline, plan.revision, |(), _, _| {}).await?;
+        Ok((trend, summary.etcd_version(base)))
     }
 
     /// Passes the time and the number of keys of each revision after `base` to `add`.
@@ -132,31 +137,20 @@ impl HistoryAccess {
         Ok(self.fold_trend(trend, timeline, last, add).await?.1)
     }
 
-    async fn follow_keys(
-        &self,
-        base: &Manifest,
-        timeline: TimelineId,
-        last: Revision,
-        earlier_peak: u64,
-    ) -> Result<KeyTrend, HistoryError> {
-        let trend = KeyTrend::new(count_of(base), earlier_peak);
-        Ok(self.fold_trend(trend, timeline, last, |(), _, _| {}).await?.0)
-    }
-
     async fn fold_trend<T: Default + Send + 'static>(
         &self,
         mut trend: KeyTrend,
         timeline: TimelineId,
         last: Revision,
         add: impl Fn(&mut T, Timestamp, KeyCount) + Send + 'static,
-    ) -> Result<(KeyTrend, T), HistoryError> {
+    ) -> Result<(KeyTrend, T, ReadSummary), HistoryError> {
         let revisions = RevisionRange { after: trend.current().revision, last };
         let mut folded = T::default();
         if revisions.is_empty() {
-            return Ok((trend, folded));
+            return Ok((trend, folded, ReadSummary::default()));
         }
         self.read_changes(timeline, revisions, move |reader| {
-            reader.visit(|revision, changes, summary| {
+            let summary = reader.visit(|revision, changes, summary| {
                 for change in &changes.changes {
                     let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
                     trend.observe(revision, &kv, change.is_delete);
@@ -166,7 +160,7 @@ impl HistoryAccess {
                 }
                 Ok(())
             })?;
-            Ok((trend, folded))
+            Ok((trend, folded, summary))
         })
         .await
     }

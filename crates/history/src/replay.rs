@@ -1,7 +1,7 @@
 //! The snapshot of a point: a backup, and the history after it replayed on top.
 
 use crate::{
-    ChosenPoint, ClusterState, HistoryAccess, HistoryError, ReplayPlan,
+    ClusterState, HistoryAccess, HistoryError, ReplayPlan,
     proof::check_newest_answers,
     quota::check_size,
     reader::{ReadSummary, SegmentSource},
@@ -30,6 +30,8 @@ pub struct FetchedPoint {
     pub checked_at: Option<Revision>,
     /// What a person should know of it.
     pub warnings: Vec<String>,
+    /// The cluster's etcd version at the point.
+    pub etcd_version: Option<String>,
     pub(crate) has_old_auth: bool,
     /// The sample whose members, alarms and version the snapshot has, instead of those of its base.
     pub(crate) cluster: Option<ClusterState>,
@@ -71,6 +73,7 @@ impl HistoryAccess {
                 rule: DigestRule::Required,
                 checked_at: None,
                 warnings: Vec::new(),
+                etcd_version: base.etcd.version.clone(),
                 has_old_auth: false,
                 cluster: None,
             });
@@ -86,23 +89,6 @@ impl HistoryAccess {
         let ((database, summary), base) = (replayed?, base.clone());
         let name = self.name_point(plan.revision);
         run_blocking(move || finish_point(database, summary, purpose, &base, &name)).await
-    }
-
-    /// Returns the cluster's etcd version at a point: its backup's, unless history has a later one.
-    pub async fn read_etcd_version(
-        &self,
-        chosen: &ChosenPoint,
-    ) -> Result<Option<String>, HistoryError> {
-        let base = &chosen.backup.manifest;
-        let Some(plan) = chosen.replay.as_ref().filter(|_| chosen.replays_changes()) else {
-            return Ok(base.etcd.version.clone());
-        };
-        let revisions = RevisionRange { after: base.etcd.revision, last: plan.revision };
-        let reading =
-            self.read_changes(plan.timeline, revisions, |reader| reader.visit(|_, _, _| Ok(())));
-        let state = reading.await?.cluster.filter(|state| state.is_newer_than(base));
-        let sampled = state.map(|state| state.version).filter(|version| !version.is_empty());
-        Ok(sampled.or_else(|| base.etcd.version.clone()))
     }
 
     /// Builds the database at `last`, with the members and alarms of that time.
@@ -181,6 +167,15 @@ impl HistoryAccess {
     }
 }
 
+impl ReadSummary {
+    /// The etcd version at the last revision: that of the base, unless history has a later one.
+    pub(crate) fn etcd_version(&self, base: &Manifest) -> Option<String> {
+        let state = self.cluster.as_ref().filter(|state| state.is_newer_than(base));
+        let sampled = state.map(|state| &state.version).filter(|version| !version.is_empty());
+        sampled.or(base.etcd.version.as_ref()).cloned()
+    }
+}
+
 fn finish_point(
     database: ReplayedDatabase,
     summary: ReadSummary,
@@ -188,7 +183,7 @@ fn finish_point(
     base: &Manifest,
     name: &std::path::Path,
 ) -> Result<FetchedPoint, HistoryError> {
-    let guessed_leases = database.guessed_leases;
+    let (guessed_leases, etcd_version) = (database.guessed_leases, summary.etcd_version(base));
     let [earlier, latest] = [&summary.cluster, &summary.final_cluster]
         .map(|state| state.as_ref().filter(|state| state.is_newer_than(base)));
     let latest = latest.or(earlier);
@@ -210,7 +205,7 @@ fn finish_point(
     warnings.extend(size_warning);
     if let Some(change) = latest.and_then(|state| state.describe_change(&base.etcd)) {
         warnings.push(format!(
-            "the default members and etcd version are those of backup {}, but at this point the cluster had {change}",
+            "at this point the cluster had {change}, unlike in backup {}, which provides the default members",
             base.id
         ));
     }
@@ -228,6 +223,7 @@ fn finish_point(
         snapshot,
         checked_at: checked.map(|range| range.last),
         warnings,
+        etcd_version,
         has_old_auth,
         cluster: cluster.cloned(),
     })

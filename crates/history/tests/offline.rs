@@ -302,7 +302,7 @@ async fn a_point_is_never_passed_and_the_revision_is_raised_above_all_that_was_r
     ] {
         let chosen = archive.choose(&point).await.unwrap();
         assert_eq!((chosen.revision().0, chosen.is_exact), (revision, is_exact), "{point}");
-        assert_eq!(chosen.recorded, Revision(600));
+        assert_eq!((chosen.highest, chosen.has_history), (Revision(600), true));
     }
     for absent in ["revision:359", "mark:none", "before-delete:none", "before:none@400"] {
         archive.choose(absent).await.unwrap_err();

@@ -199,7 +199,7 @@ async fn the_highest_revision_includes_backups_whose_history_is_gone() {
     scene.back_up("b", 60, BUMP + 7, 50);
     scene.record(original, 0..170, 100).await;
     let chosen = scene.access.choose_point(&"latest".parse().unwrap(), at(9000), &drop).await;
-    assert_eq!(chosen.unwrap().recorded, Revision(BUMP + 7));
+    assert_eq!(chosen.unwrap().highest, Revision(BUMP + 7));
 }
 
 #[tokio::test]

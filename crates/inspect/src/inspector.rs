@@ -4,7 +4,7 @@ use crate::{InspectError, View, keyring::choose_keyring};
 use backup::{Watcher, fetch::From as Location};
 use codec::Identities;
 use history::{ChainError, HistoryError, RestorePoint};
-use source::{KeyView, Notice, ReadOptions, RepositoryPoint, ResolvedPoint, Source, SourceError};
+use source::{KeyView, Notice, ReadOptions, RepositoryPoint, Source, SourceError};
 use std::sync::Arc;
 
 /// A source that can be opened at any number of points.
@@ -56,21 +56,22 @@ impl Inspector {
         if let Source::External { watcher, .. } = &mut source {
             *watcher = (self.watch)(0);
         }
-        let resolved = match source {
+        let loaded = match source {
             // `resolve` would also count the keys, which only a restore needs.
-            Source::Repository(repository, cluster) => ResolvedPoint::Repository(Box::new(
-                RepositoryPoint::choose(repository, cluster, at, identities, options).await?,
-            )),
-            source => source.resolve(at, identities, options).await?,
-        };
-        let ((snapshot, rule), point) = match resolved {
-            ResolvedPoint::Repository(point) => {
-                let watcher = (self.watch)(point.chosen.backup.manifest.db.bytes);
-                (point.fetch_database(watcher).await?, Some(*point))
+            Source::Repository(repository, cluster) => {
+                let point =
+                    RepositoryPoint::choose(repository, cluster, at, identities, options).await?;
+                point.fetch_database((self.watch)(point.chosen.backup.manifest.db.bytes)).await?
             }
-            ResolvedPoint::Loaded(point) => ((point.snapshot, point.rule), None),
+            source => {
+                let resolved = source.resolve(at, identities, options).await?;
+                resolved.load(&options.spool_dir, |bytes| (self.watch)(bytes)).await?
+            }
         };
+        let point = loaded.in_repository().cloned();
         let mut on_finding = |finding| options.notices.emit(Notice::Damage(finding));
-        Ok((KeyView::open(snapshot, rule, &mut on_finding)?, point))
+        let keys = KeyView::open(loaded.snapshot, loaded.rule, &mut on_finding)?;
+        point.iter().try_for_each(|point| point.compare_snapshot(keys.snapshot()))?;
+        Ok((keys, point))
     }
 }

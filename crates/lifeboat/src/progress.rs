@@ -44,6 +44,16 @@ impl ByteProgress {
         }
     }
 
+    /// Returns a receiver that shows the progress of a restore until it is dropped.
+    pub(crate) fn of_restore() -> impl Fn(restore::Progress) {
+        let bar = Self::new("building", 0);
+        move |progress| match progress {
+            restore::Progress::Building(total) => bar.set_total(total),
+            restore::Progress::Built(more) => bar.add(more),
+            restore::Progress::Syncing => bar.announce_step("verifying and syncing"),
+        }
+    }
+
     /// Sets how many bytes there are in all, once that is known.
     pub(crate) fn set_total(&self, total: u64) {
         self.total.store(total, Ordering::Relaxed);

@@ -1,32 +1,30 @@
 //! Making data directories from a snapshot: the flags and the steps that `snapshot restore` and `restore` share.
 
 mod hosts;
-mod members;
 mod notes;
 
 use crate::{
-    commands::{findings, save::note_local_locks},
+    commands::{findings::print_finding, save::note_local_locks},
     context::{CommandContext, InvokedAs},
     interrupt::Interrupt,
     output::{self, Format},
     progress::ByteProgress,
     report::{Exit, Failure},
-    revision_bump::RevisionBump,
+    revision_bump::check_bump,
     undone::{UndoneLookup, UndoneSummary},
 };
-use history::{ChosenPoint, RestorePoint};
+use history::RestorePoint;
 use inspect::UndoneSearch;
-use members::DEFAULT_NAME;
 pub(crate) use notes::print_alarm_notes;
-use notes::{print_notes, print_owner_note};
+use notes::{print_notes, print_owner_note, report_member_note};
 use recover::find_old_data_floor;
-use restore::{
-    Destination, Progress, RestorePlan, RestoredCluster, RevisionFloor, Room, Staged,
-    TargetVersion, format_members, raised, release_of,
+use repository::manifest::Member;
+use restore::{Destination, RevisionFloor, Room, TargetVersion, format_members, raised};
+use source::{
+    CheckedPoint, DEFAULT_NAME, Drift, LoadedPoint, MemberRequest, NewCluster, PinnedPoint,
+    RepositoryPoint, RequestedBump, RestoreRequest, Restored,
 };
-use snapshot::{DigestRule, Fetched, Snapshot};
-use source::{Drift, PinnedPoint};
-use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+use std::path::PathBuf;
 use units::Revision;
 
 const HEADING: &str = "New cluster";
@@ -63,7 +61,7 @@ pub(crate) struct NewClusterArgs {
     /// Bump the revision by N (auto: 1000000000) and mark earlier ones compacted [default: auto;
     /// for `snapshot restore`, 0]
     #[arg(long, value_name = "N|auto", help_heading = HEADING)]
-    bump_revision: Option<RevisionBump>,
+    bump_revision: Option<RequestedBump>,
 
     /// Accepted for etcdutl compatibility; implied by --bump-revision
     #[arg(long, requires = "bump_revision", help_heading = HEADING)]
@@ -128,14 +126,6 @@ struct RestoreSummary {
     dry_run: bool,
     #[serde(flatten)]
     undone: UndoneSummary,
-    #[serde(skip)]
-    member_ids: BTreeMap<String, String>,
-}
-
-#[derive(serde::Serialize)]
-struct RestoreSummaryJson {
-    #[serde(flatten)]
-    restored: RestoreSummary,
     members: Vec<RestoredMemberJson>,
 }
 
@@ -148,87 +138,98 @@ struct RestoredMemberJson {
 
 /// The cluster to be made.
 pub(crate) struct PlannedCluster {
-    cluster: RestoredCluster,
-    /// The member that is restored, unless all are.
-    name: String,
-    /// Whether the members are those of the backup.
-    has_former_members: bool,
-    /// Whether `cluster` is a placeholder until the snapshot is read, as the manifest lists nobody.
-    pub(crate) lacks_members: bool,
+    pub(crate) request: RestoreRequest,
     token: String,
-    /// The version that the backed-up cluster ran, if it is known.
-    version: Option<TargetVersion>,
-    /// The backup's revision, by its manifest.
-    revision: Option<Revision>,
-    /// The hash over all pairs, by the backup's manifest.
-    hash: Option<u32>,
-    /// Notes for the user on what was assumed, and on what becomes of learners. For a backup they are printed with the plan,
-    /// for a file once it has been read.
+    has_former_members: bool,
+    /// Whether the members are a placeholder until the snapshot is read.
+    pub(crate) lacks_members: bool,
+    /// What was assumed, and what becomes of learners.
     pub(crate) notes: Vec<String>,
-    /// The request to use instead if the members are restored one by one. It is checked when the
-    /// snapshot has been read, because a file's members are not known earlier.
-    pub(crate) pinned: Option<PinnedPoint>,
-    /// Set if what the restore undoes is still to be reported, once the snapshot has been read.
-    pub(crate) undone_lookup: Option<UndoneLookup>,
-    /// What the bump of a file is checked against, once its revision is known.
-    pub(crate) floor: Option<RevisionFloor>,
 }
 
 impl PlannedCluster {
-    /// Adds notes on what becomes of `learned`, the members that had no vote.
-    fn note_learners(&mut self, learned: &[String]) {
-        let members = self.cluster.members();
-        for member in members.iter().filter(|member| learned.contains(&member.name)) {
-            let name = &member.name;
-            self.notes.push(match member.is_learner {
-                true => format!("{name} was a learner, and is restored as a learner (non-voting)"),
-                false => format!("{name} was a learner, and becomes a voting member; pass --learner {name} to keep it a learner"),
-            });
-        }
-        let learners = members.iter().filter(|member| member.is_learner).count();
-        if learners > 1 {
-            self.notes.push(format!(
-                "etcd 3.6 and later need --max-learners {learners} to start with {learners} learners"
-            ));
-        }
+    /// Fails now if the destination is in use, or `revision` cannot be bumped by `bump`.
+    pub(crate) fn check_feasible(&self, revision: Revision, bump: u64) -> Result<(), Failure> {
+        self.request.destination.check(&self.request.cluster)?;
+        raised(revision, bump)?;
+        Ok(())
+    }
+
+    /// The data directory of each member that is restored.
+    pub(crate) fn data_dirs(&self) -> Vec<(String, PathBuf)> {
+        self.request.destination.data_dirs(&self.request.cluster)
     }
 
     /// The new cluster, as `--initial-cluster` has it.
     pub(crate) fn initial_cluster(&self) -> String {
-        let mut members: Vec<_> = self.cluster.members().iter().collect();
+        let mut members: Vec<_> = self.request.cluster.members().iter().collect();
         members.sort_by_key(|member| &member.name);
         format_members(members.into_iter().map(|member| (&*member.name, &*member.peer_urls)))
     }
 }
 
 impl NewClusterArgs {
-    /// Plans the cluster for a backup: with the members and the version that it names, unless the flags say otherwise.
+    /// Plans the cluster that replaces the `former` members, which may not be known yet.
+    fn plan_cluster(&self, former: Option<&[Member]>) -> Result<PlannedCluster, Failure> {
+        let members = MemberRequest {
+            name: self.name.as_deref(),
+            advertised_urls: self.initial_advertise_peer_urls.as_deref(),
+            all_members: self.all_members.is_some(),
+            initial_cluster: self.initial_cluster.as_deref(),
+            learners: &self.learners,
+            has_etcdutl_defaults: self.has_etcdutl_defaults,
+        };
+        let token = self.choose_token()?;
+        let NewCluster { cluster, name, has_former_members, notes } =
+            members.plan(former, &token)?;
+        let (given, destination) = (self.target_version.as_ref(), self.destination(&name));
+        let target = given.map(|given| given.version);
+        let version_note = given.and_then(|given| given.version.note(&given.release));
+        let member_notes = notes.into_iter().filter_map(report_member_note);
+        Ok(PlannedCluster {
+            request: RestoreRequest { cluster, destination, target, bump: 0 },
+            token,
+            has_former_members,
+            lacks_members: former.is_none() && self.initial_cluster.is_none(),
+            notes: version_note.into_iter().chain(member_notes).collect(),
+        })
+    }
+
+    /// Checks the flags before a source without a manifest is read.
+    pub(crate) fn check_flags(&self, bump: u64) -> Result<(), Failure> {
+        self.plan_cluster(None)?.check_feasible(Revision::FIRST, bump)
+    }
+
+    /// Plans the cluster from the manifest of a point.
     pub(crate) fn plan_cluster_of_point(
         &self,
-        point: &ChosenPoint,
+        point: &RepositoryPoint,
     ) -> Result<PlannedCluster, Failure> {
-        let (etcd, revision) = (&point.backup.manifest.etcd, point.revision());
-        let lacks_members = etcd.members.is_empty() && self.initial_cluster.is_none();
-        let mut planned = if lacks_members {
-            self.plan_cluster()
-        } else {
-            self.plan_cluster_after(&etcd.members)
-        }?;
-        planned.notes.extend(lacks_members.then(|| {
+        let members = point.chosen.backup.manifest.etcd.members.as_slice();
+        let mut planned = self.plan_cluster((!members.is_empty()).then_some(members))?;
+        planned.notes.extend(planned.lacks_members.then(|| {
             "the manifest lists no members, so they will be read from the snapshot; the plan shows a placeholder".to_owned()
         }));
-        if self.target_version.is_none()
-            && let Some(release) = &etcd.version
-        {
-            planned.version = TargetVersion::nearest(release);
-            planned.notes.extend(planned.version.and_then(|version| version.note(release)));
+        let release = point.etcd_version.as_deref().filter(|_| self.target_version.is_none());
+        planned.notes.extend(release.and_then(|it| TargetVersion::nearest(it)?.note(it)));
+        Ok(planned)
+    }
+
+    /// Plans the cluster from the members in the snapshot, and prints its notes.
+    pub(crate) fn plan_cluster_of_snapshot(
+        &self,
+        point: &CheckedPoint,
+        pinned: Option<PinnedPoint>,
+    ) -> Result<PlannedCluster, Failure> {
+        let members: Vec<_> =
+            point.snapshot.survey().members.iter().map(backup::member_of_snapshot).collect();
+        let planned = self.plan_cluster(Some(&members))?;
+        if planned.has_former_members {
+            info_line!("note: using the members from the snapshot: {}", planned.initial_cluster());
         }
-        Ok(PlannedCluster {
-            lacks_members,
-            revision: Some(revision),
-            hash: (revision == etcd.revision).then_some(etcd.hash),
-            ..planned
-        })
+        planned.notes.iter().for_each(|note| info_line!("note: {note}"));
+        self.check_same_on_each_host(&planned, pinned)?;
+        Ok(planned)
     }
 
     /// The folder that the data directories will be in. It has room for them, so temporary files go there, too.
@@ -236,146 +237,63 @@ impl NewClusterArgs {
         Ok(self.destination(DEFAULT_NAME).parent()?)
     }
 
-    /// Fails now where the restore is known to fail later: if the destination is in use, or the revision cannot be raised by
-    /// `bump`.
-    pub(crate) fn check_feasible(
-        &self,
-        planned: &PlannedCluster,
-        bump: u64,
-    ) -> Result<(), Failure> {
-        self.destination(&planned.name).check(&planned.cluster)?;
-        raised(planned.revision.unwrap_or(Revision::FIRST), bump)?;
-        Ok(())
-    }
-
-    /// Where the data directories will be, and how many bytes they take if the database has `database_bytes`.
-    pub(crate) fn space_needed(
-        &self,
-        planned: &PlannedCluster,
-        database_bytes: u64,
-    ) -> (PathBuf, u64) {
-        let destination = self.destination(&planned.name);
-        let bytes = destination.bytes(&planned.cluster, database_bytes);
-        match destination {
-            Destination::AllMembers { dir } => (dir, bytes),
-            Destination::Member { data_dir, .. } => (data_dir, bytes),
-        }
-    }
-
-    /// The data directory of each member that is made.
-    pub(crate) fn data_dirs(&self, planned: &PlannedCluster) -> Vec<(String, PathBuf)> {
-        self.destination(&planned.name).data_dirs(&planned.cluster)
-    }
-
-    /// The etcd version that the directories are for, if the flags or the backup name one.
-    pub(crate) fn target_version(&self, planned: &PlannedCluster) -> Option<TargetVersion> {
-        self.target_version.as_ref().map(|said| said.version).or(planned.version)
-    }
-
-    /// Verifies the snapshot, builds the data directories, and puts them in place.
-    pub(crate) fn restore(
+    /// Restores a point without a manifest. Its revision and members are known once it is checked.
+    pub(crate) fn restore_loaded(
         &self,
         context: &CommandContext,
-        mut planned: PlannedCluster,
-        snapshot: Snapshot<Fetched>,
-        rule: DigestRule,
-        mut bump: u64,
+        point: LoadedPoint,
+        pinned: Option<PinnedPoint>,
+        live_floor: Option<RevisionFloor>,
+        undone_lookup: Option<UndoneLookup>,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        self.check_feasible(&planned, bump)?;
-        if rule == DigestRule::Required && snapshot.stored_digest().is_none() {
-            // It will be refused, but whatever else is wrong with it is reported first.
-            let refused = snapshot.verify(rule, &mut |finding| findings::print_finding(&finding));
-            return Err(refused.expect_err("a file without a digest is not proved").into());
-        }
-        let snapshot = snapshot.walk(&mut |finding| findings::print_finding(&finding))?;
-        let found = snapshot.survey().revision();
-        if let Some(said) = planned.revision.filter(|said| *said != found) {
-            return Err(Failure::damaged(
-                format!(
-                    "the manifest records revision {said}, but the snapshot is at revision {found}"
-                ),
-                "find out who changed the manifest; `lifeboat verify` reports any other differences",
-            ));
-        }
-        // The digest was computed on the way to the disk, this hash of what came back from it.
-        let found = snapshot.survey().status_hash;
-        if let Some(said) = planned.hash.filter(|said| *said != found) {
-            return Err(Failure::damaged(
-                format!(
-                    "the manifest records hash {said}, but the unpacked snapshot has hash {found}"
-                ),
-                "check the disk that the snapshot was unpacked to, and run `lifeboat verify` to check the backup",
-            ));
-        }
-        let target = match self.target_version(&planned) {
-            Some(target) => target,
-            None => {
-                let target = TargetVersion::of_snapshot(&snapshot)?;
-                let note = release_of(&snapshot).and_then(|release| target.note(release));
-                note.iter().for_each(|note| stderr_line!("warning: {note}"));
-                target
-            }
-        };
-        let (mut pinned, undone_lookup) = (planned.pinned.take(), planned.undone_lookup.take());
-        if planned.revision.is_none() {
-            let at = pinned.as_ref().and_then(|pinned| pinned.at.clone());
-            let revision = snapshot.survey().revision();
-            if let Some(raised) = self.raise_bump(planned.floor.take(), at, revision, bump) {
-                (bump, pinned) = (raised.bump, Some(raised));
-            }
-        }
-        if planned.revision.is_none() || planned.lacks_members {
-            // For a file, only now is it known who the members were.
-            planned = self.plan_cluster_after(&snapshot.survey().members)?;
-            if planned.has_former_members {
-                info_line!(
-                    "note: using the members from the snapshot: {}",
-                    planned.initial_cluster()
-                );
-            }
-            planned.notes.iter().for_each(|note| info_line!("note: {note}"));
-        }
-        self.check_same_on_each_host(&planned, pinned)?;
-        let destination = self.destination(&planned.name);
-        if self.dry_run {
-            let needed = self.space_needed(&planned, snapshot.db().size());
-            Room::of(&[needed])?.iter().try_for_each(Room::check)?;
-        }
-        let PlannedCluster { cluster, token, .. } = planned;
-        let plan = RestorePlan::new(&snapshot, cluster, destination.clone(), target, bump)?;
-        let mut restored = RestoreSummary::from_plan(&plan, token, self.dry_run);
+        let (bump, floor) = (point.bump(self.given_bump()), live_floor.max(point.floor()));
+        let point = point.check(print_finding)?;
+        let survey = point.snapshot.survey();
+        let at = pinned.as_ref().and_then(|pinned| pinned.at.clone());
+        let pinned = self.raise_bump(floor, at, survey.revision(), bump).or(pinned);
+        let bump = pinned.as_ref().map_or(bump, |pinned| pinned.bump);
+        let mut planned = self.plan_cluster_of_snapshot(&point, pinned)?;
+        planned.request.bump = bump;
+        let mut undone = UndoneSummary::default();
         if let Some(lookup) = undone_lookup {
-            let survey = snapshot.survey();
             let members = survey.members.iter().map(|member| member.id).collect();
             let mut search = UndoneSearch::new(survey.revision(), members);
             search.raft_index = survey.meta.consistent_index;
-            restored.undone = lookup.run(search, Some(interrupt))?;
-            if !self.dry_run {
-                stderr_text!("{}", restored.undone.to_text());
-            }
+            undone = lookup.run(search, Some(interrupt))?;
         }
-        if self.dry_run {
-            let data_dirs = destination.data_dirs(plan.cluster());
-            snapshot.prove(rule, &mut |finding| findings::print_finding(&finding))?;
-            return restored.print(context, &data_dirs);
-        }
-        destination.named_dirs().into_iter().for_each(note_local_locks);
-        let staged = build_directories(&plan, interrupt)?;
-        let snapshot = snapshot.prove(rule, &mut |finding| findings::print_finding(&finding))?;
-        if interrupt.is_requested() {
-            return Err(Failure::interrupted());
-        }
-        let survey = snapshot.survey().clone();
-        let report = staged.commit(snapshot)?;
-        print_notes(&survey, bump, report.database_bytes);
-        print_owner_note(&destination, &report);
-        restored.print(context, &report.data_dirs)
+        self.restore(context, planned, point, undone, interrupt)
     }
 
-    /// The value of `--bump-revision`, if it was given.
+    /// Runs the restore or its dry run, and prints the result.
+    pub(crate) fn restore(
+        &self,
+        context: &CommandContext,
+        planned: PlannedCluster,
+        point: CheckedPoint,
+        undone: UndoneSummary,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        let (request, destination) = (&planned.request, &planned.request.destination);
+        let restored = if self.dry_run {
+            let needed = destination.bytes(&request.cluster, point.snapshot.db().size());
+            Room::require(destination.path(), needed)?;
+            point.dry_run(request)?
+        } else {
+            stderr_text!("{}", undone.to_text());
+            destination.named_dirs().into_iter().for_each(note_local_locks);
+            let (survey, progress) = (point.snapshot.survey().clone(), ByteProgress::of_restore());
+            let restored = point.restore(request, progress, &|| interrupt.is_requested())?;
+            print_notes(&survey, request.bump, restored.report.database_bytes);
+            print_owner_note(destination, &restored.report);
+            restored
+        };
+        RestoreSummary::new(planned, restored, undone, self.dry_run).print(context)
+    }
+
+    /// The value of `--bump-revision`, if it was given. etcdutl's default is 0.
     pub(crate) fn given_bump(&self) -> Option<u64> {
-        self.bump_revision.map(RevisionBump::amount)
+        self.bump_revision.map(RequestedBump::amount).or(self.has_etcdutl_defaults.then_some(0))
     }
 
     /// Checks `bump` against `floor` and the old data next to the destination. If it must be larger,
@@ -391,7 +309,7 @@ impl NewClusterArgs {
             return None;
         }
         let floor = floor.max(find_old_data_floor(self.destination(DEFAULT_NAME).path()));
-        let bump = self.bump_revision.unwrap_or_default().check(floor, revision, bump)?;
+        let bump = check_bump(self.bump_revision, floor, revision, bump)?;
         Some(PinnedPoint { drift: Drift::RaisedBump, at, bump })
     }
 
@@ -432,71 +350,48 @@ fn make_token() -> Result<String, Failure> {
     Ok(format!("lifeboat-{:016x}", u64::from_ne_bytes(random)))
 }
 
-fn build_directories(plan: &RestorePlan<'_>, interrupt: &Interrupt) -> Result<Staged, Failure> {
-    let bar = ByteProgress::new("building", 0);
-    Ok(plan.build(&|progress| {
-        match progress {
-            Progress::Building(total) => bar.set_total(total),
-            Progress::Built(more) => bar.add(more),
-            Progress::Syncing => bar.announce_step("verifying and syncing"),
-        }
-        if interrupt.is_requested() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?)
-}
-
 impl RestoreSummary {
-    fn from_plan(plan: &RestorePlan<'_>, token: String, dry_run: bool) -> Self {
+    fn new(
+        planned: PlannedCluster,
+        restored: Restored,
+        undone: UndoneSummary,
+        dry_run: bool,
+    ) -> Self {
+        let cluster = &planned.request.cluster;
+        let members = restored.report.data_dirs.into_iter().map(|(name, data_dir)| {
+            let member = cluster.members().iter().find(|member| member.name == name);
+            let id = member.map(|member| member.id.to_string()).unwrap_or_default();
+            RestoredMemberJson { name, id, data_dir: data_dir.display().to_string() }
+        });
         Self {
-            revision: plan.revision(),
-            restored_revision: plan.revision(),
-            target_version: plan.target().to_string(),
-            cluster_id: plan.cluster().id().to_string(),
-            token,
+            revision: restored.revision,
+            restored_revision: restored.revision,
+            target_version: restored.target.to_string(),
+            cluster_id: cluster.id().to_string(),
+            token: planned.token,
             dry_run,
-            undone: UndoneSummary::default(),
-            member_ids: plan
-                .cluster()
-                .members()
-                .iter()
-                .map(|member| (member.name.clone(), member.id.to_string()))
-                .collect(),
+            undone,
+            members: members.collect(),
         }
     }
 
-    fn print(
-        self,
-        context: &CommandContext,
-        data_dirs: &[(String, PathBuf)],
-    ) -> Result<(), Failure> {
-        let members = data_dirs.iter().map(|(name, data_dir)| RestoredMemberJson {
-            name: name.clone(),
-            id: self.member_ids.get(name).cloned().unwrap_or_default(),
-            data_dir: data_dir.display().to_string(),
-        });
-        let members: Vec<_> = members.collect();
+    fn print(&self, context: &CommandContext) -> Result<(), Failure> {
         match (context.invoked_as, context.format) {
             // etcdctl and etcdutl print nothing but logs.
-            (InvokedAs::EtcdTool, _) if !self.dry_run => {
-                info_line!("{}", self.render(&members).trim_end());
-            }
-            (_, Format::Json) => {
-                output::print_result(&output::to_compatible_json_line(&RestoreSummaryJson {
-                    restored: self,
-                    members,
-                }))?;
-            }
-            _ => output::print_result(&self.render(&members))?,
+            (InvokedAs::EtcdTool, _) if !self.dry_run => info_line!("{}", self.render().trim_end()),
+            (_, Format::Json) => output::print_result(&output::to_compatible_json_line(self))?,
+            _ => output::print_result(&self.render())?,
         }
         Ok(())
     }
 
-    fn render(&self, members: &[RestoredMemberJson]) -> String {
+    fn render(&self) -> String {
         let verb = if self.dry_run { "would restore" } else { "restored" };
         let mut text = format!(
             "{verb} revision {} for etcd {}, cluster {}, token {}\n",
             self.revision, self.target_version, self.cluster_id, self.token
         );
-        for member in members {
+        for member in &self.members {
             text += &format!("{}, {}, {}\n", member.name, member.id, member.data_dir);
         }
         if self.dry_run {

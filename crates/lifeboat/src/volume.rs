@@ -108,10 +108,9 @@ fn probe(
     context: &CommandContext,
     interrupt: &Interrupt,
 ) -> Result<VolumeReport, VolumeError> {
-    let stop = || interrupt.is_requested();
     with_store(order, context, interrupt, async |store, identities| {
         let spool = std::env::temp_dir();
-        probe_source(order, store, &identities, &spool, &stop).await
+        probe_source(order, store, &identities, &spool).await
     })
 }
 

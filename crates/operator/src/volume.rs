@@ -16,10 +16,11 @@ use backup::fetch::FetchError;
 use codec::CodecError;
 use data_swap::{DataDirSwap, SwapError, SwapState};
 use history::HistoryError;
-use repository::{RepositoryError, listing::FindError};
+use repository::RepositoryError;
 use restore::RestoreError;
 use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
+use source::SourceError;
 use std::{io, path::PathBuf};
 use units::Revision;
 
@@ -87,6 +88,9 @@ pub struct VolumeReport {
     /// Whether the source has etcd's authentication enabled, if the probe has read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_auth: Option<bool>,
+    /// Warnings from reading the source, if the probe has read it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The last revision of the data that a rollback took out of use, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_revision: Option<Revision>,
@@ -102,31 +106,18 @@ pub enum VolumeError {
     /// The repository cannot be read.
     #[error(transparent)]
     Repository(#[from] RepositoryError),
-    /// The backup does not exist.
-    #[error(transparent)]
-    NotFound(#[from] FindError),
     /// The snapshot could not be fetched.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// History could not be replayed.
-    #[error(transparent)]
-    History(HistoryError),
     /// The snapshot is damaged.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// The snapshot could not be restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// The snapshot does not match its manifest.
-    #[error("the manifest records {what} {said}, but the snapshot has {found}")]
-    Differs {
-        /// What differs: `revision` or `hash`.
-        what: &'static str,
-        /// The value in the manifest.
-        said: i64,
-        /// The value of the snapshot.
-        found: i64,
-    },
+    /// The point was not found, cannot be replayed, or does not match its manifest.
+    #[error(transparent)]
+    Source(SourceError),
     /// The new data could not be put beside the old, or in their place.
     #[error(transparent)]
     Swap(#[from] SwapError),
@@ -151,14 +142,13 @@ pub enum VolumeError {
     },
 }
 
-impl From<HistoryError> for VolumeError {
-    fn from(error: HistoryError) -> Self {
+impl From<SourceError> for VolumeError {
+    fn from(error: SourceError) -> Self {
         match error {
-            HistoryError::Repository(error) => error.into(),
-            HistoryError::Find(error) => error.into(),
-            HistoryError::Fetch(error) => error.into(),
-            HistoryError::Snapshot(error) => error.into(),
-            error => Self::History(error),
+            SourceError::History(HistoryError::Repository(error)) => error.into(),
+            SourceError::History(HistoryError::Fetch(error)) => error.into(),
+            SourceError::Restore(error) => error.into(),
+            error => Self::Source(error),
         }
     }
 }
@@ -169,17 +159,13 @@ impl VolumeError {
         in_objects(&match self {
             Self::Settings(failure) => return failure.remedy.clone(),
             Self::Repository(error) => error.advice(),
-            Self::NotFound(error) => error.advice(),
             Self::Fetch(error) => error.advice(),
-            Self::History(error) => error.advice(),
+            Self::Source(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
             Self::Restore(RestoreError::NoSpace { .. }) => {
                 advise!("expand the volume, or remove old data (member.lifeboat-*) from it")
             }
             Self::Restore(error) => error.advice(),
-            Self::Differs { .. } => advise!(
-                "restore a different backup; `lifeboat verify` reports any other differences in this one"
-            ),
             Self::Swap(SwapError::UnexpectedNames { .. }) => {
                 advise!("inspect the volume: its directories were renamed outside this restore")
             }

@@ -10,18 +10,16 @@ use crate::{
     transfer::{pack_file, sha256_of_packed_file},
 };
 use advice::{Advice, Explain, FailureKind, advise};
-use etcd_raftfiles::restore::{RestoredCluster, Target};
+use etcd_raftfiles::restore::RestoredCluster;
 use etcd_schema::{ClusterId, KeyValue, MemberId, Record};
-use restore::{
-    Destination, Progress, RestoreError, RestorePlan, TargetVersion, hash_restored, parse_cluster,
-};
+use restore::{Destination, Progress, RestoreError, TargetVersion, hash_restored, parse_cluster};
 use serde::{Deserialize, Serialize};
-use snapshot::{DigestHasher, DigestRule, Fetched, Finding, Sha256Digest, Snapshot, SnapshotError};
+use snapshot::{DigestHasher, Sha256Digest, SnapshotError};
+use source::{CheckedPoint, RestoreRequest, Restored, SourceError};
 use std::{
     collections::BTreeMap,
     fs,
     io::{self, Read, Write},
-    ops::ControlFlow,
     path::{Path, PathBuf},
 };
 use units::Revision;
@@ -96,7 +94,7 @@ pub enum BuildError {
     Snapshot(#[from] SnapshotError),
     /// The data cannot be made from this backup.
     #[error(transparent)]
-    Restore(#[from] RestoreError),
+    Restore(Box<SourceError>),
     /// The backup has another revision than the planned one.
     #[error("the backup has revision {found}, but the plan expects {planned}")]
     OtherRevision { found: Revision, planned: Revision },
@@ -109,6 +107,15 @@ pub enum BuildError {
     /// A file cannot be written.
     #[error("cannot write {}", path.display())]
     Io { path: PathBuf, source: io::Error },
+}
+
+impl From<SourceError> for BuildError {
+    fn from(error: SourceError) -> Self {
+        match error {
+            SourceError::Restore(RestoreError::UnknownVersion { found }) => Self::Version { found },
+            error => Self::Restore(Box::new(error)),
+        }
+    }
 }
 
 impl Explain for BuildError {
@@ -222,11 +229,10 @@ fn snap_path(member: &str) -> String {
 /// Builds the data of all members in `folder`. Whatever was there before is removed.
 pub fn build_member_data(
     plan: &RecoveryPlan,
-    snapshot: Snapshot<Fetched>,
-    rule: DigestRule,
+    point: CheckedPoint,
     folder: &Path,
-    on_finding: &mut dyn FnMut(Finding),
-    on_progress: &dyn Fn(Progress) -> ControlFlow<()>,
+    on_progress: impl Fn(Progress),
+    is_interrupted: &dyn Fn() -> bool,
 ) -> Result<BuiltData, BuildError> {
     let io_error = |path: &Path| {
         let path = path.to_owned();
@@ -236,49 +242,32 @@ pub fn build_member_data(
         fs::remove_dir_all(folder).map_err(io_error(folder))?;
     }
     fs::create_dir_all(folder).map_err(io_error(folder))?;
-    let snapshot = snapshot.walk(on_finding)?;
-    let found = snapshot.survey().revision();
+    let (found, auth) = (point.snapshot.survey().revision(), point.snapshot.survey().auth_enabled);
     if let Some(planned) =
         plan.backup.revision.filter(|planned| plan.backup.name.is_some() && *planned != found)
     {
         return Err(BuildError::OtherRevision { found, planned });
     }
-    let target = match plan.target_version() {
-        Some(version) => {
-            TargetVersion::of_release(&version).ok_or(BuildError::Version { found: version })?
-        }
-        None => TargetVersion::of_snapshot(&snapshot).map_err(|error| match error {
-            RestoreError::UnknownVersion { found } => BuildError::Version { found },
-            error => error.into(),
-        })?,
-    };
-    let cluster =
-        parse_cluster(&plan.initial_cluster(), &plan.token, &[]).map_err(RestoreError::from)?;
+    let parse =
+        |found: String| TargetVersion::of_release(&found).ok_or(BuildError::Version { found });
+    let target = plan.target_version().map(parse).transpose()?;
+    let cluster = parse_cluster(&plan.initial_cluster(), &plan.token, &[])
+        .map_err(|error| SourceError::Restore(error.into()))?;
     let first = cluster.members()[0].name.clone();
     let data_dir = folder.join("tree");
     let destination = Destination::Member { name: first, data_dir, wal_dir: None };
-    let restoring = RestorePlan::new(
-        &snapshot,
-        cluster.clone(),
-        destination,
-        target,
-        plan.bump.amount_above(found),
-    )?;
-    let auth = snapshot.survey().auth_enabled;
-    let revision = restoring.revision();
-    let staged = restoring.build(on_progress)?;
-    let snapshot = snapshot.prove(rule, on_finding)?;
-    staged.commit(snapshot)?;
+    let bump = plan.bump.amount_above(found);
+    let request = RestoreRequest { cluster: cluster.clone(), destination, target, bump };
+    let Restored { revision, target, .. } = point.restore(&request, on_progress, is_interrupted)?;
 
     let db = folder.join(DB);
     let bytes = fs::metadata(&db).map_err(io_error(&db))?.len();
     let packed = folder.join(PACKED);
     let digest = pack_file(&db, &packed).map_err(io_error(&packed))?;
     let mut sha256 = BTreeMap::from([(DB.to_owned(), digest)]);
-    let wal_target = if target == TargetVersion::V3_4 { Target::Etcd34 } else { Target::Etcd35 };
     for member in cluster.members() {
         let files = [
-            (wal_path(&member.name), cluster.wal(member.id, wal_target)),
+            (wal_path(&member.name), cluster.wal(member.id, target.wal_target())),
             (snap_path(&member.name), cluster.snap()),
         ];
         for (below, bytes) in files {

@@ -23,6 +23,7 @@ mod lineage;
 mod old_data;
 mod plan;
 pub mod platform;
+mod point;
 mod replace;
 mod request;
 mod rescue;

@@ -45,6 +45,14 @@ impl Room {
         Ok(rooms.into_values().collect())
     }
 
+    /// Fails unless the file system of `path` has `needed` bytes free.
+    pub fn require(path: &Path, needed: u64) -> Result<Self, RestoreError> {
+        let path = existing(path)?;
+        let room = Self { available: free_in(&path)?, path, needed };
+        room.check()?;
+        Ok(room)
+    }
+
     /// Refuses what would not fit.
     pub fn check(&self) -> Result<(), RestoreError> {
         let Self { path, needed, available } = self.clone();
@@ -117,7 +125,7 @@ fn existing(path: &Path) -> Result<PathBuf, RestoreError> {
 }
 
 /// Bytes that can be written to the file system of a folder.
-pub(crate) fn free_in(folder: &Path) -> Result<u64, RestoreError> {
+fn free_in(folder: &Path) -> Result<u64, RestoreError> {
     let stat = rustix::fs::statvfs(folder).map_err(|e| io_error("inspect", folder)(e.into()))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }

@@ -5,7 +5,7 @@
 //! amended once it is proved. Of gigabytes, a few pages are written twice.
 
 use crate::{
-    ahead::free_in,
+    ahead::Room,
     database::{self, Amendment, BuiltDatabase, DatabaseError, Rewrite},
     error::RestoreError,
     owner::DirectoryOwner,
@@ -318,12 +318,8 @@ pub(crate) fn elsewhere(wal_dir: &Path, data_dir: &Path) -> Result<Option<PathBu
 
 /// Whether `needed` bytes are free where `staged` is. `shown` is what the user calls that place.
 fn check_space(staged: &Path, shown: &Path, needed: u64) -> Result<(), RestoreError> {
-    let on = staged.ancestors().find(|path| path.is_dir()).unwrap_or(staged);
-    let available = free_in(on)?;
-    if available < needed {
-        return Err(RestoreError::NoSpace { path: shown.to_owned(), needed, available });
-    }
-    Ok(())
+    let room = Room::of(&[(staged.to_owned(), needed)])?.remove(0);
+    Room { path: shown.to_owned(), ..room }.check()
 }
 
 /// Walks what was written: every page sound, and the hash that of what was put in.

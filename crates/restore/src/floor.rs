@@ -19,9 +19,14 @@ impl RevisionFloor {
     /// Ordinary writes since the backup do not change the bump, so hosts that find different floors
     /// still restore the same revision. The bump of an earlier restore does change it.
     pub fn raise(&self, revision: Revision, bump: u64) -> Option<u64> {
-        let margin = revision.saturating_add(bump).writes_since(self.revision);
-        (margin < BUMP_AUTO / 2).then(|| bump_past(self.revision, revision, BUMP_AUTO))
+        let is_enough = has_margin(revision.saturating_add(bump), self.revision);
+        (!is_enough).then(|| bump_past(self.revision, revision, BUMP_AUTO))
     }
+}
+
+/// Whether a cluster that starts at `restored` has at least half of the usual margin above `floor`.
+pub fn has_margin(restored: Revision, floor: Revision) -> bool {
+    restored.writes_since(floor) >= BUMP_AUTO / 2
 }
 
 #[cfg(test)]

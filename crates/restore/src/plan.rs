@@ -90,11 +90,6 @@ impl<'s> RestorePlan<'s> {
         self.bump_to.unwrap_or_else(|| self.source.survey().revision())
     }
 
-    /// The version of etcd that the directories are for.
-    pub fn target(&self) -> TargetVersion {
-        self.target
-    }
-
     /// Members whose directories will be made: their names, in the order of their ids.
     pub fn members(&self) -> Vec<&str> {
         match &self.destination {

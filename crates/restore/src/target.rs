@@ -90,7 +90,8 @@ impl TargetVersion {
         self.min(Self::V3_6)
     }
 
-    pub(crate) fn wal_target(self) -> Target {
+    /// The WAL format that this version reads.
+    pub fn wal_target(self) -> Target {
         if self == Self::V3_4 { Target::Etcd34 } else { Target::Etcd35 }
     }
 }

@@ -407,19 +407,19 @@ impl Snapshot<Verified> {
     pub fn digests(&self) -> Digests {
         *self.state.digests.get_or_init(|| DigestThread::start(Arc::clone(&self.mapped)).finish())
     }
+}
 
+impl<S: Surveyed> Snapshot<S> {
     /// HashKV at `revision`, or at the newest when `None`.
     pub fn hash_kv(&self, revision: Option<i64>) -> Result<HashKv, SnapshotError> {
         let db = self.db();
         let error = |source| SnapshotError::HashKv { path: self.path.clone(), source };
         let read = |e: bolt::BoltError| error(HashKvError::Read(ReadError::Bolt(e)));
-        let key = db.bucket(bucket::KEY).map_err(read)?.expect("a verified file has bucket key");
+        let key = db.bucket(bucket::KEY).map_err(read)?.expect("a walked file has bucket key");
         let compact_revision = self.survey().meta.compact_revision();
         hash_kv(|| records(&key), compact_revision, revision).map_err(error)
     }
-}
 
-impl<S: Surveyed> Snapshot<S> {
     /// What the database holds.
     pub fn survey(&self) -> &Survey {
         self.state.survey()

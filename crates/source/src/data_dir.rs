@@ -40,6 +40,7 @@ fn read_member(
         snapshot: snapshot.with_digests(saved.snapshot.digests()),
         rule: DigestRule::Required,
         origin: Origin::DataDir { revision, highest },
+        notices: notices.clone(),
     })
 }
 

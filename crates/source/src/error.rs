@@ -3,7 +3,7 @@ use data_dir::HistoryPoint;
 use history::{HistoryError, RestorePoint};
 use units::Revision;
 
-/// Why a source cannot be opened at a point.
+/// Why a source cannot be opened at a point, or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     /// A backup name or a mark was requested from a source that has neither.
@@ -20,6 +20,19 @@ pub enum SourceError {
     /// A snapshot is damaged.
     #[error(transparent)]
     Snapshot(#[from] snapshot::SnapshotError),
+    /// A snapshot differs from what the repository records about it.
+    #[error("the manifest records {fact} {recorded}, but the snapshot has {found}")]
+    Mismatch {
+        /// What differs, such as `revision`.
+        fact: &'static str,
+        /// The value in the repository.
+        recorded: u64,
+        /// The value in the snapshot.
+        found: u64,
+    },
+    /// The data directories cannot be created.
+    #[error(transparent)]
+    Restore(#[from] restore::RestoreError),
     /// A snapshot has compacted the revision, or ends before it.
     #[error("revision {revision} not found: the snapshot covers revisions {first} to {last}")]
     RevisionNotInSnapshot {
@@ -49,6 +62,8 @@ impl Explain for SourceError {
             Self::History(error) => error.kind(),
             Self::DataDir(error) => error.kind(),
             Self::Snapshot(error) => error.kind(),
+            Self::Mismatch { .. } => FailureKind::Damaged,
+            Self::Restore(error) => error.kind(),
             Self::RevisionNotInSnapshot { .. } | Self::ChangeNotInSnapshot { .. } => {
                 FailureKind::Failed
             }
@@ -63,6 +78,11 @@ impl Explain for SourceError {
             Self::History(error) => error.advice(),
             Self::DataDir(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
+            Self::Mismatch { .. } => advise!(
+                "run `lifeboat verify`, and use another backup if this one is damaged; otherwise \
+                 check the disk that it was unpacked to"
+            ),
+            Self::Restore(error) => error.advice(),
             Self::ChangeNotInSnapshot { .. } => {
                 advise!("list the changes of the key with `lifeboat inspect versions KEY`")
             }

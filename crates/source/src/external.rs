@@ -29,7 +29,7 @@ pub(crate) async fn load(
             SnapshotLocation::Backup { .. } => true,
         };
         let origin = if is_named { Origin::File } else { Origin::LatestFile };
-        return Ok(LoadedPoint { snapshot, rule, origin });
+        return Ok(LoadedPoint { snapshot, rule, origin, notices: options.notices.clone() });
     };
     drop(chain);
     let (revisions, notices) = (point.revisions, &options.notices);
@@ -39,5 +39,5 @@ pub(crate) async fn load(
         notices.emit(notice);
     }
     let origin = Origin::Chain { revision: revisions.last, highest: point.recorded };
-    Ok(LoadedPoint { snapshot: point.snapshot, rule, origin })
+    Ok(LoadedPoint { snapshot: point.snapshot, rule, origin, notices: options.notices.clone() })
 }

@@ -1,30 +1,39 @@
-//! Opens a source of etcd data at a point. `restore`, `export`, `log`, `recover` and the operator
-//! resolve points here, so that they agree on the data, the warnings and the revision bump.
+//! Opens a source of etcd data at a point, and restores it. The command line, `recover`, drills and
+//! the operator all use this, so they agree on the data, the checks and the warnings.
 //!
 //! ```text
-//!   Source ──resolve(point)──▶ ResolvedPoint ──▶ a snapshot, a revision bump, a pinned point
+//!   Source ─resolve─▶ ResolvedPoint ─load─▶ LoadedPoint ─check─▶ CheckedPoint ─restore─▶ Restored
+//!                                                └─verify─▶ a snapshot, to export or read
 //! ```
 //!
-//! **Invariant:** a resolved point is the one that was requested, or a [`Notice`] or its
-//! `is_exact` field reports how it may differ. **Invariant:** nothing is printed here.
+//! **Invariants:** a resolved point is the requested one, or a [`Notice`] reports how it may
+//! differ. A snapshot that differs from its manifest is not restored. Nothing is printed here.
 
+mod bump;
+mod check;
 mod data_dir;
 mod error;
 mod external;
 mod keys;
+mod members;
 mod notice;
 mod past;
 mod pin;
 mod repository;
 mod resolved;
+mod restoring;
 
 pub use self::repository::RepositoryPoint;
+pub use bump::{LowBump, RequestedBump, query_live_floor};
+pub use check::CheckedPoint;
 pub use error::SourceError;
 pub use keys::{KeyView, StoredChange};
+pub use members::{DEFAULT_CLUSTER, DEFAULT_NAME, MemberNote, MemberRequest, NewCluster};
 pub use notice::{Notice, Notices};
 pub use past::{Past, PastPoint, Period, find_later_backup};
 pub use pin::{Drift, PinnedPoint};
-pub use resolved::{LoadedPoint, ResolvedPoint};
+pub use resolved::{LoadedPoint, PlainSnapshot, ResolvedPoint};
+pub use restoring::{RestoreRequest, Restored};
 
 use ::data_dir::{HistoryPoint, StoppedMember};
 use ::repository::{ClusterName, Repository};

@@ -3,7 +3,12 @@
 use data_dir::StateReport;
 use history::KeyLoss;
 use jiff::Timestamp;
-use repository::{BackupId, history::RevisionRange, listing::UnfitReason};
+use repository::{
+    BackupId,
+    history::RevisionRange,
+    listing::{FallenRevision, UnfitReason},
+    manifest::SourceDoubt,
+};
 use snapshot::Finding;
 use std::{fmt, sync::Arc};
 use units::Revision;
@@ -13,6 +18,14 @@ use units::Revision;
 pub enum Notice {
     /// Why the point or its data may not be what was meant, such as a gap or another timeline.
     Doubt(String),
+    /// The requested point is not stored, so this earlier revision is used.
+    Inexact(Revision),
+    /// Time and revision disagree on which backup is the latest.
+    Fallen(FallenRevision),
+    /// The member that the backup was taken from may not have had the latest data.
+    StaleMember(SourceDoubt),
+    /// The cluster's members had different data when the backup was taken.
+    MembersDiffered,
     /// A backup that was closer to the point is not usable.
     SkippedBackup(BackupId, UnfitReason),
     /// The point has lost most of its keys.
@@ -39,6 +52,14 @@ impl Notice {
     pub fn to_warning(&self) -> Option<String> {
         match self {
             Self::Doubt(text) => Some(text.clone()),
+            Self::Inexact(revision) => Some(format!(
+                "the requested point is not stored; the nearest before it is revision {revision}"
+            )),
+            Self::Fallen(fallen) => Some(fallen.to_string()),
+            Self::StaleMember(doubt) => Some(format!("there may be newer data: {doubt}")),
+            Self::MembersDiffered => {
+                Some("the cluster's members had different data when the backup was created".into())
+            }
             Self::SkippedBackup(id, reason) => Some(format!("skipped {id}: {reason}")),
             Self::KeyLoss(loss) => Some(loss.to_string()),
             _ => None,

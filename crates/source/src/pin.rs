@@ -8,7 +8,6 @@ use data_dir::HistoryPoint;
 use history::RestorePoint;
 use jiff::{SignedDuration, Timestamp};
 use std::fmt;
-use units::Revision;
 
 /// A backup this recent may have been completed after the first host was restored.
 const RECENT_BACKUP: SignedDuration = SignedDuration::from_hours(1);
@@ -73,12 +72,11 @@ impl RepositoryPoint {
         now: Timestamp,
     ) -> Option<PinnedPoint> {
         let (chosen, backup) = (&self.chosen, &self.chosen.backup.manifest);
-        let has_history = chosen.recorded > Revision::UNSET;
         let drift = match &self.requested {
             _ if is_relative_time => Drift::RelativeTime,
             RestorePoint::Fixed(..) if given_bump.is_some() => return None,
             RestorePoint::Backup(_) if given_bump == Some(0) => return None,
-            _ if has_history => Drift::NewChanges,
+            _ if chosen.has_history => Drift::NewChanges,
             RestorePoint::Past(HistoryPoint::Revision(_)) if chosen.is_exact => return None,
             // `next` is the backup that this one has replaced; a named backup has none.
             _ if chosen.next.is_some() && now.duration_since(backup.finished) < RECENT_BACKUP => {
@@ -101,6 +99,9 @@ impl LoadedPoint {
     ) -> Option<PinnedPoint> {
         let bump = self.bump(given_bump);
         let (drift, revision) = match self.origin {
+            Origin::Repository(ref point) => {
+                return point.pin(given_bump, is_relative_time, Timestamp::now());
+            }
             Origin::File => return None,
             Origin::LatestFile => {
                 return Some(PinnedPoint { drift: Drift::NewFile, at: None, bump });

@@ -1,13 +1,13 @@
 //! A point of a repository: a backup, and the history replayed on it.
 
-use crate::{Notice, Notices, ReadOptions};
-use backup::Watcher;
+use crate::{LoadedPoint, Notice, Notices, ReadOptions, resolved::Origin};
+use backup::{Watcher, fetch::fetch_backup_into};
 use codec::{CodecError, Identities};
 use history::{ChosenPoint, FetchedPoint, HistoryAccess, HistoryError, KeyLoss, RestorePoint};
 use jiff::Timestamp;
 use repository::{ClusterName, Repository};
-use snapshot::{DigestRule, Fetched, Snapshot};
-use std::path::Path;
+use snapshot::DigestRule;
+use std::{fs::File, path::Path};
 
 /// A point that was chosen in a repository. Its backup has not been fetched.
 #[derive(Clone, Debug)]
@@ -20,6 +20,9 @@ pub struct RepositoryPoint {
     pub keys: Option<u64>,
     /// Set if the point has lost most of its keys.
     pub key_loss: Option<KeyLoss>,
+    /// The cluster's etcd version at the point. History may show an upgrade, so until the keys are
+    /// counted or the point is fetched, this is only the version of its backup.
+    pub etcd_version: Option<String>,
     /// The point that was requested.
     pub requested: RestorePoint,
     notices: Notices,
@@ -36,18 +39,25 @@ impl RepositoryPoint {
         options: &ReadOptions,
     ) -> Result<Self, HistoryError> {
         let mut point = Self::choose(repository, cluster, at, load_identities, options).await?;
-        match point.access.count_keys(&point.chosen).await {
-            Ok((keys, loss)) => (point.keys, point.key_loss) = (Some(keys), loss),
-            // The fetch reads the same data, and fails with the right advice if the fault lasts.
-            Err(error) if point.check_decryptable().is_ok() => point.notices.emit(Notice::Doubt(
-                format!("cannot count the keys to check for a mass deletion: {error}"),
-            )),
-            Err(_) => {}
+        // The fetch reads the same data, and fails with the right advice if the fault lasts.
+        if let Err(error) = point.scan_history().await
+            && point.check_decryptable().is_ok()
+        {
+            let doubt = format!("cannot count the keys to check for a mass deletion: {error}");
+            point.notices.emit(Notice::Doubt(doubt));
         }
         if let Some(loss) = &point.key_loss {
             point.notices.emit(Notice::KeyLoss(loss.clone()));
         }
         Ok(point)
+    }
+
+    async fn scan_history(&mut self) -> Result<(), HistoryError> {
+        let (trend, version) = self.access.scan_point(&self.chosen, 0).await?;
+        self.etcd_version = version;
+        let (keys, loss) = self.access.count_keys(&self.chosen, trend).await?;
+        (self.keys, self.key_loss) = (Some(keys), loss);
+        Ok(())
     }
 
     /// Like [`resolve`](Self::resolve), without counting keys. This is for a pinned point that the
@@ -67,13 +77,25 @@ impl RepositoryPoint {
         let warn = |warning| notices.emit(Notice::Doubt(warning));
         let chosen =
             access.choose_point_with_keys(at, keyring.as_ref(), Timestamp::now(), &warn).await?;
-        for (id, reason) in &chosen.skipped {
-            notices.emit(Notice::SkippedBackup(*id, reason.clone()));
-        }
         if let Some(load) = load_identities.filter(|_| chosen.may_need_key()) {
             access.identities = load();
         }
-        Ok(Self { access, chosen, keys: None, key_loss: None, requested: at.clone(), notices })
+        let (etcd_version, requested) = (chosen.backup.manifest.etcd.version.clone(), at.clone());
+        let point =
+            Self { access, chosen, keys: None, key_loss: None, etcd_version, requested, notices };
+        point.choice_notices().for_each(|notice| point.notices.emit(notice));
+        Ok(point)
+    }
+
+    /// The notices that follow from the choice and its manifest. They have already been emitted.
+    pub fn choice_notices(&self) -> impl Iterator<Item = Notice> {
+        let (chosen, etcd) = (&self.chosen, &self.chosen.backup.manifest.etcd);
+        (chosen.skipped.iter())
+            .map(|(id, reason)| Notice::SkippedBackup(*id, reason.clone()))
+            .chain((!chosen.is_exact).then(|| Notice::Inexact(chosen.revision())))
+            .chain(chosen.fallen.clone().map(Notice::Fallen))
+            .chain(etcd.doubt.map(Notice::StaleMember))
+            .chain((!etcd.hash_kv.differed.is_empty()).then_some(Notice::MembersDiffered))
     }
 
     /// Returns the same point with another directory for temporary files.
@@ -99,32 +121,42 @@ impl RepositoryPoint {
 
     /// Fetches the point as a snapshot with a checksum. `watcher` receives progress, and is dropped
     /// before any notice is reported.
-    pub async fn fetch_snapshot(
-        &self,
-        watcher: Watcher,
-    ) -> Result<Snapshot<Fetched>, HistoryError> {
+    pub async fn fetch_snapshot(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
         let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
         let fetched = self.access.fetch_point(base, replay, &watcher).await?;
         drop(watcher);
-        Ok(self.report_replay(fetched).0)
+        Ok(self.report_replay(fetched))
     }
 
     /// Fetches the point for a restore on this machine, which needs no checksum of a replay.
-    pub async fn fetch_database(
-        &self,
-        watcher: Watcher,
-    ) -> Result<(Snapshot<Fetched>, DigestRule), HistoryError> {
+    pub async fn fetch_database(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
         let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
         let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
         drop(watcher);
         Ok(self.report_replay(fetched))
     }
 
-    fn report_replay(&self, fetched: FetchedPoint) -> (Snapshot<Fetched>, DigestRule) {
+    /// Decodes a point that replays no changes into an empty `file` in the directory `dir`.
+    pub async fn fetch_into(
+        &self,
+        file: &File,
+        dir: &Path,
+        watcher: Watcher,
+    ) -> Result<LoadedPoint, HistoryError> {
+        let (store, manifest) = (self.access.repository.store(), &self.chosen.backup.manifest);
+        let identities = &self.access.identities;
+        let snapshot = fetch_backup_into(store, manifest, identities, file, dir, &watcher).await?;
+        let (origin, notices) = (Origin::Repository(Box::new(self.clone())), self.notices.clone());
+        Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices })
+    }
+
+    fn report_replay(&self, fetched: FetchedPoint) -> LoadedPoint {
         let warnings = fetched.warnings.into_iter().map(Notice::Doubt);
         for notice in warnings.chain(fetched.checked_at.map(Notice::ReplayVerified)) {
             self.notices.emit(notice);
         }
-        (fetched.snapshot, fetched.rule)
+        let FetchedPoint { snapshot, rule, etcd_version, .. } = fetched;
+        let origin = Origin::Repository(Box::new(Self { etcd_version, ..self.clone() }));
+        LoadedPoint { snapshot, rule, origin, notices: self.notices.clone() }
     }
 }

@@ -1,10 +1,14 @@
-//! A point of any source, and the revision bump that it needs.
+//! A point of any source, before and after it is loaded.
 
-use crate::{RepositoryPoint, SourceError};
-use backup::Watcher;
-use history::RestorePoint;
-use restore::{BUMP_AUTO, RevisionFloor, bump_past};
+use crate::{Notices, RepositoryPoint};
+use backup::{
+    Watcher,
+    fetch::{From as SnapshotLocation, fetch},
+};
+use codec::Identities;
+use history::HistoryError;
 use snapshot::{DigestRule, Fetched, Snapshot};
+use std::path::Path;
 use units::Revision;
 
 /// A point that was resolved in a [`Source`](crate::Source).
@@ -12,11 +16,26 @@ use units::Revision;
 pub enum ResolvedPoint {
     /// A point of a repository, which is fetched on request.
     Repository(Box<RepositoryPoint>),
+    /// A single snapshot, which is fetched on request.
+    Plain(Box<PlainSnapshot>),
     /// A point of any other source, which has been read.
     Loaded(Box<LoadedPoint>),
 }
 
-/// A snapshot that was read from a file, a chain or a data directory.
+/// A snapshot file or object. Deltas that are stored next to it are not replayed.
+#[derive(Debug)]
+pub struct PlainSnapshot {
+    /// Where it is.
+    pub location: SnapshotLocation,
+    /// The keys that may decrypt it.
+    pub identities: Identities,
+    /// Whether it must end with its checksum.
+    pub rule: DigestRule,
+    /// Receives warnings.
+    pub notices: Notices,
+}
+
+/// The snapshot of a point, on this machine.
 #[derive(Debug)]
 pub struct LoadedPoint {
     /// The snapshot. It has not been verified.
@@ -24,11 +43,13 @@ pub struct LoadedPoint {
     /// Whether it must end with its checksum.
     pub rule: DigestRule,
     pub(crate) origin: Origin,
+    pub(crate) notices: Notices,
 }
 
 /// What a loaded point came from. `highest` is the last revision that the source knows.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum Origin {
+    Repository(Box<RepositoryPoint>),
     File,
     /// The latest snapshot in a directory or under a prefix.
     LatestFile,
@@ -43,67 +64,47 @@ pub(crate) enum Origin {
 }
 
 impl ResolvedPoint {
-    /// Returns the point as a snapshot, and whether that must end with its checksum.
-    /// `watch` is given the download size, and returns the receiver of its progress.
-    pub async fn into_snapshot(
+    /// Returns the point if it is of a repository.
+    pub fn in_repository(&self) -> Option<&RepositoryPoint> {
+        match self {
+            Self::Repository(point) => Some(point),
+            Self::Plain(_) | Self::Loaded(_) => None,
+        }
+    }
+
+    /// Fetches the point if necessary, with temporary files in `spool_dir`. `watch` is given the
+    /// download size, or 0 if that is unknown, and returns the receiver of its progress.
+    pub async fn load(
         self,
+        spool_dir: &Path,
         watch: impl FnOnce(u64) -> Watcher,
-    ) -> Result<(Snapshot<Fetched>, DigestRule), SourceError> {
+    ) -> Result<LoadedPoint, HistoryError> {
         match self {
             Self::Repository(point) => {
                 let watcher = watch(point.chosen.backup.manifest.db.bytes);
-                Ok((point.fetch_snapshot(watcher).await?, DigestRule::Required))
+                point.with_spool_dir(spool_dir).fetch_snapshot(watcher).await
             }
-            Self::Loaded(point) => Ok((point.snapshot, point.rule)),
-        }
-    }
-}
-
-impl RepositoryPoint {
-    /// Returns what to add to the revision. `given` is the user's margin above every backup and all
-    /// history. With `BACKUP@REVISION` it is the whole bump instead, so that it cannot move.
-    pub fn bump(&self, given: Option<u64>) -> u64 {
-        self.bump_above(self.chosen.highest, given)
-    }
-
-    /// Like [`bump`](Self::bump), but without history, a new backup does not change the result.
-    /// Hosts that restore separately then agree on it. Check it against [`floor`](Self::floor).
-    pub fn stable_bump(&self, given: Option<u64>) -> u64 {
-        self.bump_above(self.chosen.recorded, given)
-    }
-
-    /// Returns the highest revision that the repository has for the cluster.
-    pub fn floor(&self) -> RevisionFloor {
-        RevisionFloor { revision: self.chosen.highest, source: "the repository".to_owned() }
-    }
-
-    fn bump_above(&self, highest: Revision, given: Option<u64>) -> u64 {
-        match (given, &self.requested) {
-            (Some(bump), RestorePoint::Fixed(..)) => bump,
-            _ => bump_past(highest, self.chosen.revision(), given.unwrap_or(BUMP_AUTO)),
+            Self::Plain(plain) => {
+                let PlainSnapshot { location, identities, rule, notices } = *plain;
+                let snapshot = fetch(&location, &identities, spool_dir, &watch(0)).await?;
+                Ok(LoadedPoint::of_file(snapshot, rule, notices))
+            }
+            Self::Loaded(point) => Ok(*point),
         }
     }
 }
 
 impl LoadedPoint {
-    /// Returns the highest revision of a source that has more than one state.
-    pub fn floor(&self) -> Option<RevisionFloor> {
-        match self.origin {
-            Origin::File | Origin::LatestFile => None,
-            Origin::Chain { highest, .. } | Origin::DataDir { highest, .. } => {
-                Some(RevisionFloor { revision: highest, source: "the source".to_owned() })
-            }
-        }
+    /// A snapshot file that is already open.
+    pub fn of_file(snapshot: Snapshot<Fetched>, rule: DigestRule, notices: Notices) -> Self {
+        Self { snapshot, rule, origin: Origin::File, notices }
     }
 
-    /// Returns what to add to the revision. `given` is the whole bump; the default also covers the
-    /// later revisions that the source knows.
-    pub fn bump(&self, given: Option<u64>) -> u64 {
-        given.unwrap_or(match self.origin {
-            Origin::File | Origin::LatestFile => BUMP_AUTO,
-            Origin::Chain { revision, highest } | Origin::DataDir { revision, highest } => {
-                bump_past(highest, revision, BUMP_AUTO)
-            }
-        })
+    /// Returns the point that was fetched, if it is of a repository.
+    pub fn in_repository(&self) -> Option<&RepositoryPoint> {
+        match &self.origin {
+            Origin::Repository(point) => Some(point),
+            _ => None,
+        }
     }
 }

@@ -11,20 +11,16 @@ use crate::{
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
-    revision_bump::RevisionBump,
     source_args::SourceArgs,
 };
-use backup::{
-    fetch::{FetchError, fetch_backup_into},
-    include::check_absent_or_empty,
-};
+use backup::{fetch::FetchError, include::check_absent_or_empty};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use files::SourceFiles;
 use recover::platform::Platform;
 use repository::ClusterName;
 use restore::Room;
-use snapshot::{DigestRule, Existing, Fetched, PartFile, Snapshot, Verified};
-use source::{LoadedPoint, RepositoryPoint, ResolvedPoint};
+use snapshot::{Existing, PartFile, Snapshot, Verified};
+use source::{LoadedPoint, RequestedBump, ResolvedPoint};
 use std::{
     io::{self, IsTerminal, Seek, Write},
     path::{Path, PathBuf},
@@ -52,7 +48,7 @@ pub(crate) struct ExportArgs {
     /// Bump the revision by N (auto: 1000000000), mark earlier ones compacted and drop alarms
     /// [default: auto with --format, else off]
     #[arg(long, value_name = "N|auto")]
-    bump_revision: Option<RevisionBump>,
+    bump_revision: Option<RequestedBump>,
 
     /// Extract the backup's included files to this new or empty directory
     #[arg(long, value_name = "DIR", conflicts_with = "member_dir")]
@@ -114,28 +110,6 @@ impl ExportedJson {
     }
 }
 
-/// A snapshot that is still to be proved.
-struct FetchedExport {
-    snapshot: Snapshot<Fetched>,
-    rule: DigestRule,
-    cluster: Option<ClusterName>,
-    name: String,
-    /// Whether it was decoded right into the file that is to be written.
-    is_in_place: bool,
-}
-
-impl From<LoadedPoint> for FetchedExport {
-    fn from(point: LoadedPoint) -> Self {
-        Self {
-            name: point.snapshot.path().display().to_string(),
-            snapshot: point.snapshot,
-            rule: point.rule,
-            cluster: None,
-            is_in_place: false,
-        }
-    }
-}
-
 impl ExportArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.is_for_stdout() && io::stdout().is_terminal() {
@@ -157,16 +131,10 @@ impl ExportArgs {
                 "omit --include-to, or download the backup first",
             ));
         }
-        let files = files.as_ref();
-        match point {
-            _ if self.format.is_some() || self.bump_revision.is_some() => {
-                self.write_rewritten(context, point, files, &spool)
-            }
-            ResolvedPoint::Repository(point) => self
-                .write_snapshot(context, files, async |part| self.fetch_point(&point, part).await),
-            ResolvedPoint::Loaded(point) => {
-                self.write_snapshot(context, files, async |_| Ok((*point).into()))
-            }
+        if self.format.is_some() || self.bump_revision.is_some() {
+            self.write_rewritten(context, point, files.as_ref(), &spool)
+        } else {
+            self.write_snapshot(context, point, files.as_ref(), &spool)
         }
     }
 
@@ -214,65 +182,34 @@ impl ExportArgs {
         if self.force { Existing::Replace } else { Existing::Keep }
     }
 
-    async fn fetch_point(
-        &self,
-        point: &RepositoryPoint,
-        part: Option<&PartFile>,
-    ) -> Result<FetchedExport, Failure> {
-        let RepositoryPoint { access, chosen, .. } = point;
-        let manifest = &chosen.backup.manifest;
-        let room = part.map(|_| self.check_room(chosen.estimate_bytes())).transpose()?;
-        let in_place = part.zip(room).filter(|_| !chosen.replays_changes());
-        let watcher = Show::reading(manifest.db.bytes).watcher();
-        let snapshot = match &in_place {
-            Some((part, room)) => {
-                fetch_backup_into(
-                    access.repository.store(),
-                    manifest,
-                    &access.identities,
-                    part.file(),
-                    &room.path,
-                    &watcher,
-                )
-                .await?
-            }
-            None => point.fetch_snapshot(watcher).await?,
-        };
-        Ok(FetchedExport {
-            snapshot,
-            rule: DigestRule::Required,
-            cluster: Some(manifest.cluster.clone()),
-            name: manifest.id.to_string(),
-            is_in_place: in_place.is_some(),
-        })
-    }
-
-    fn check_room(&self, bytes: u64) -> Result<Room, Failure> {
-        let room = Room::of(&[(self.file.clone(), bytes)])?.remove(0);
-        room.check()?;
-        Ok(room)
-    }
-
     fn write_snapshot(
         &self,
         context: &CommandContext,
+        point: ResolvedPoint,
         files: Option<&SourceFiles>,
-        fetch: impl AsyncFnOnce(Option<&PartFile>) -> Result<FetchedExport, Failure>,
+        spool: &Path,
     ) -> Result<(), Failure> {
         if self.is_for_stdout() {
             // The copy in the spool has no name, so a signal may end the process at any time.
-            let (snapshot, report) =
-                self.prove_snapshot(context.format, context.block_on(fetch(None))?)?;
+            let (snapshot, report) = self.verify(context.block_on(load(point, spool))?)?;
             self.extract_files(context, files)?;
-            return print_snapshot(&snapshot, &report);
+            return print_snapshot(&snapshot, &report.render(context.format));
         }
         let interrupt = Interrupt::watch()?;
         let part = PartFile::create(&self.file, self.existing_file_rule())?;
-        let fetched = context.block_on(interrupt.cut_short(fetch(Some(&part))))?;
-        let is_in_place = fetched.is_in_place;
-        let (snapshot, report) = self.prove_snapshot(context.format, fetched)?;
+        let (loaded, is_in_place) = context.block_on(interrupt.cut_short(async {
+            if let Some(point) = point.in_repository() {
+                let room = Room::require(&self.file, point.chosen.estimate_bytes())?;
+                if !point.chosen.replays_changes() {
+                    let watcher = Show::reading(point.chosen.backup.manifest.db.bytes).watcher();
+                    return Ok((point.fetch_into(part.file(), &room.path, watcher).await?, true));
+                }
+            }
+            Ok((load(point, spool).await?, false))
+        }))?;
+        let (snapshot, report) = self.verify(loaded)?;
         if !is_in_place {
-            self.check_room(snapshot.file_bytes())?;
+            Room::require(&self.file, snapshot.file_bytes())?;
             copy_snapshot(
                 &snapshot,
                 part.file(),
@@ -285,18 +222,14 @@ impl ExportArgs {
         }
         self.extract_files(context, files)?;
         part.commit()?;
-        output::print_result(&report)
+        output::print_result(&report.render(context.format))
     }
 
     /// Returns the snapshot, and what to print when it is written.
-    fn prove_snapshot(
-        &self,
-        format: Format,
-        fetched: FetchedExport,
-    ) -> Result<(Snapshot<Verified>, String), Failure> {
-        let snapshot =
-            fetched.snapshot.verify(fetched.rule, &mut |finding| print_finding(&finding))?;
-        let report = self.describe(&snapshot, fetched.cluster, fetched.name).render(format);
+    fn verify(&self, point: LoadedPoint) -> Result<(Snapshot<Verified>, ExportedJson), Failure> {
+        let (cluster, name) = identify(&point);
+        let snapshot = point.verify(print_finding)?;
+        let report = self.describe(&snapshot, cluster, name);
         Ok((snapshot, report))
     }
 
@@ -315,6 +248,18 @@ impl ExportArgs {
             sha256: snapshot.digests().file.to_string(),
             rewritten: None,
         }
+    }
+}
+
+async fn load(point: ResolvedPoint, spool: &Path) -> Result<LoadedPoint, Failure> {
+    Ok(point.load(spool, |bytes| Show::reading(bytes).watcher()).await?)
+}
+
+/// Returns the cluster and the name of the backup, or else the path of the file.
+fn identify(point: &LoadedPoint) -> (Option<ClusterName>, String) {
+    match point.in_repository().map(|point| &point.chosen.backup.manifest) {
+        Some(manifest) => (Some(manifest.cluster.clone()), manifest.id.to_string()),
+        None => (None, point.snapshot.path().display().to_string()),
     }
 }
 

@@ -4,6 +4,7 @@ mod plan;
 
 use super::{args::setting, events::Show, included::FilesOfPoint};
 use crate::{
+    commands::findings::print_finding,
     context::CommandContext,
     interrupt::Interrupt,
     quiet::is_quiet,
@@ -13,14 +14,14 @@ use crate::{
     source_args::SourceArgs,
     undone::{UndoneLookup, UndoneSummary},
 };
-use backup::{fetch::FetchError, include::check_absent_or_empty};
+use backup::{Watcher, fetch::FetchError, include::check_absent_or_empty};
 use history::{ChosenPoint, HistoryError, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use plan::Plan;
 use repository::{ClusterName, Manifest};
 use restore::{BUMP_AUTO, Room};
-use source::{LoadedPoint, RepositoryPoint, ResolvedPoint};
+use source::{RepositoryPoint, RestoreRequest};
 use std::path::PathBuf;
 use units::is_relative_time;
 
@@ -79,24 +80,23 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
 impl RestoreArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         // Without a manifest, the members come from the flags, and are checked before any reading.
-        let planned = if self.source.is_some() || self.source_args.names_data_dir() {
-            let planned = self.new_cluster.plan_cluster()?;
-            self.new_cluster.check_feasible(&planned, self.margin())?;
-            Some(planned)
-        } else {
-            None
-        };
-        let source = self.source_args.open(self.source.as_deref(), self.spool()?)?;
-        let interrupt = Interrupt::watch()?;
-        match context.block_on(interrupt.cut_short(source.resolve()))? {
-            (ResolvedPoint::Repository(point), identity_failure) => {
-                self.restore_backup(context, &point, identity_failure, &interrupt)
-            }
-            (ResolvedPoint::Loaded(point), _) => {
-                let planned = planned.expect("the source is not a repository");
-                self.restore_loaded(context, planned, *point, &interrupt)
-            }
+        if self.source.is_some() || self.source_args.names_data_dir() {
+            self.new_cluster.check_flags(self.margin())?;
         }
+        let spool = self.spool()?;
+        let source = self.source_args.open(self.source.as_deref(), spool.clone())?;
+        let interrupt = Interrupt::watch()?;
+        let (point, identity_failure) = context.block_on(interrupt.cut_short(source.resolve()))?;
+        if let Some(point) = point.in_repository() {
+            return self.restore_backup(context, point, identity_failure, &interrupt);
+        }
+        let point =
+            context.block_on(async { Ok(point.load(&spool, |_| Watcher::none()).await?) })?;
+        let (at, given_bump) = (self.source_args.at(), self.new_cluster.given_bump());
+        let pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
+        let undone = self.undone_lookup(context, None);
+        let floor = find_live_floor(context, self.source_args.repository.config.as_deref(), None)?;
+        self.new_cluster.restore_loaded(context, point, pinned, floor, undone, &interrupt)
     }
 
     fn margin(&self) -> u64 {
@@ -119,22 +119,6 @@ impl RestoreArgs {
         (dry_run || !is_quiet()).then(|| UndoneLookup::new(context, repository, cluster, dry_run))
     }
 
-    fn restore_loaded(
-        &self,
-        context: &CommandContext,
-        mut planned: PlannedCluster,
-        point: LoadedPoint,
-        interrupt: &Interrupt,
-    ) -> Result<(), Failure> {
-        let (at, given_bump) = (&self.source_args.at(), self.new_cluster.given_bump());
-        planned.pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
-        planned.undone_lookup = self.undone_lookup(context, None);
-        let config = self.source_args.repository.config.as_deref();
-        planned.floor = find_live_floor(context, config, None)?.max(point.floor());
-        let bump = point.bump(given_bump);
-        self.new_cluster.restore(context, planned, point.snapshot, point.rule, bump, interrupt)
-    }
-
     fn restore_backup(
         &self,
         context: &CommandContext,
@@ -144,7 +128,7 @@ impl RestoreArgs {
     ) -> Result<(), Failure> {
         let RepositoryPoint { access, chosen, .. } = point;
         let (manifest, given_bump) = (&chosen.backup.manifest, self.new_cluster.given_bump());
-        let mut planned = self.new_cluster.plan_cluster_of_point(chosen)?;
+        let mut planned = self.new_cluster.plan_cluster_of_point(point)?;
         let mut problems = Vec::from_iter(
             identity_failure.or_else(|| point.check_decryptable().err().map(Failure::from)),
         );
@@ -162,26 +146,12 @@ impl RestoreArgs {
         let pinned = (self.new_cluster.raise_bump(floor, Some(fixed), revision, bump))
             .or_else(|| point.pin(given_bump, is_relative, Timestamp::now()));
         let bump = pinned.as_ref().map_or(bump, |pinned| pinned.bump);
-        if planned.lacks_members {
-            planned.pinned = pinned;
-        } else {
-            problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned).err());
-        }
+        problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned.clone()).err());
         let undone = match self.undone_lookup(context, Some(&access.cluster)) {
             Some(lookup) => lookup.run(UndoneSearch::of_point(point), Some(interrupt))?,
             None => UndoneSummary::default(),
         };
-        let plan = Plan {
-            args: self,
-            url: access.repository.store().url(),
-            manifest,
-            point,
-            chosen,
-            planned: &planned,
-            bump,
-            rooms,
-            undone,
-        };
+        let plan = Plan { args: self, point, planned: &planned, bump, rooms, undone };
         plan.tell(context, &problems)?;
         files.print_note();
         let mut problems = problems.into_iter();
@@ -193,7 +163,7 @@ impl RestoreArgs {
         if self.new_cluster.dry_run && !chosen.replays_changes() {
             return Ok(());
         }
-        let (snapshot, rule) = context.block_on(interrupt.cut_short(async {
+        let loaded = context.block_on(interrupt.cut_short(async {
             let watcher = Show::reading(manifest.db.bytes).watcher();
             point.fetch_database(watcher).await.map_err(|error| match error {
                 HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
@@ -203,6 +173,11 @@ impl RestoreArgs {
         if self.new_cluster.dry_run {
             return Ok(());
         }
+        let checked = loaded.check(print_finding)?;
+        if planned.lacks_members {
+            planned = self.new_cluster.plan_cluster_of_snapshot(&checked, pinned)?;
+        }
+        planned.request.bump = bump;
         // Before anything is put in place: whatever is wrong with them is known then.
         match (&self.include_to, &files.manifest.include) {
             (Some(directory), _) => files.extract_for_user(context, directory)?,
@@ -212,7 +187,7 @@ impl RestoreArgs {
             ),
             (None, None) => {}
         }
-        self.new_cluster.restore(context, planned, snapshot, rule, bump, interrupt)
+        self.new_cluster.restore(context, planned, checked, UndoneSummary::default(), interrupt)
     }
 
     /// The room that it takes; and all that speaks against it before anything is fetched.
@@ -224,9 +199,11 @@ impl RestoreArgs {
         problems: &mut Vec<Failure>,
     ) -> Result<Vec<Room>, Failure> {
         let bytes = chosen.estimate_bytes();
-        problems.extend(self.new_cluster.check_feasible(planned, self.margin()).err());
+        problems.extend(planned.check_feasible(chosen.revision(), self.margin()).err());
         let tar = files.include.as_ref().map_or(0, |include| include.tar.bytes);
-        let mut needs = vec![self.new_cluster.space_needed(planned, bytes), (self.spool()?, bytes)];
+        let RestoreRequest { cluster, destination, .. } = &planned.request;
+        let data_dirs = (destination.path().to_owned(), destination.bytes(cluster, bytes));
+        let mut needs = vec![data_dirs, (self.spool()?, bytes)];
         if let Some(folder) = self.include_to.as_ref().filter(|_| tar > 0) {
             problems.extend(
                 check_absent_or_empty(folder).map_err(FetchError::from).err().map(Failure::from),

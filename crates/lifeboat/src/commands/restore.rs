@@ -1,9 +1,10 @@
 use super::unpack::UnpackArgs;
 use crate::{
     context::CommandContext, interrupt::Interrupt, report::Failure, restore_args::NewClusterArgs,
-    revision_bump::find_live_floor,
+    revision_bump::find_live_floor, source_args::print_notices,
 };
 use snapshot::DigestRule;
+use source::LoadedPoint;
 use std::path::PathBuf;
 
 /// Restore a snapshot file to data directories
@@ -36,15 +37,13 @@ pub(crate) struct SnapshotRestoreArgs {
 impl SnapshotRestoreArgs {
     pub(crate) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
         self.new_cluster.has_etcdutl_defaults = true;
-        let mut planned = self.new_cluster.plan_cluster()?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
         let bump = self.new_cluster.given_bump().unwrap_or(0);
-        self.new_cluster.check_feasible(&planned, bump)?;
-        if bump > 0 {
-            planned.floor = find_live_floor(context, None, None)?;
-        }
+        self.new_cluster.check_flags(bump)?;
+        let floor = if bump > 0 { find_live_floor(context, None, None)? } else { None };
         let spool = self.new_cluster.parent_folder()?;
         let snapshot = self.unpack.open_snapshot_in(context, &self.file, &spool)?;
-        self.new_cluster.restore(context, planned, snapshot, rule, bump, &Interrupt::watch()?)
+        let point = LoadedPoint::of_file(snapshot, rule, print_notices());
+        self.new_cluster.restore_loaded(context, point, None, floor, None, &Interrupt::watch()?)
     }
 }

@@ -21,7 +21,6 @@ use history::{HistoryAccess, RestorePoint};
 use jiff::Timestamp;
 use repository::{Repository, listing::Target};
 use snapshot::{DigestRule, Snapshot, Verified};
-use source::ResolvedPoint;
 use std::{
     ffi::OsString,
     io::{self, Write},
@@ -302,16 +301,17 @@ impl LogArgs {
 async fn fetch_point(
     source: OpenedSource,
 ) -> Result<(Snapshot<Verified>, Option<Timestamp>), Failure> {
+    let spool = source.spool_dir.clone();
     let (point, identity_failure) = source.resolve().await?;
     identity_failure.map_or(Ok(()), Err)?;
     let mut made = None;
-    if let ResolvedPoint::Repository(point) = &point {
+    if let Some(point) = point.in_repository() {
         report_choice(point);
         let (finished, replay) = (point.chosen.backup.manifest.finished, &point.chosen.replay);
         made = Some(replay.as_ref().map_or(finished, |replay| replay.received.max(finished)));
     }
-    let (snapshot, rule) = point.into_snapshot(|bytes| Show::reading(bytes).watcher()).await?;
-    Ok((snapshot.verify(rule, &mut |finding| print_finding(&finding))?, made))
+    let loaded = point.load(&spool, |bytes| Show::reading(bytes).watcher()).await?;
+    Ok((loaded.verify(print_finding)?, made))
 }
 
 fn list_cells(change: &ListedChange) -> [String; HEADERS.len()] {

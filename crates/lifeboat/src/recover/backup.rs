@@ -2,7 +2,7 @@
 
 use super::{
     next_commands::NextCommands,
-    point::{HeldPoint, hold_against_pruning, resolve_point, to_planned},
+    point::{HeldPoint, hold_against_pruning, resolve_point},
     rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
@@ -13,11 +13,11 @@ use crate::{
     interrupt::Interrupt,
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
-    source_args::{OpenedSource, PointArg},
+    source_args::{OpenedSource, PointArg, describe_keys, print_notices},
     undone::UndoneLookup,
 };
 use ::backup::{
-    fetch::{FetchError, From as FetchFrom, fetch},
+    fetch::{FetchError, From as FetchFrom},
     import,
 };
 use codec::Identities;
@@ -34,9 +34,8 @@ use recover::{
     spec::ClusterSpec,
 };
 use repository::{ClusterName, Repository, RepositoryError};
-use restore::BUMP_AUTO;
-use snapshot::{DigestRule, Fetched, Snapshot};
-use source::{RepositoryPoint, to_unnamed_point};
+use snapshot::DigestRule;
+use source::{LoadedPoint, PlainSnapshot, RequestedBump, ResolvedPoint, to_unnamed_point};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -53,7 +52,7 @@ const WAYS: &str = "pass --backup FILE or --backup REPO (a directory, or a URL s
                     repository";
 
 /// Which backup, and how it is read.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(super) struct BackupArgs {
     /// Snapshot file or repository to restore [default: from the cluster file]
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
@@ -114,29 +113,30 @@ pub(super) struct BackupArgs {
 /// A backup that was found, with everything needed to fetch it.
 pub(super) struct BackupSource {
     pub(super) chosen: ChosenBackup,
-    data: SourceData,
+    point: ResolvedPoint,
     prefetch: Option<Prefetch>,
 }
 
-/// What a source is read from.
-enum SourceData {
-    File { path: PathBuf, identities: Identities, rule: DigestRule },
-    Point(Box<RepositoryPoint>),
-}
-
 impl BackupSource {
+    fn of_file(
+        chosen: ChosenBackup,
+        path: PathBuf,
+        identities: Identities,
+        rule: DigestRule,
+    ) -> Self {
+        let location = FetchFrom::File(path);
+        let plain = PlainSnapshot { location, identities, rule, notices: print_notices() };
+        Self { chosen, point: ResolvedPoint::Plain(Box::new(plain)), prefetch: None }
+    }
+
     /// The repository and cluster, unless the backup is a file.
     pub(super) fn repository_access(&self) -> Option<&HistoryAccess> {
-        match &self.data {
-            SourceData::File { .. } => None,
-            SourceData::Point(point) => Some(&point.access),
-        }
+        Some(&self.point.in_repository()?.access)
     }
 
     /// The members in the backup's manifest, unless the backup is a file.
     pub(super) fn list_members(&self) -> Option<KnownMembers> {
-        let SourceData::Point(point) = &self.data else { return None };
-        let manifest = &point.chosen.backup.manifest;
+        let manifest = &self.point.in_repository()?.chosen.backup.manifest;
         let members = manifest.etcd.members.iter().map(|member| KnownMember {
             name: member.name.clone(),
             peer_urls: member.peer_urls.clone(),
@@ -150,10 +150,7 @@ impl BackupSource {
     }
 
     pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
-        match &self.data {
-            SourceData::File { .. } => None,
-            SourceData::Point(point) => hold_against_pruning(point),
-        }
+        hold_against_pruning(self.point.in_repository()?)
     }
 }
 
@@ -259,10 +256,8 @@ impl BackupArgs {
         interrupt: Option<&Interrupt>,
     ) -> Result<(), Failure> {
         let Some(source) = source.filter(|_| plan.rescue.is_none()) else { return Ok(()) };
-        let (search, cluster) = match (&source.data, source.chosen.revision) {
-            (SourceData::Point(point), _) => {
-                (UndoneSearch::of_point(point), Some(&point.access.cluster))
-            }
+        let (search, cluster) = match (source.point.in_repository(), source.chosen.revision) {
+            (Some(point), _) => (UndoneSearch::of_point(point), Some(&point.access.cluster)),
             (_, Some(revision)) => {
                 (UndoneSearch::new(revision, source.chosen.members.clone()), None)
             }
@@ -278,15 +273,9 @@ impl BackupArgs {
     pub(super) fn rescued_source(&self, plan: &RecoveryPlan, journal: &Journal) -> BackupSource {
         let bytes =
             load_rescued_snapshot(journal).map_or(plan.backup.bytes, |(rescued, _)| rescued.bytes);
-        BackupSource {
-            chosen: ChosenBackup { bytes, ..plan.backup.clone() },
-            data: SourceData::File {
-                path: journal.rescued_snapshot_path(),
-                identities: Identities::none(),
-                rule: DigestRule::Required,
-            },
-            prefetch: None,
-        }
+        let chosen = ChosenBackup { bytes, ..plan.backup.clone() };
+        let path = journal.rescued_snapshot_path();
+        BackupSource::of_file(chosen, path, Identities::none(), DigestRule::Required)
     }
 
     /// Whether a flag names the backup.
@@ -306,7 +295,7 @@ impl BackupArgs {
                 let again = Self {
                     at: Some(parse_point(&point)?.into()),
                     backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
-                    ..self.clone_args()
+                    ..self.clone()
                 };
                 // The repository is opened as it is named now, with its options. If it is not named, the plan has its URL.
                 // The default config file counts only for a run that was started with a config
@@ -367,24 +356,6 @@ impl BackupArgs {
         })
     }
 
-    fn clone_args(&self) -> Self {
-        Self {
-            backup: self.backup.clone(),
-            at: self.at.clone(),
-            backup_cluster: self.backup_cluster.clone(),
-            skip_hash_check: self.skip_hash_check,
-            spool_dir: self.spool_dir.clone(),
-            bump_revision: self.bump_revision.clone(),
-            pull: self.pull,
-            pull_env: self.pull_env.clone(),
-            pull_identity: self.pull_identity.clone(),
-            encryption: self.encryption.clone(),
-            identities: self.identities.clone(),
-            repository: self.repository.clone(),
-            rescue: self.rescue.clone(),
-        }
-    }
-
     /// The URL of the repository, if the hosts can use it too.
     fn shared_repository(&self, spec: &ClusterSpec) -> Option<String> {
         match self.locate_backup(spec) {
@@ -442,10 +413,6 @@ impl BackupArgs {
         }
     }
 
-    fn digest_rule(&self) -> DigestRule {
-        if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required }
-    }
-
     fn open_file(&self, file: &Path) -> Result<BackupSource, Failure> {
         let absolute = std::path::absolute(file)?;
         let found = std::fs::metadata(&absolute).map_err(|error| {
@@ -474,12 +441,8 @@ impl BackupArgs {
             bytes: found.len(),
             ..ChosenBackup::default()
         };
-        let identities = self.identities.read()?;
-        Ok(BackupSource {
-            chosen,
-            data: SourceData::File { path: absolute, identities, rule: self.digest_rule() },
-            prefetch: None,
-        })
+        let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+        Ok(BackupSource::of_file(chosen, absolute, self.identities.read()?, rule))
     }
 
     fn open_repository(
@@ -517,7 +480,7 @@ impl BackupArgs {
                     let name = spec.cluster.parse().ok().filter(|name| known.contains(name));
                     // Nobody chose this repository, so its only cluster may be unrelated.
                     let is_named = spec.cluster != recover::spec::ClusterName::default();
- if name.is_none() && is_named && default_config::fallback().is_some() {
+                    if name.is_none() && is_named && default_config::fallback().is_some() {
                         return Err(Failure::new(
                             Exit::Usage,
                             format!(
@@ -539,25 +502,17 @@ impl BackupArgs {
             OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
         let point =
             context.block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
-        Ok(BackupSource {
-            chosen: to_planned(&point),
-            data: SourceData::Point(point),
-            prefetch: None,
-        })
+        let chosen = ChosenBackup { keys: describe_keys(&point), ..ChosenBackup::of_point(&point) };
+        Ok(BackupSource { chosen, point: ResolvedPoint::Repository(point), prefetch: None })
     }
 
     /// The margin by which the revision is raised.
     fn bump_margin(&self) -> Result<u64, Failure> {
-        match self.bump_revision.as_deref() {
-            None | Some("auto") => Ok(BUMP_AUTO),
-            Some(text) => text.parse().map_err(|_| {
-                Failure::new(
-                    Exit::Usage,
-                    format!("--bump-revision: {text:?} is neither a number nor `auto`"),
-                    "pass a number; 0 keeps the revision unchanged",
-                )
-            }),
-        }
+        let text = self.bump_revision.as_deref().unwrap_or("auto");
+        text.parse().map(RequestedBump::amount).map_err(|_| {
+            let message = format!("--bump-revision: {text:?} is neither a number nor `auto`");
+            Failure::new(Exit::Usage, message, "pass a number; 0 keeps the revision unchanged")
+        })
     }
 
     /// Compares the cluster with the backup, and chooses what is restored.
@@ -631,7 +586,7 @@ impl BackupArgs {
     /// So is any point but the latest, because [`add_undone`](Self::add_undone) then reads the
     /// store. Two runtimes would share its connections, and the first to end would cut them.
     pub(super) fn start_prefetch(&self, source: &mut BackupSource, folder: &Path) {
-        if let SourceData::Point(point) = &source.data
+        if let Some(point) = source.point.in_repository()
             && point.chosen.replay.is_none()
             && point.requested == RestorePoint::Latest
         {
@@ -647,24 +602,13 @@ impl BackupArgs {
         source: BackupSource,
         folder: &Path,
         interrupt: &Interrupt,
-    ) -> Result<(Snapshot<Fetched>, DigestRule), Failure> {
-        let spool = self.spool_dir.clone().unwrap_or_else(|| folder.to_owned());
+    ) -> Result<LoadedPoint, Failure> {
+        let spool = self.spool_dir.as_deref().unwrap_or(folder);
         context.block_on(interrupt.cut_short(async {
-            if let Some(prefetch) = source.prefetch {
-                return Ok((prefetch.finish().await?, DigestRule::Required));
-            }
-            match &source.data {
-                SourceData::File { path, identities, rule } => {
-                    let watcher = Show::reading(source.chosen.bytes).watcher();
-                    Ok((
-                        fetch(&FetchFrom::File(path.clone()), identities, &spool, &watcher).await?,
-                        *rule,
-                    ))
-                }
-                SourceData::Point(point) => {
-                    let watcher = Show::reading(point.chosen.backup.manifest.db.bytes).watcher();
-                    let snapshot = point.with_spool_dir(&spool).fetch_snapshot(watcher).await?;
-                    Ok((snapshot, DigestRule::Required))
+            match source.prefetch {
+                Some(prefetch) => prefetch.finish().await,
+                None => {
+                    Ok(source.point.load(spool, |bytes| Show::reading(bytes).watcher()).await?)
                 }
             }
         }))

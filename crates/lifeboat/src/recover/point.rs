@@ -1,20 +1,12 @@
 //! The point of a repository that a cluster is brought back to: a backup, and the history on top of it.
 
-use crate::{
-    backups::warn_fallen,
-    context::block_on,
-    report::Failure,
-    source_args::{OpenedSource, describe_keys},
-};
-use etcd_schema::MemberId;
+use crate::{context::block_on, report::Failure, source_args::OpenedSource};
 use history::{HistoryAccess, HistoryError};
 use jiff::Timestamp;
-use recover::ChosenBackup;
-use repository::{keep::PinName, listing::FindError, manifest::Source as Origin};
+use repository::{keep::PinName, listing::FindError};
 use source::{RepositoryPoint, ResolvedPoint, SourceError};
 use std::time::Duration;
 use tokio::time::timeout;
-use units::Revision;
 
 /// What `--at` accepts besides a name.
 const POINTS: &str =
@@ -28,10 +20,8 @@ pub(super) async fn resolve_point(source: OpenedSource) -> Result<Box<Repository
     let (point, identity_failure) = source.resolve().await.map_err(improve_advice)?;
     let ResolvedPoint::Repository(point) = point else { unreachable!("it is a repository") };
     let (chosen, at) = (&point.chosen, &point.requested);
-    warn_fallen(chosen.fallen.as_ref());
     if let Some(replay) = &chosen.replay {
-        let how = if chosen.is_exact { "the point" } else { "the nearest point before" };
-        stderr_line!("{how} {at} is {}", replay.describe(at, Timestamp::now()));
+        stderr_line!("the point {at} is {}", replay.describe(at, Timestamp::now()));
     }
     identity_failure.map_or(Ok(point), Err)
 }
@@ -43,37 +33,6 @@ fn improve_advice(failure: Failure) -> Failure {
             ..failure
         },
         _ => failure,
-    }
-}
-
-/// Describes the point as a plan keeps it.
-pub(super) fn to_planned(point: &RepositoryPoint) -> ChosenBackup {
-    let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);
-    // Writes after the time of the data are lost. For a file that became a backup, that is the date of the file.
-    let (taken, dated) = match (&chosen.replay, &manifest.source) {
-        (Some(replay), _) => (Some(replay.until), None),
-        (None, Origin::Live { .. }) => (Some(chosen.backup.dated), None),
-        (None, Origin::File { .. } | Origin::DataDir { .. }) => (None, Some(chosen.backup.dated)),
-    };
-    let members = manifest.etcd.members.iter();
-    ChosenBackup {
-        from: point.access.repository.store().url().to_owned(),
-        cluster: Some(manifest.cluster.to_string()),
-        name: Some(manifest.id.to_string()),
-        revision: Some(chosen.revision()),
-        members: members
-            .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())
-            .collect(),
-        taken,
-        dated,
-        bytes: chosen.estimate_bytes(),
-        version: manifest.etcd.version.clone(),
-        replay: chosen.replay.as_ref().map(|replay| replay.describe_way(manifest)),
-        recorded: Some(chosen.recorded).filter(|recorded| *recorded > Revision::UNSET),
-        highest: Some(chosen.highest),
-        keys: describe_keys(point),
-        undone: Vec::new(),
-        is_before_point: !chosen.is_exact,
     }
 }
 

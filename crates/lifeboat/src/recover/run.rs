@@ -26,7 +26,7 @@ use recover::{
     describe_built_data, list_old_data, refuse_cluster_in_use, render_runbook, render_summary,
     spec::ClusterSpec,
 };
-use std::{ops::ControlFlow, time::Instant};
+use std::time::Instant;
 
 /// Restore a cluster on its hosts, or resume an interrupted recovery
 ///
@@ -331,25 +331,11 @@ impl RunArgs {
             (None, None) => self.backup.find_planned_backup(context, plan)?,
         };
         let begun = Instant::now();
-        let (snapshot, rule) =
-            self.backup.fetch_backup(context, source, journal.folder(), interrupt)?;
-        let bar = ByteProgress::new("building", 0);
-        let on_progress = |progress| {
-            match progress {
-                restore::Progress::Building(total) => bar.set_total(total),
-                restore::Progress::Built(more) => bar.add(more),
-                restore::Progress::Syncing => {}
-            }
-            if interrupt.is_requested() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        };
-        let mut on_finding = |finding| findings::print_finding(&finding);
-        let folder = journal.build_dir();
+        let loaded = self.backup.fetch_backup(context, source, journal.folder(), interrupt)?;
+        let point = loaded.check(findings::print_finding)?;
+        let (folder, progress) = (journal.build_dir(), ByteProgress::of_restore());
         let built =
-            build_member_data(plan, snapshot, rule, &folder, &mut on_finding, &on_progress)?;
+            build_member_data(plan, point, &folder, progress, &|| interrupt.is_requested())?;
         built.store(journal)?;
         journal.record_preparation("build", begun.elapsed());
         stderr_line!("{}", describe_built_data(&built));

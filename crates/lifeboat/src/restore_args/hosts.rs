@@ -16,7 +16,8 @@ impl NewClusterArgs {
         planned: &PlannedCluster,
         pinned: Option<PinnedPoint>,
     ) -> Result<(), Failure> {
-        let is_one_of_several = self.all_members.is_none() && planned.cluster.members().len() > 1;
+        let is_one_of_several =
+            self.all_members.is_none() && planned.request.cluster.members().len() > 1;
         let Some(PinnedPoint { drift, at, bump }) = pinned.filter(|_| is_one_of_several) else {
             return Ok(());
         };

@@ -3,6 +3,34 @@
 use crate::output;
 use restore::{Destination, DirectoryOwner, RestoreReport};
 use snapshot::Survey;
+use source::{DEFAULT_CLUSTER, MemberNote};
+
+/// Returns the text of a note for the plan. An omitted member is warned about immediately instead.
+pub(super) fn report_member_note(note: MemberNote) -> Option<String> {
+    Some(match note {
+        MemberNote::Unstarted(urls) => {
+            stderr_line!(
+                "warning: the member at {urls} is omitted, because it had not started and had no \
+                 name when the backup was taken; to include it, list all members in --initial-cluster"
+            );
+            return None;
+        }
+        MemberNote::ReplacedByDefault(listed) => format!(
+            "the new cluster is {DEFAULT_CLUSTER}, which no other machine can join; \
+             the original cluster was {listed}: pass --name or --all-members to \
+             restore its members, or --initial-cluster to define new ones"
+        ),
+        MemberNote::StaysLearner(name) => {
+            format!("{name} was a learner, and is restored as a learner (non-voting)")
+        }
+        MemberNote::Promoted(name) => format!(
+            "{name} was a learner, and becomes a voting member; pass --learner {name} to keep it a learner"
+        ),
+        MemberNote::ManyLearners(count) => {
+            format!("etcd 3.6 and later need --max-learners {count} to start with {count} learners")
+        }
+    })
+}
 
 /// Says what became of alarms, users and revisions.
 pub(super) fn print_notes(survey: &Survey, bump: u64, database_bytes: u64) {

@@ -25,7 +25,7 @@ pub(crate) struct OpenedSource {
     location: Location,
     identities: Identities,
     at: RestorePoint,
-    spool_dir: PathBuf,
+    pub(crate) spool_dir: PathBuf,
     keyring: Option<Keyring>,
 }
 

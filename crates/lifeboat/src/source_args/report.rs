@@ -1,8 +1,8 @@
 //! Prints which point was chosen, and the notices about it.
 
 use crate::{
-    backups::warn_fallen,
     member_data::{print_first_findings, report_state},
+    report::in_flags,
 };
 use jiff::Timestamp;
 use source::{Notice, Notices, RepositoryPoint};
@@ -26,11 +26,14 @@ pub(crate) fn print_notices() -> Notices {
         }
         Notice::MemberState(report) => report_state(&report),
         Notice::Damage(finding) => print_finding.lock().expect("printing does not panic")(finding),
-        Notice::Doubt(_) | Notice::SkippedBackup(..) | Notice::KeyLoss(_) => {
+        _ => {
             // A command that opens several points can receive the same warning for each.
             let text = notice.to_warning().unwrap_or_default();
             if warned.lock().expect("printing does not panic").insert(text.clone()) {
                 stderr_line!("warning: {text}");
+                if let Notice::Fallen(fallen) = notice {
+                    stderr_line!("help: {}", in_flags(&fallen.advice()));
+                }
             }
         }
     })
@@ -39,16 +42,14 @@ pub(crate) fn print_notices() -> Notices {
 /// Prints the chosen point, for commands that print no plan.
 pub(crate) fn report_choice(point: &RepositoryPoint) {
     let chosen = &point.chosen;
-    warn_fallen(chosen.fallen.as_ref());
-    let nearest = if chosen.is_exact { "" } else { " (the nearest before the requested point)" };
     if let Some(replay) = &chosen.replay {
         info_line!(
-            "using {}{nearest}: {}",
+            "using {}: {}",
             replay.describe(&point.requested, Timestamp::now()),
             replay.describe_way(&chosen.backup.manifest)
         );
     } else if !chosen.is_exact {
-        info_line!("using {}{nearest}", chosen.backup.id());
+        info_line!("using {}", chosen.backup.id());
     }
 }
 

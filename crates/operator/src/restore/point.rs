@@ -18,7 +18,7 @@ use history::{ChosenPoint, HistoryError, RestorePoint};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use repository::{Manifest, Repository, RepositoryError};
-use source::{Notices, ReadOptions, RepositoryPoint};
+use source::{Notice, Notices, ReadOptions, RepositoryPoint};
 use std::sync::mpsc;
 use units::Revision;
 
@@ -36,10 +36,10 @@ pub(super) async fn resolve_point(
     });
     let at = kept.as_ref().map_or(&asked.at, |kept| &kept.point);
     let at: RestorePoint = at.parse().map_err(|error| refuse_field("at", &error))?;
-    let (warn, warnings) = mpsc::channel();
+    let (sender, notices) = mpsc::channel();
     let options = ReadOptions {
         spool_dir: context.settings.spool.clone(),
-        notices: Notices::new(move |notice| _ = warn.send(notice.to_warning())),
+        notices: Notices::new(move |notice| _ = sender.send(notice)),
         keyring: None,
     };
     let namespace = restore.namespace().unwrap_or_default();
@@ -77,14 +77,16 @@ pub(super) async fn resolve_point(
         point.access.hold_point(chosen).await;
     }
     let history = kept.or_else(|| {
-        let inexact = (!chosen.is_exact).then(|| format!("this is the nearest point before {at}"));
-        (chosen.recorded > Revision::UNSET || point.key_loss.is_some()).then(|| RestoredHistory {
+        // A fallen revision has its own condition.
+        let notices = notices.try_iter().filter(|notice| !matches!(notice, Notice::Fallen(_)));
+        let warnings: Vec<_> = notices.filter_map(|notice| notice.to_warning()).collect();
+        (chosen.has_history || !warnings.is_empty()).then(|| RestoredHistory {
             asked: asked.clone(),
             chosen_at: whole_seconds(now),
             point: chosen.to_fixed_point().to_string(),
             time: chosen.replay.as_ref().map(|replay| whole_seconds(replay.received)),
-            recorded_revision: chosen.recorded,
-            warnings: inexact.into_iter().chain(warnings.try_iter().flatten()).collect(),
+            recorded_revision: if chosen.has_history { chosen.highest } else { Revision::UNSET },
+            warnings,
         })
     });
     Ok(describe_source(chosen, asked, history))

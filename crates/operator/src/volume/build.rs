@@ -6,27 +6,32 @@ use super::{
 };
 use backup::{
     Watcher,
-    fetch::{FetchError, From as FetchFrom, fetch, find_object},
+    fetch::{FetchError, From as FetchFrom, find_object},
 };
 use codec::Identities;
 use data_swap::{DataDirSwap, SwapState};
-use history::{ChosenPoint, HistoryError, RestorePoint};
+use history::{HistoryError, RestorePoint};
 use repository::{ClusterName, Repository};
 use restore::{
-    BUMP_AUTO, Destination, RestoreError, RestorePlan, RestoredCluster, Room, TargetVersion,
-    bump_past, parse_cluster,
+    BUMP_AUTO, Destination, RestoreError, Room, TargetVersion, bump_past, parse_cluster,
 };
 use serde::{Deserialize, Serialize};
-use snapshot::{DigestRule, Fetched, Snapshot};
-use source::{Notices, ReadOptions, RepositoryPoint};
+use snapshot::DigestRule;
+use source::{
+    LoadedPoint, Notices, PlainSnapshot, ReadOptions, RepositoryPoint, ResolvedPoint,
+    RestoreRequest, SourceError,
+};
 use std::{
     fs::{self, File},
     io::{self, Seek},
-    ops::ControlFlow,
     path::Path,
+    sync::mpsc,
 };
 use stores::Store;
 use units::Revision;
+
+/// A report must fit a pod's termination message of 4 KiB. The pod's log has all warnings.
+const WARNINGS_BYTES_MAX: usize = 2000;
 
 /// What to build.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,8 +93,8 @@ pub async fn build_volume(
     stop: &dyn Fn() -> bool,
 ) -> Result<(SwapState, Option<BuiltData>), VolumeError> {
     let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
-    let source = SnapshotSource::find(contents, store, identities).await?;
-    let work = VolumeBuilder { request, contents, source, identities, stop };
+    let (point, _) = contents.resolve(store, identities).await?;
+    let work = VolumeBuilder { request, contents, point, stop };
     match &request.target {
         VolumeTarget::Member { name, .. } => {
             let swap = request.data_dir_swap().expect("a member has a data directory");
@@ -111,105 +116,114 @@ pub async fn probe_source(
     store: Store,
     identities: &Identities,
     spool: &Path,
-    stop: &dyn Fn() -> bool,
 ) -> Result<VolumeReport, VolumeError> {
     let contents = request.contents.as_ref().ok_or(VolumeError::Incomplete("contents"))?;
-    let source = SnapshotSource::find(contents, store, identities).await?;
-    let bytes = match &source {
-        SnapshotSource::Object { store, path } => {
-            find_object(store, path, &Watcher::none()).await?.1
+    let (point, warnings) = contents.resolve(store.clone(), identities).await?;
+    // The operator has the warnings about the choice, but not those from the replay.
+    warnings.try_iter().for_each(drop);
+    let bytes = match (&point, &contents.object) {
+        (ResolvedPoint::Plain(_), Some(path)) => {
+            find_object(&store, path, &Watcher::none()).await?.1
         }
-        SnapshotSource::Point(..) => source.bytes(),
+        _ => estimate_bytes(&point),
     };
-    let work = VolumeBuilder { request, contents, source, identities, stop };
-    let VolumeTarget::Member { name, data_dir } = &request.target else {
+    let VolumeTarget::Member { name, data_dir } = request.target.clone() else {
         return Ok(VolumeReport::default());
     };
-    let cluster = work.restored_cluster()?;
-    let destination =
-        Destination::Member { name: name.clone(), data_dir: data_dir.clone(), wal_dir: None };
+    let restore = contents.to_request(Destination::Member { name, data_dir, wal_dir: None })?;
     let needed = |bytes| VolumeReport {
-        volume_bytes: Some(destination.bytes(&cluster, bytes)),
+        volume_bytes: Some(restore.destination.bytes(&restore.cluster, bytes)),
         ..VolumeReport::default()
     };
-    let rooms = Room::of(&[(spool.to_owned(), bytes)])?;
     // A pod without the volume may lack the space for a snapshot that the volume has space for.
-    if rooms.iter().any(|room| room.check().is_err()) {
-        return Ok(needed(bytes));
-    }
-    let snapshot = match work.fetch_snapshot(spool).await {
+    let checked = match load(point, spool, bytes).await {
         Err(
-            VolumeError::Fetch(FetchError::Spool(_) | FetchError::Write { .. })
-            | VolumeError::History(HistoryError::Spool { .. } | HistoryError::Build(_)),
-        ) => {
-            return Ok(needed(bytes));
-        }
-        fetched => work.check_snapshot(fetched?)?,
+            SourceError::Restore(RestoreError::NoSpace { .. })
+            | SourceError::History(
+                HistoryError::Fetch(FetchError::Spool(_) | FetchError::Write { .. })
+                | HistoryError::Spool { .. }
+                | HistoryError::Build(_),
+            ),
+        ) => return Ok(needed(bytes)),
+        loaded => loaded?.check(|_| {})?,
     };
-    let has_auth = Some(snapshot.survey().auth_enabled);
-    let report = VolumeReport { has_auth, ..needed(snapshot.database_bytes()) };
-    let target = work.target_version(&snapshot)?;
-    RestorePlan::new(&snapshot, cluster, destination, target, contents.bump)?;
-    snapshot.prove(DigestRule::Required, &mut |_| {})?;
-    Ok(report)
+    let has_auth = Some(checked.snapshot.survey().auth_enabled);
+    let bytes = checked.dry_run(&restore)?.report.database_bytes;
+    let mut warnings: Vec<_> = warnings.try_iter().collect();
+    while warnings.iter().map(String::len).sum::<usize>() > WARNINGS_BYTES_MAX {
+        warnings.pop();
+    }
+    Ok(VolumeReport { has_auth, warnings, ..needed(bytes) })
 }
 
-/// Where the snapshot comes from.
-enum SnapshotSource {
-    /// A backup in a repository, and the history on top of it.
-    Point(Box<RepositoryPoint>),
-    /// A plain snapshot.
-    Object { store: Store, path: String },
-}
-
-impl SnapshotSource {
-    async fn find(
-        contents: &DataToBuild,
+impl DataToBuild {
+    /// Returns the point, and a receiver of its warnings. They are also logged.
+    async fn resolve(
+        &self,
         store: Store,
         identities: &Identities,
-    ) -> Result<Self, VolumeError> {
-        match (&contents.backup, &contents.object) {
-            (Some((cluster, point)), _) => {
-                let notices = Notices::new(|notice| {
-                    if let Some(warning) = notice.to_warning() {
-                        eprintln!("warning: {warning}");
-                    }
-                });
+    ) -> Result<(ResolvedPoint, mpsc::Receiver<String>), VolumeError> {
+        let (sender, warnings) = mpsc::channel();
+        let notices = Notices::new(move |notice| {
+            if let Some(warning) = notice.to_warning() {
+                eprintln!("warning: {warning}");
+                let _ = sender.send(warning);
+            }
+        });
+        let point = match (&self.backup, &self.object) {
+            (Some((cluster, at)), _) => {
                 let options =
                     ReadOptions { spool_dir: std::env::temp_dir(), notices, keyring: None };
                 let (repository, keys) = (Repository::open(store).await?, || identities.clone());
                 let point =
-                    RepositoryPoint::choose(repository, cluster.clone(), point, keys, &options);
-                Ok(Self::Point(Box::new(point.await?)))
+                    RepositoryPoint::choose(repository, cluster.clone(), at, keys, &options);
+                ResolvedPoint::Repository(Box::new(point.await.map_err(SourceError::from)?))
             }
-            (None, Some(path)) => Ok(Self::Object { store, path: path.clone() }),
-            (None, None) => Err(VolumeError::Incomplete("a source")),
-        }
+            (None, Some(path)) => ResolvedPoint::Plain(Box::new(PlainSnapshot {
+                location: FetchFrom::Object { store, path: path.clone() },
+                identities: identities.clone(),
+                rule: DigestRule::Required,
+                notices,
+            })),
+            (None, None) => return Err(VolumeError::Incomplete("a source")),
+        };
+        Ok((point, warnings))
     }
 
-    fn chosen_point(&self) -> Option<&ChosenPoint> {
-        match self {
-            Self::Point(point) => Some(&point.chosen),
-            Self::Object { .. } => None,
-        }
+    fn to_request(&self, destination: Destination) -> Result<RestoreRequest, RestoreError> {
+        let cluster = parse_cluster(&self.initial_cluster, &self.token, &[])?;
+        let target = self.target_version.clone().map(|found| {
+            TargetVersion::of_release(&found).ok_or(RestoreError::UnknownVersion { found })
+        });
+        Ok(RestoreRequest { cluster, destination, target: target.transpose()?, bump: self.bump })
     }
+}
 
-    /// The size of the snapshot, as far as it is known before it is fetched.
-    fn bytes(&self) -> u64 {
-        self.chosen_point().map_or(0, ChosenPoint::estimate_bytes)
-    }
+/// The size of the snapshot, as far as it is known before it is fetched.
+fn estimate_bytes(point: &ResolvedPoint) -> u64 {
+    point.in_repository().map_or(0, |point| point.chosen.estimate_bytes())
+}
+
+/// Fetches the point to `spool`, if `needed` bytes are free there.
+async fn load(point: ResolvedPoint, spool: &Path, needed: u64) -> Result<LoadedPoint, SourceError> {
+    Room::require(spool, needed)?;
+    let watcher = Watcher::new(|event| {
+        if let backup::Event::LeftOut(left) = event {
+            eprintln!("note: {left}");
+        }
+    });
+    Ok(point.load(spool, |_| watcher).await?)
 }
 
 struct VolumeBuilder<'a> {
     request: &'a VolumeRequest,
     contents: &'a DataToBuild,
-    source: SnapshotSource,
-    identities: &'a Identities,
+    point: ResolvedPoint,
     stop: &'a dyn Fn() -> bool,
 }
 
 impl VolumeBuilder<'_> {
-    async fn build_member(&self, swap: &DataDirSwap, name: &str) -> Result<BuiltData, VolumeError> {
+    async fn build_member(self, swap: &DataDirSwap, name: &str) -> Result<BuiltData, VolumeError> {
         swap.create_data_dir()?;
         let DataToBuild { highest_revision, restore_key, may_repeat, .. } = self.contents;
         let is_copy = |marker: &RestoreMarker| Some(&marker.restore) == restore_key.as_ref();
@@ -238,7 +252,8 @@ impl VolumeBuilder<'_> {
                 data_dir: building.clone(),
                 wal_dir: None,
             };
-            self.restore_into(destination, swap.data_dir()).await?;
+            let request = self.contents.to_request(destination)?;
+            self.restore(request, swap.data_dir()).await?;
         }
         let member = building.join("member");
         let built = describe_built(swap, &member)?;
@@ -250,117 +265,38 @@ impl VolumeBuilder<'_> {
         Ok(built)
     }
 
-    async fn build_all_members(&self, folder: &Path) -> Result<(), VolumeError> {
-        let cluster = self.restored_cluster()?;
-        let destination = Destination::AllMembers { dir: folder.to_owned() };
-        let made = destination.data_dirs(&cluster);
+    async fn build_all_members(self, folder: &Path) -> Result<(), VolumeError> {
+        let request = self.contents.to_request(Destination::AllMembers { dir: folder.into() })?;
+        let made = request.destination.data_dirs(&request.cluster);
         // Several folders cannot appear at once. If any is missing, the restore is repeated.
         let marker = folder.join(format!(".lifeboat-{}", self.request.run));
         if marker.exists() && made.iter().all(|(_, dir)| dir.join("member").is_dir()) {
             return Ok(());
         }
-        self.restore_into(destination, folder).await?;
+        self.restore(request, folder).await?;
         made.iter().try_for_each(|(_, dir)| data_swap::copy_owner(folder, dir))?;
         File::create(&marker).and_then(|file| file.sync_all()).map_err(io_error("create", &marker))
     }
 
-    async fn write_snapshot_file(&self, path: &Path) -> Result<(), VolumeError> {
+    async fn write_snapshot_file(self, path: &Path) -> Result<(), VolumeError> {
         let folder = path.parent().unwrap_or(Path::new("/"));
         fs::create_dir_all(folder).map_err(io_error("create", folder))?;
         if path.symlink_metadata().is_ok() {
             return Err(VolumeError::Exists(path.to_owned()));
         }
-        Room::of(&[(folder.to_owned(), self.source.bytes())])?.iter().try_for_each(Room::check)?;
-        let snapshot = self.fetch_snapshot(folder).await?;
-        let snapshot = self.check_snapshot(snapshot)?.prove(DigestRule::Required, &mut |_| {})?;
+        let needed = estimate_bytes(&self.point);
+        let snapshot = load(self.point, folder, needed).await?.verify(|_| {})?;
         copy_durably(snapshot.try_clone_file()?, path).map_err(io_error("write", path))
     }
 
-    fn restored_cluster(&self) -> Result<RestoredCluster, VolumeError> {
-        let DataToBuild { initial_cluster, token, .. } = self.contents;
-        parse_cluster(initial_cluster, token, &[])
-            .map_err(|error| VolumeError::Restore(error.into()))
-    }
-
-    async fn fetch_snapshot(&self, spool: &Path) -> Result<Snapshot<Fetched>, VolumeError> {
-        match &self.source {
-            SnapshotSource::Point(point) => {
-                Ok(point.with_spool_dir(spool).fetch_snapshot(Watcher::none()).await?)
-            }
-            SnapshotSource::Object { store, path } => {
-                let from = FetchFrom::Object { store: store.clone(), path: path.clone() };
-                let watcher = Watcher::new(|event| {
-                    if let backup::Event::LeftOut(left) = event {
-                        eprintln!("note: {left}");
-                    }
-                });
-                Ok(fetch(&from, self.identities, spool, &watcher).await?)
-            }
+    async fn restore(self, mut request: RestoreRequest, spool: &Path) -> Result<(), SourceError> {
+        request.destination.check(&request.cluster)?;
+        let needed = request.destination.bytes(&request.cluster, estimate_bytes(&self.point));
+        let checked = load(self.point, spool, needed).await?.check(|_| {})?;
+        if let Some(highest) = self.contents.highest_revision {
+            request.bump = bump_past(highest, checked.snapshot.survey().revision(), BUMP_AUTO);
         }
-    }
-
-    /// Checks the pages of the snapshot, and compares it with its manifest.
-    fn check_snapshot(
-        &self,
-        snapshot: Snapshot<Fetched>,
-    ) -> Result<Snapshot<snapshot::Walked>, VolumeError> {
-        let snapshot = snapshot.walk(&mut |_| {})?;
-        let Some(chosen) = self.source.chosen_point() else { return Ok(snapshot) };
-        let (etcd, survey) = (&chosen.backup.manifest.etcd, snapshot.survey());
-        let mut pairs = vec![("revision", chosen.revision().0, survey.revision().0)];
-        // A replay has compared its base with the manifest, and its result with etcd's own hashes.
-        if chosen.revision() == etcd.revision {
-            pairs.push(("hash", etcd.hash.into(), survey.status_hash.into()));
-        }
-        match pairs.into_iter().find(|(_, said, found)| said != found) {
-            Some((what, said, found)) => Err(VolumeError::Differs { what, said, found }),
-            None => Ok(snapshot),
-        }
-    }
-
-    /// The version of etcd to build for: the requested one, or else the one at the point.
-    fn target_version(
-        &self,
-        snapshot: &Snapshot<snapshot::Walked>,
-    ) -> Result<TargetVersion, VolumeError> {
-        if let Some(asked) = &self.contents.target_version {
-            let unknown = || RestoreError::UnknownVersion { found: asked.clone() };
-            return Ok(TargetVersion::of_release(asked).ok_or_else(unknown)?);
-        }
-        // etcd may have been upgraded since the base. A replayed snapshot has the later version.
-        let made = self
-            .source
-            .chosen_point()
-            .filter(|chosen| !chosen.replays_changes())
-            .and_then(|chosen| chosen.backup.manifest.etcd.version.as_deref());
-        match made.and_then(TargetVersion::of_release) {
-            Some(target) => Ok(target),
-            None => Ok(TargetVersion::of_snapshot(snapshot)?),
-        }
-    }
-
-    async fn restore_into(
-        &self,
-        destination: Destination,
-        spool: &Path,
-    ) -> Result<(), VolumeError> {
-        let cluster = self.restored_cluster()?;
-        destination.check(&cluster)?;
-        let needed = destination.bytes(&cluster, self.source.bytes());
-        Room::of(&[(spool.to_owned(), needed)])?.iter().try_for_each(Room::check)?;
-        let snapshot = self.check_snapshot(self.fetch_snapshot(spool).await?)?;
-        let target = self.target_version(&snapshot)?;
-        let bump = match self.contents.highest_revision {
-            Some(highest) => bump_past(highest, snapshot.survey().revision(), BUMP_AUTO),
-            None => self.contents.bump,
-        };
-        let plan = RestorePlan::new(&snapshot, cluster, destination, target, bump)?;
-        let staged = plan.build(&|_| match (self.stop)() {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        })?;
-        staged.commit(snapshot.prove(DigestRule::Required, &mut |_| {})?)?;
-        Ok(())
+        checked.restore(&request, drop, self.stop).map(drop)
     }
 }
 

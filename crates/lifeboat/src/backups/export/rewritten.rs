@@ -1,6 +1,6 @@
 //! An export with `--format` or `--bump-revision`, for which the database is rewritten.
 
-use super::{ExportArgs, ExportedJson, SourceFiles, print_snapshot};
+use super::{ExportArgs, ExportedJson, SourceFiles, identify, load, print_snapshot};
 use crate::{
     commands::findings::print_finding,
     context::CommandContext,
@@ -8,12 +8,12 @@ use crate::{
     output,
     report::Failure,
     restore_args::print_alarm_notes,
-    revision_bump::{RevisionBump, find_live_floor},
+    revision_bump::{check_bump, find_live_floor},
 };
 use backup::scratch::Scratch;
 use export::{DistributionFiles, ExportContent, FileTree};
 use recover::platform::Platform;
-use source::ResolvedPoint;
+use source::{RequestedBump, ResolvedPoint};
 use std::path::Path;
 use units::Revision;
 
@@ -56,24 +56,15 @@ impl ExportArgs {
         let interrupt =
             if self.is_for_stdout() { Interrupt::default() } else { Interrupt::watch()? };
         let (mut files, _scratch) = self.find_files(context, included, spool_dir)?;
-        let given_bump = self.bump_revision.map(RevisionBump::amount);
-        let (bump, floor, etcd_version, fetched) = match point {
-            ResolvedPoint::Repository(point) => (
-                point.bump(given_bump),
-                Some(point.floor()),
-                point.chosen.backup.manifest.etcd.version.clone(),
-                context.block_on(interrupt.cut_short(self.fetch_point(&point, None)))?,
-            ),
-            ResolvedPoint::Loaded(point) => {
-                (point.bump(given_bump), point.floor(), None, (*point).into())
-            }
-        };
-        let source =
-            fetched.snapshot.verify(fetched.rule, &mut |finding| print_finding(&finding))?;
+        let point = context.block_on(interrupt.cut_short(load(point, spool_dir)))?;
+        let bump = point.bump(self.bump_revision.map(RequestedBump::amount));
+        let etcd_version = point.in_repository().and_then(|point| point.etcd_version.clone());
+        let (floor, (cluster, name)) = (point.floor(), identify(&point));
+        let source = point.verify(print_finding)?;
         let config = self.source_args.repository.config.as_deref();
-        let floor = floor.max(find_live_floor(context, config, fetched.cluster.as_ref())?);
-        let requested = self.bump_revision.unwrap_or_default();
-        let bump = requested.check(floor, source.survey().revision(), bump).unwrap_or(bump);
+        let floor = floor.max(find_live_floor(context, config, cluster.as_ref())?);
+        let revision = source.survey().revision();
+        let bump = check_bump(self.bump_revision, floor, revision, bump).unwrap_or(bump);
         if let Some(format) = self.format {
             // The token may have been rotated between the base backup and a point in history.
             let mut scratch = None;
@@ -107,7 +98,7 @@ impl ExportArgs {
             warnings: files.warnings.clone(),
             kops_backup: staged.map(|staged| staged.commit()).transpose()?.flatten(),
         };
-        let described = self.describe(&snapshot, fetched.cluster, fetched.name);
+        let described = self.describe(&snapshot, cluster, name);
         let report =
             ExportedJson { rewritten: Some(rewritten), ..described }.render(context.format);
         match self.is_for_stdout() {

@@ -10,10 +10,14 @@ use crate::{
     source_args::describe_keys,
     undone::UndoneSummary,
 };
-use history::{ChosenPoint, KeyLoss, ReplayPlan};
+use history::{KeyLoss, ReplayPlan};
 use jiff::Timestamp;
-use repository::{ClusterName, Manifest, listing::FallenRevision, manifest::Source};
-use restore::Room;
+use repository::{
+    ClusterName, Manifest,
+    listing::{FallenRevision, ListedBackup},
+    manifest::Source,
+};
+use restore::{Room, TargetVersion};
 use serde::Serialize;
 use source::RepositoryPoint;
 use std::path::PathBuf;
@@ -22,10 +26,7 @@ use units::{Revision, age, ago};
 /// All that is known before.
 pub(super) struct Plan<'a> {
     pub(super) args: &'a RestoreArgs,
-    pub(super) url: &'a str,
-    pub(super) manifest: &'a Manifest,
     pub(super) point: &'a RepositoryPoint,
-    pub(super) chosen: &'a ChosenPoint,
     pub(super) planned: &'a PlannedCluster,
     pub(super) bump: u64,
     pub(super) rooms: Vec<Room>,
@@ -104,14 +105,7 @@ impl Plan<'_> {
                 output::print_result(&output::to_json_line(&self.json(problems)))
             }
             (true, _) => output::print_result(&self.text(problems)),
-            // The plan is where a doubt about the backup is warned of.
-            (false, _)
-                if is_quiet()
-                    && self.chosen.fallen.is_none()
-                    && self.manifest.etcd.doubt.is_none() =>
-            {
-                Ok(())
-            }
+            (false, _) if is_quiet() => Ok(()),
             (false, _) => {
                 stderr_text!("{}", self.text(&[]));
                 Ok(())
@@ -121,12 +115,18 @@ impl Plan<'_> {
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
     fn restored_revision(&self) -> Revision {
-        self.chosen.revision().saturating_add(self.bump)
+        self.point.chosen.revision().saturating_add(self.bump)
+    }
+
+    fn target_version(&self) -> Option<TargetVersion> {
+        let of_point = self.point.etcd_version.as_deref().and_then(TargetVersion::nearest);
+        self.planned.request.target.or(of_point)
     }
 
     fn json(&self, problems: &[Failure]) -> PlanJson<'_> {
-        let Self { args, url, manifest, planned, .. } = self;
-        let data_dirs = args.new_cluster.data_dirs(planned).into_iter();
+        let (planned, chosen) = (self.planned, &self.point.chosen);
+        let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
+        let data_dirs = planned.data_dirs().into_iter();
         let members = data_dirs.clone().map(|(name, data_dir)| MemberJson { name, data_dir });
         let rooms = self.rooms.iter().cloned();
         PlanJson {
@@ -135,25 +135,17 @@ impl Plan<'_> {
             name: manifest.id.to_string(),
             object: format!("{url}/{}", manifest.db_path()),
             age_seconds: Timestamp::now().as_second() - manifest.started.as_second(),
-            revision: self.chosen.revision(),
+            revision: chosen.revision(),
             restored_revision: self.restored_revision(),
             keys: self.point.keys,
             key_loss: self.point.key_loss.as_ref(),
             undone: &self.undone,
-            history: self.chosen.replay.as_ref(),
-            exact: self.chosen.is_exact,
-            skipped: self
-                .chosen
-                .skipped
-                .iter()
-                .map(|(id, unfit)| format!("{id}: {unfit}"))
-                .collect(),
-            fallen: self.chosen.fallen.as_ref(),
+            history: chosen.replay.as_ref(),
+            exact: chosen.is_exact,
+            skipped: chosen.skipped.iter().map(|(id, unfit)| format!("{id}: {unfit}")).collect(),
+            fallen: chosen.fallen.as_ref(),
             initial_cluster: planned.initial_cluster(),
-            target_version: args
-                .new_cluster
-                .target_version(planned)
-                .map(|target| target.to_string()),
+            target_version: self.target_version().map(|target| target.to_string()),
             dry_run: true,
             members: members.collect(),
             data_dirs: data_dirs
@@ -173,17 +165,16 @@ impl Plan<'_> {
     }
 
     fn text(&self, problems: &[Failure]) -> String {
-        let Self { args, url, manifest, planned, .. } = self;
-        let exact =
-            if self.chosen.is_exact { "" } else { " (the nearest before the requested point)" };
-        let (replay, now) = (self.chosen.replay.as_ref(), Timestamp::now());
+        let (planned, chosen) = (self.planned, &self.point.chosen);
+        let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
+        let (replay, now) = (chosen.replay.as_ref(), Timestamp::now());
         let mut text = match replay {
             Some(replay) => format!(
-                "restoring {} at {}{exact}\n",
+                "restoring {} at {}\n",
                 manifest.cluster,
                 replay.describe(&self.point.requested, now)
             ),
-            None => format!("restoring {} of {}{exact}\n", manifest.id, manifest.cluster),
+            None => format!("restoring {} of {}\n", manifest.id, manifest.cluster),
         };
         let mut line = |name: &str, value: &str| text += &format!("  {name:<9} {value}\n");
         line("from", &format!("{url}/{}", manifest.db_path()));
@@ -197,8 +188,8 @@ impl Plan<'_> {
                 age(replay.until, now.max(replay.until))
             );
         }
-        let revision = self.chosen.revision();
-        let raised = match args.margin() {
+        let revision = chosen.revision();
+        let raised = match self.args.margin() {
             0 => "not bumped".to_owned(),
             _ => format!("bumped to {}", self.restored_revision()),
         };
@@ -210,13 +201,13 @@ impl Plan<'_> {
         for (label, text) in self.undone.to_lines() {
             line(label, &text);
         }
-        let version = args.new_cluster.target_version(planned);
+        let version = self.target_version();
         let version = version.map(|version| format!(", for etcd {version}")).unwrap_or_default();
         line("cluster", &format!("{}{version}", planned.initial_cluster()));
         for note in &planned.notes {
             line("note", note);
         }
-        for (member, data_dir) in args.new_cluster.data_dirs(planned) {
+        for (member, data_dir) in planned.data_dirs() {
             line("creates", &format!("{} for member {member}", data_dir.display()));
         }
         if let Some(encryption) = &manifest.encryption {
@@ -226,7 +217,7 @@ impl Plan<'_> {
             );
         }
         // History is counted as it is stored, compressed.
-        let at_least = if self.chosen.replays_changes() { "at least " } else { "" };
+        let at_least = if chosen.replays_changes() { "at least " } else { "" };
         for room in &self.rooms {
             let [needed, free] = [room.needed, room.available].map(humanize_bytes);
             line(
@@ -234,19 +225,14 @@ impl Plan<'_> {
                 &format!("{at_least}{needed} needed, {free} free in {}", room.path.display()),
             );
         }
-        if let Some(fallen) = self.chosen.fallen.as_ref() {
-            let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
-            line("WARNING", &fallen.to_string());
-            line(
-                "",
-                &format!(
-                    "restoring {}; to restore the other backup, pass --at {other}",
-                    manifest.id
-                ),
-            );
+        // They are already on stderr, but a dry run's plan may be saved and reviewed on its own.
+        if self.args.new_cluster.dry_run {
+            let warnings = self.point.choice_notices().filter_map(|notice| notice.to_warning());
+            warnings.for_each(|warning| line("WARNING", &warning));
         }
-        if let Some(doubt) = manifest.etcd.doubt {
-            line("WARNING", &format!("there may be newer data: {doubt}"));
+        if let Some(fallen) = &chosen.fallen {
+            let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
+            line("note", &format!("to restore the other backup, pass --at {other}"));
         }
         for problem in problems {
             line("PROBLEM", &problem.error.to_string().replace('\n', ": "));
@@ -256,7 +242,8 @@ impl Plan<'_> {
 
     /// How old it is, and what of the cluster's life is not in it.
     fn age(&self) -> (String, String) {
-        let (started, now) = (self.manifest.started, Timestamp::now());
+        let ListedBackup { manifest, dated, .. } = &self.point.chosen.backup;
+        let (started, now) = (manifest.started, Timestamp::now());
         if started > now {
             return (
                 format!("{started:.0} (dated in the future: a clock was wrong)"),
@@ -264,19 +251,15 @@ impl Plan<'_> {
             );
         }
         let begun = format!("{started:.0} ({})", ago(started, now));
-        let is_stopped = !self.manifest.is_of_live_cluster();
-        let lost = match self.manifest.source {
+        let is_stopped = !manifest.is_of_live_cluster();
+        let lost = match manifest.source {
             Source::DataDir { caveat: Some(ref caveat), .. } if is_stopped => {
                 format!(" since the member stopped, and some earlier ones ({caveat})")
             }
             // Its data can be much older than the day on which somebody saved it.
             Source::DataDir { .. } if is_stopped => " since the member stopped".to_owned(),
-            _ if self.chosen.backup.dated < started => {
-                format!(
-                    " since {:.0} at the latest: the last {}",
-                    self.chosen.backup.dated,
-                    age(self.chosen.backup.dated, now)
-                )
+            _ if *dated < started => {
+                format!(" since {dated:.0} at the latest: the last {}", age(*dated, now))
             }
             _ => format!(" since then: the last {}", age(started, now)),
         };

@@ -1,6 +1,6 @@
 //! Translates the backup flags of `recover plan` into those of `export`.
 
-use super::{BackupArgs, BackupLocation, BackupSource, SourceData};
+use super::{BackupArgs, BackupLocation, BackupSource};
 use crate::{backups::place, context::CommandContext, report::Failure};
 use recover::{
     platform::ExportSource,
@@ -58,10 +58,7 @@ impl BackupArgs {
             Some(dir) => BackupLocation::File(dir.to_owned()),
             None => self.locate_backup(&ClusterSpec::default()),
         };
-        let point = found.and_then(|found| match &found.data {
-            SourceData::Point(point) => Some(point),
-            SourceData::File { .. } => None,
-        });
+        let point = found.and_then(|found| found.point.in_repository());
         let lacks_key = self.identities.identities.is_empty()
             && point.is_some_and(|point| point.check_decryptable().is_err());
         let cluster = (found.and_then(|found| found.chosen.cluster.clone()))

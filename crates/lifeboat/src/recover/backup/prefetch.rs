@@ -3,14 +3,13 @@
 
 use crate::{backups::Show, context::block_on, report::Failure};
 use ::backup::Watcher;
-use snapshot::{Fetched, Snapshot};
-use source::RepositoryPoint;
+use source::{LoadedPoint, RepositoryPoint};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
 
 /// A download on its own thread, which does not keep the process alive.
 pub(super) struct Prefetch {
-    fetched: oneshot::Receiver<Result<Snapshot<Fetched>, Failure>>,
+    fetched: oneshot::Receiver<Result<LoadedPoint, Failure>>,
     /// Set by `finish`, because an earlier progress bar would disturb the survey's output.
     progress: Arc<OnceLock<Watcher>>,
     bytes: u64,
@@ -34,7 +33,7 @@ impl Prefetch {
     }
 
     /// Waits for the rest of the download, and shows its progress.
-    pub(super) async fn finish(self) -> Result<Snapshot<Fetched>, Failure> {
+    pub(super) async fn finish(self) -> Result<LoadedPoint, Failure> {
         self.progress.get_or_init(|| Show::reading(self.bytes).watcher());
         self.fetched.await.expect("the download does not panic")
     }

@@ -119,6 +119,9 @@ impl DecisionBuilder<'_> {
     fn report_source_warnings(&mut self) {
         let of_point = self.status.history.iter().flat_map(|history| &history.warnings);
         let mut warnings: Vec<_> = of_point.map(String::as_str).collect();
+        if let Some(JobProgress::Succeeded(probe)) = self.seen.jobs.get(&(VolumeStep::Probe, 0)) {
+            warnings.extend(probe.warnings.iter().map(String::as_str));
+        }
         if self.source_has_auth() == Some(false)
             && self.stateful_set_target().is_some_and(|it| it.cluster.auth_secret_name.is_some())
         {

@@ -10,7 +10,7 @@ use crate::{
     volume::{BuiltData, VolumeReport},
 };
 use kube::ResourceExt;
-use restore::BUMP_AUTO;
+use restore::has_margin;
 
 /// The reason if stopping etcd would delete its data.
 pub(super) const VOLUMES_WOULD_BE_DELETED: &str = "VolumesWouldBeDeleted";
@@ -197,8 +197,7 @@ impl DecisionBuilder<'_> {
         if self.status.highest_revision.is_some_and(|highest| !built.is_bumped_past(highest)) {
             return false;
         }
-        // Writes until etcd was stopped use up a little of the margin.
-        if built.revision.writes_since(old) >= BUMP_AUTO / 2 {
+        if has_margin(built.revision, old) {
             return true;
         }
         self.status.highest_revision = Some(old);

@@ -132,6 +132,6 @@ fn list_terminating(view: &View) -> Vec<String> {
 async fn check_spare_space(scope: &Scope, repository: &Repository) -> Result<(), Problem> {
     let listing = repository.backups_by_index(&scope.cluster).await?;
     let latest = listing.backups.first().map_or(0, |backup| backup.manifest.db.bytes);
-    let needed = [(scope.console.options.spool_dir.clone(), latest.saturating_mul(2))];
-    Ok(Room::of(&needed)?.iter().try_for_each(Room::check)?)
+    Room::require(&scope.console.options.spool_dir, latest.saturating_mul(2))?;
+    Ok(())
 }

@@ -64,13 +64,7 @@ async fn choose(scope: Scope, at: RestorePoint) -> Result<Pin, Problem> {
     let (cluster, identities) = (scope.cluster.clone(), || scope.repository().identities.clone());
     let chosen =
         RepositoryPoint::choose(repository, cluster, &at, identities, &options).await?.chosen;
-    let mut warnings = warnings.take();
-    warnings.extend(chosen.fallen.as_ref().map(ToString::to_string));
-    if !chosen.is_exact {
-        warnings
-            .push(format!("this is the nearest stored point before `{at}`, not that exact point"));
-    }
-    Ok(Pin { at: chosen.to_fixed_point(), warnings })
+    Ok(Pin { at: chosen.to_fixed_point(), warnings: warnings.take() })
 }
 
 /// A form that opens the same page at another point, with the parameters in `kept`.

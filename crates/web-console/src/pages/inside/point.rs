@@ -153,7 +153,7 @@ fn render_stats(point: &RepositoryPoint) -> Markup {
     let keys = point.keys.unwrap_or(manifest.etcd.live_keys);
     let stored = format!("{} stored", humanize_bytes(chosen.backup.stored_bytes()));
     let keys_note = if point.keys.is_some() { "At this point" } else { "In the backup" };
-    let version = manifest.etcd.version.as_deref().unwrap_or("Unknown");
+    let version = point.etcd_version.as_deref().unwrap_or("Unknown");
     html! {
         dl.stats {
             (ui::stat("Time", ui::ago(time), ui::time(time)))
