@@ -2,7 +2,7 @@
 
 use crate::{
     ChosenPoint, HistoryAccess, HistoryError, RestorePoint,
-    key_trend::{KeyCount, KeyTrend},
+    key_trend::{KeyCount, KeyTrend, is_most_lost},
     reader::ReadSummary,
 };
 use etcd_schema::KeyValue;
@@ -40,6 +40,19 @@ impl KeyLoss {
             last_good_keys: good.keys,
         })
     }
+
+    /// Compares a number of keys with the backups before `base`. If most are lost, returns the last
+    /// backup before the loss, and the highest count. This needs no identity.
+    pub fn find_backup_before<'l>(
+        listing: &'l Listing,
+        base: &Manifest,
+        keys: u64,
+    ) -> Option<(&'l Manifest, u64)> {
+        let earlier = list_earlier_backups(listing, base);
+        let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max()?;
+        let good = earlier.into_iter().find(|backup| !is_most_lost(backup.etcd.live_keys, peak))?;
+        is_most_lost(keys, peak).then_some((good, peak))
+    }
 }
 
 impl fmt::Display for KeyLoss {
@@ -65,22 +78,20 @@ impl HistoryAccess {
         let keys = trend.current().keys;
         // All backups are listed only if a sample of them does not rule a loss out.
         let sample = self.repository.sample_earlier_manifests(base, LOOKBACK).await;
-        let is_similar = |backup: &Manifest| backup.etcd.live_keys <= keys * 2;
+        let is_similar = |backup: &Manifest| !is_most_lost(keys, backup.etcd.live_keys);
         if !trend.has_lost_most() && sample.is_ok_and(|sample| sample.iter().all(is_similar)) {
             return Ok((keys, None));
         }
         let listing = self.repository.backups_by_index(&self.cluster).await?;
-        let earlier = list_earlier_backups(&listing, base);
-        let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max().unwrap_or(0);
-        let trend = if peak > keys * 2 { self.scan_point(chosen, peak).await?.0 } else { trend };
-        if !trend.has_lost_most() {
-            return Ok((keys, None));
-        }
-        let (base, good) = match trend.find_last_good() {
-            Some(good) => (base, good),
-            None => {
-                let before_loss = earlier.iter().find(|backup| backup.etcd.live_keys * 2 >= peak);
-                let before_loss = *before_loss.expect("the peak is that of an earlier backup");
+        let earlier = KeyLoss::find_backup_before(&listing, base, keys);
+        let trend = match earlier {
+            Some((_, peak)) => self.scan_point(chosen, peak).await?.0,
+            None => trend,
+        };
+        let (base, good) = match (trend.find_last_good(), earlier) {
+            (None, None) => return Ok((keys, None)),
+            (Some(good), _) => (base, good),
+            (None, Some((before_loss, peak))) => {
                 // If the history after that backup cannot be read, the backup itself still helps.
                 let good = self.find_good_after(before_loss, &listing, peak).await;
                 (before_loss, good.unwrap_or_else(|_| count_of(before_loss)))

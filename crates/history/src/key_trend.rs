@@ -7,6 +7,11 @@ use units::Revision;
 /// declines are ordinary churn, and the last good revision is not moved back past them.
 const REVISIONS_PER_LOST_KEY: i128 = 20;
 
+/// The rule for a key loss: fewer than half are left.
+pub(crate) fn is_most_lost(keys: u64, peak: u64) -> bool {
+    keys.saturating_mul(2) < peak
+}
+
 /// The number of keys that exist at a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyCount {
@@ -53,7 +58,7 @@ impl KeyTrend {
 
     /// Returns true if fewer than half of the keys of the peak are left.
     pub fn has_lost_most(&self) -> bool {
-        self.current.keys.saturating_mul(2) < self.peak
+        is_most_lost(self.current.keys, self.peak)
     }
 
     /// Returns the last revision before most keys were lost, if that happened within these changes.

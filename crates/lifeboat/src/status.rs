@@ -12,8 +12,8 @@ use jiff::Timestamp;
 use repository::ClusterName;
 use settings::{ENVIRONMENT_FILE, Span};
 use status::{
-    ClusterStatus, Finding, FindingKind, Severity, StatusOptions, StatusReport, StatusSource,
-    read_status,
+    ClusterStatus, Finding, FindingKind, StatusOptions, StatusReport, StatusSource,
+    format_recovery_time, read_status,
 };
 use std::collections::BTreeSet;
 
@@ -103,20 +103,7 @@ pub(crate) fn select_sources(args: &RepositoryArgs) -> Result<Vec<StatusSource>,
 }
 
 fn is_unreadable(status: &ClusterStatus) -> bool {
-    has_finding(status, FindingKind::RepositoryError)
-}
-
-fn has_finding(status: &ClusterStatus, kind: FindingKind) -> bool {
-    status.attention.iter().any(|finding| finding.kind == kind)
-}
-
-/// Formats a drill's recovery time: `2.4s`, `3m05s`.
-pub(crate) fn format_recovery_time(seconds: f64) -> String {
-    let whole = seconds.round();
-    match whole < 60.0 {
-        true => format!("{seconds:.1}s"),
-        false => format!("{:.0}m{:02.0}s", (whole / 60.0).floor(), whole % 60.0),
-    }
+    status.find(FindingKind::RepositoryError).is_some()
 }
 
 fn summarize(report: &StatusReport) -> String {
@@ -153,7 +140,7 @@ fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
                 (age, true, Some(seconds)) => format!("{age} ({})", format_recovery_time(seconds)),
                 (age, true, None) => age,
             },
-            None if has_finding(status, FindingKind::DrillUnreadable) => "unknown".to_owned(),
+            None if status.find(FindingKind::DrillUnreadable).is_some() => "unknown".to_owned(),
             None => age(None),
         };
         let kinds: Vec<_> = status.attention.iter().map(|finding| finding.kind.name()).collect();
@@ -194,7 +181,7 @@ fn render_details(report: &StatusReport) -> String {
             None => status.repository.clone(),
         };
         for Finding { severity, message, help, .. } in &status.attention {
-            let label = if *severity == Severity::Problem { "problem" } else { "warning" };
+            let label = severity.name();
             text += &escape_to_one_line(&format!("{label}: {place}: {message}"));
             text += &format!("\n  help: {}\n", in_flags(help));
         }

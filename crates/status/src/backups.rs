@@ -1,7 +1,8 @@
 //! Findings about backups.
 
-use crate::{Finding, FindingKind};
+use crate::{Expectations, Finding, FindingKind};
 use advice::{Explain, FailureKind, advise};
+use history::KeyLoss;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     listing::{ListedBackup, Listing, UnfitReason},
@@ -13,17 +14,17 @@ use units::ago;
 /// How far a writer's clock may be ahead, as when a restore selects a backup.
 pub(crate) const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
 
-/// The last backup's key count is compared with the backups of this period before it.
-const KEY_LOSS_LOOKBACK: SignedDuration = SignedDuration::from_hours(24);
-
 /// The backup that finished last. One that is dated in the future must not hide that backups have
 /// stopped, so it counts only if there is no other.
 pub(crate) fn find_last(listing: &Listing, now: Timestamp) -> Option<&ListedBackup> {
-    listing.backups.iter().max_by_key(|backup| (!is_future(backup, now), backup.manifest.finished))
+    listing
+        .backups
+        .iter()
+        .max_by_key(|it| (!is_future(it.manifest.finished, now), it.manifest.finished))
 }
 
-fn is_future(backup: &ListedBackup, now: Timestamp) -> bool {
-    backup.manifest.finished.duration_since(now) > CLOCK_SKEW_MAX
+fn is_future(time: Timestamp, now: Timestamp) -> bool {
+    time.duration_since(now) > CLOCK_SKEW_MAX
 }
 
 pub(crate) fn report_no_backup(message: &str) -> Finding {
@@ -34,17 +35,16 @@ pub(crate) fn report_no_backup(message: &str) -> Finding {
 }
 
 pub(crate) fn check_age(
-    last: &ListedBackup,
-    stale_after: SignedDuration,
+    finished: Timestamp,
+    expected: &Expectations,
     now: Timestamp,
 ) -> Option<Finding> {
-    let finished = last.manifest.finished;
-    if is_future(last, now) {
+    if is_future(finished, now) {
         let message = format!("the last backup is dated {finished:.0}, so its age is unknown");
         let help = advise!("check the clocks of this host and of the host that creates backups");
         return Some(Finding::problem(FindingKind::BackupStale, message, help));
     }
-    (now.duration_since(finished) > stale_after).then(|| {
+    expected.find_exceeded_age(finished, now).map(|stale_after| {
         let age = ago(finished, now);
         Finding::problem(
             FindingKind::BackupStale,
@@ -55,12 +55,7 @@ pub(crate) fn check_age(
 }
 
 /// A backup skips a missing path, and retention eventually deletes the backups that had it.
-pub(crate) fn check_includes(
-    listing: &Listing,
-    last: &ListedBackup,
-    configured: &[PathBuf],
-) -> Option<Finding> {
-    let missing = listing.list_missing_includes(last, configured);
+pub(crate) fn check_includes(missing: &[&PathBuf]) -> Option<Finding> {
     (!missing.is_empty()).then(|| {
         let paths: Vec<_> = missing.iter().map(|path| format!("{path:?}")).collect();
         Finding::problem(
@@ -73,12 +68,7 @@ pub(crate) fn check_includes(
     })
 }
 
-/// Checks the state of the backups and the data in them.
-pub(crate) fn check(
-    listing: &Listing,
-    last: Option<&ListedBackup>,
-    now: Timestamp,
-) -> Vec<Finding> {
+pub(crate) fn check_damage(listing: &Listing, last: Option<&ListedBackup>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let is_latest = |started| last.is_none_or(|last| started >= last.id().started());
     let (latest, older): (Vec<_>, Vec<_>) =
@@ -95,12 +85,7 @@ pub(crate) fn check(
             },
         });
     }
-    let Some(last) = last else {
-        if findings.is_empty() {
-            findings.push(report_no_backup("the repository has no backup of this cluster"));
-        }
-        return findings;
-    };
+    let Some(last) = last else { return findings };
     findings.extend(check_state(last));
     let others = listing.backups.iter().filter(|backup| backup.id() != last.id());
     let damaged = others.filter(|backup| backup.soundness() == Soundness::Damaged).count();
@@ -113,12 +98,6 @@ pub(crate) fn check(
             ),
         ));
     }
-    findings.extend(match listing.fallen_revision(now) {
-        Some(fallen) => {
-            Some(Finding::problem(FindingKind::RevisionFell, fallen.to_string(), fallen.advice()))
-        }
-        None => check_keys(listing, last),
-    });
     findings
 }
 
@@ -133,24 +112,12 @@ fn check_state(last: &ListedBackup) -> Option<Finding> {
     Some(Finding::problem(kind, message, help.about(last.id().to_string())))
 }
 
-/// Warns if most keys are gone. The deletion may be intended, so it is not a problem.
-fn check_keys(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
-    let started = last.manifest.started;
-    let earlier = listing.backups.iter().filter(|backup| {
-        // A restore can lose keys too, so only an acknowledged reset ends the comparison.
-        backup.manifest.started < started
-            && !listing.began_anew_after(backup.manifest.started)
-            && backup.unfit_reason().is_none()
-    });
-    let previous = earlier.clone().max_by_key(|backup| backup.manifest.started);
-    let recent = earlier
-        .filter(|backup| started.duration_since(backup.manifest.started) <= KEY_LOSS_LOOKBACK);
+/// Warns if most keys are gone. It is not a problem, because a deletion or the restore of an
+/// earlier point may be intended.
+pub(crate) fn check_keys(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
     let keys = last.manifest.etcd.live_keys;
-    let before = recent
-        .chain(previous)
-        .filter(|backup| backup.manifest.etcd.live_keys > keys.saturating_mul(2))
-        .max_by_key(|backup| backup.manifest.started)?;
-    let (id, had) = (before.id(), before.manifest.etcd.live_keys);
+    let (before, _) = KeyLoss::find_backup_before(listing, &last.manifest, keys)?;
+    let (id, had) = (before.id, before.etcd.live_keys);
     Some(Finding::warning(
         FindingKind::KeyLoss,
         format!("most keys are gone: the last backup has {keys}, down from {had} in {id}"),

@@ -1,6 +1,8 @@
 //! Findings about restore drills.
 
-use crate::{Finding, FindingKind, LastDrill, backups::CLOCK_SKEW_MAX, judge::is_overdue};
+use crate::{
+    Evidence, Finding, FindingKind, LastDrill, backups::CLOCK_SKEW_MAX, judge::is_overdue,
+};
 use advice::{Explain, FailureKind, advise};
 use etcd_live::one_line;
 use jiff::Timestamp;
@@ -107,27 +109,36 @@ impl DrillFacts {
             false => Finding::warning(FindingKind::DrillFailed, message, help),
         })
     }
+}
 
-    /// Checks the scheduled drills of a cluster that the repository has had `since` that time.
-    pub(crate) fn check_age(
-        &self,
-        schedule: &Schedule,
-        since: Timestamp,
-        now: Timestamp,
-    ) -> Option<Finding> {
-        let is_listed = self.last.is_some() || self.error.is_none();
-        let last = self.last_passed.map(|id| id.started);
-        (is_listed && is_overdue(schedule, last.unwrap_or(since), now)).then(|| {
-            let message = match last {
-                Some(last) => format!("the last successful drill was {}", ago(last, now)),
-                None => "drills are scheduled, but none has passed".to_owned(),
-            };
-            let help = advise!("run `lifeboat drill`, and check the log of `lifeboat serve`");
-            // Without any report, drills may have been configured only just now.
-            match self.last {
-                Some(_) => Finding::problem(FindingKind::DrillOverdue, message, help),
-                None => Finding::warning(FindingKind::DrillOverdue, message, help),
-            }
-        })
+/// Checks the scheduled drills of a cluster that the repository has had `since` that time.
+pub(crate) fn check_age(
+    evidence: &Evidence,
+    schedule: &Schedule,
+    since: Timestamp,
+    now: Timestamp,
+) -> Option<Finding> {
+    let is_listed = evidence.drill.is_some() || !evidence.has(FindingKind::DrillUnreadable);
+    let last = evidence.last_passed_drill;
+    (is_listed && is_overdue(schedule, last.unwrap_or(since), now)).then(|| {
+        let message = match last {
+            Some(last) => format!("the last successful drill was {}", ago(last, now)),
+            None => "drills are scheduled, but none has passed".to_owned(),
+        };
+        let help = advise!("run `lifeboat drill`, and check the log of `lifeboat serve`");
+        // Without any report, drills may have been configured only just now.
+        match evidence.drill {
+            Some(_) => Finding::problem(FindingKind::DrillOverdue, message, help),
+            None => Finding::warning(FindingKind::DrillOverdue, message, help),
+        }
+    })
+}
+
+/// Formats a drill's recovery time: `2.4s`, `3m05s`.
+pub fn format_recovery_time(seconds: f64) -> String {
+    let whole = seconds.round();
+    match whole < 60.0 {
+        true => format!("{seconds:.1}s"),
+        false => format!("{:.0}m{:02.0}s", (whole / 60.0).floor(), whole % 60.0),
     }
 }

@@ -8,75 +8,74 @@ use std::{path::PathBuf, time::Duration};
 const STALE_AFTER_DEFAULT: SignedDuration = SignedDuration::from_hours(26);
 
 /// The highest `segment-age` that a capture accepts.
-const SEGMENT_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
+const SEGMENT_AGE_MAX: Duration = Duration::from_mins(5);
 
-/// What is expected of one cluster in one repository.
-#[derive(Clone, Debug)]
-pub(crate) struct Expectations {
-    /// The age at which the last backup is stale.
-    pub(crate) stale_after: SignedDuration,
-    /// Whether an old backup is accepted while history shows that nothing was written since.
-    pub(crate) accepts_idle: bool,
-    pub(crate) history: ExpectedHistory,
-    /// How old the latest point of history may be.
-    pub(crate) history_lag: SignedDuration,
-    pub(crate) verify: Option<Schedule>,
-    pub(crate) drill: Option<Schedule>,
+/// What is expected of one cluster in one repository. The default is for a cluster without a
+/// configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Expectations {
+    /// When backups are due.
+    pub schedule: Option<Schedule>,
+    /// The age at which the last backup is stale. By default it follows from the schedule.
+    pub stale_after: Option<Duration>,
+    /// Whether history is recorded.
+    pub history: ExpectedHistory,
+    /// When verifications are due.
+    pub verify: Option<Schedule>,
+    /// When drills are due.
+    pub drill: Option<Schedule>,
     /// The paths that the last backup must include.
-    pub(crate) include: Vec<PathBuf>,
+    pub include: Vec<PathBuf>,
 }
 
 /// Whether history should be recorded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExpectedHistory {
-    Enabled,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExpectedHistory {
+    /// It is recorded, with this segment age.
+    Enabled(Duration),
+    /// It is not recorded in this repository.
     Disabled,
     /// The cluster has no configuration.
+    #[default]
     Unknown,
 }
 
 impl Expectations {
-    /// The expectations of a cluster without a configuration.
-    pub(crate) fn unconfigured(stale_after: Option<Duration>) -> Self {
-        let stale_after = stale_after.map(to_signed);
-        Self {
-            stale_after: stale_after.unwrap_or(STALE_AFTER_DEFAULT),
-            accepts_idle: stale_after.is_none(),
-            history: ExpectedHistory::Unknown,
-            // In a repository that `lifeboat copy` fills, history is as old as the last copy.
-            history_lag: stale_after
-                .unwrap_or_default()
-                .max(SEGMENT_AGE_MAX + to_signed(HISTORY_LAG_ALLOWED)),
-            verify: None,
-            drill: None,
-            include: Vec::new(),
-        }
-    }
-
-    /// The expectations that the daemon has of a cluster. `stale_after` overrides its setting.
-    pub(crate) fn configured(
-        cluster: &ClusterSettings,
-        repository: &str,
-        stale_after: Option<Duration>,
-        last_backup: Timestamp,
-    ) -> Self {
-        let stale_after = stale_after.or(cluster.stale_after.map(|span| span.0));
-        let schedule = cluster.schedule.schedule().ok();
-        let stale_after = schedule.and_then(|it| it.stale_after(stale_after, last_backup));
+    /// The expectations of a cluster in the config file.
+    pub fn configured(cluster: &ClusterSettings, repository: &str) -> Self {
         let is_history_here = cluster.history_repository() == Some(repository);
-        let (history, segment_age) = match cluster.history.as_ref().filter(|_| is_history_here) {
-            Some(history) => (ExpectedHistory::Enabled, to_signed(history.segment_age.0)),
-            None => (ExpectedHistory::Disabled, SEGMENT_AGE_MAX),
-        };
         Self {
-            stale_after: stale_after.unwrap_or(STALE_AFTER_DEFAULT),
-            accepts_idle: false,
-            history,
-            history_lag: segment_age.saturating_add(to_signed(HISTORY_LAG_ALLOWED)),
+            schedule: cluster.schedule.schedule().ok(),
+            stale_after: cluster.stale_after.map(|span| span.0),
+            history: match cluster.history.as_ref().filter(|_| is_history_here) {
+                Some(history) => ExpectedHistory::Enabled(history.segment_age.0),
+                None => ExpectedHistory::Disabled,
+            },
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
             drill: cluster.drill.as_ref().and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
         }
+    }
+
+    /// Returns the age limit if another backup should have followed the one at `last`.
+    pub fn find_exceeded_age(&self, last: Timestamp, now: Timestamp) -> Option<SignedDuration> {
+        let limit = match &self.schedule {
+            Some(schedule) => schedule.stale_after(self.stale_after, last),
+            None => self.stale_after.map(to_signed),
+        };
+        let limit = limit.unwrap_or(STALE_AFTER_DEFAULT);
+        (now.duration_since(last) > limit).then_some(limit)
+    }
+
+    /// How old the latest point of history may be.
+    pub(crate) fn history_lag(&self) -> SignedDuration {
+        let longest = SEGMENT_AGE_MAX + HISTORY_LAG_ALLOWED;
+        to_signed(match self.history {
+            ExpectedHistory::Enabled(age) => age.saturating_add(HISTORY_LAG_ALLOWED),
+            ExpectedHistory::Disabled => longest,
+            // In a repository that `lifeboat copy` fills, history is as old as the last copy.
+            ExpectedHistory::Unknown => self.stale_after.unwrap_or_default().max(longest),
+        })
     }
 }
 

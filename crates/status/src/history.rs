@@ -1,9 +1,6 @@
 //! Findings about history.
 
-use crate::{
-    Finding, FindingKind, Severity,
-    expectations::{Expectations, ExpectedHistory},
-};
+use crate::{Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity};
 use advice::{Explain, advise};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
@@ -21,39 +18,34 @@ const DAMAGE_RECENT: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// After this long, history that no configuration requires is assumed to be turned off on purpose.
 const STOPPED_RECENT: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Checks the history of a cluster that the repository has had `since` that time.
+/// Checks the history of a cluster that the repository has had `since` that time. Adds what is
+/// wrong with its past to `findings`, and returns what is wrong with its end.
 pub(crate) fn check(
     catalog: &HistoryCatalog,
     recorded: &HistoryStatus,
     since: Timestamp,
     expected: &Expectations,
     now: Timestamp,
-) -> Vec<Finding> {
-    let mut findings = Vec::new();
+    findings: &mut Vec<Finding>,
+) -> Option<Finding> {
     if let Some(error) = catalog.unreadable.first() {
         let message = error.to_string();
         findings.push(Finding::warning(FindingKind::HistoryDamaged, message, error.advice()));
     }
     let current = catalog.timelines.iter().rfind(|timeline| !timeline.segments.is_empty());
     let Some(current) = current else {
-        if expected.history == ExpectedHistory::Enabled
-            && now.duration_since(since) > expected.history_lag
-        {
-            findings.push(report_behind("history is enabled, but none is recorded".to_owned()));
-        }
-        return findings;
+        let is_due = matches!(expected.history, ExpectedHistory::Enabled(_))
+            && now.duration_since(since) > expected.history_lag();
+        return is_due.then(|| report_behind("history is enabled, but none is recorded".into()));
     };
     let open = recorded.timelines.last().and_then(|timeline| timeline.holes.last());
     let open = open.filter(|hole| hole.before.is_none());
     let stopped_for = now.duration_since(current.last_live());
     let severity = match (expected.history, stopped_for <= STOPPED_RECENT) {
-        (ExpectedHistory::Enabled, _) | (ExpectedHistory::Unknown, true) => Severity::Problem,
+        (ExpectedHistory::Enabled(_), _) | (ExpectedHistory::Unknown, true) => Severity::Problem,
         (ExpectedHistory::Unknown, false) | (ExpectedHistory::Disabled, true) => Severity::Warning,
-        (ExpectedHistory::Disabled, false) => return findings,
+        (ExpectedHistory::Disabled, false) => return None,
     };
-    let of_end = check_end(current, recorded, open, expected.history_lag, now);
-    findings.extend(of_end.map(|finding| Finding { severity, ..finding }));
-
     for (is_damage, period) in [(true, DAMAGE_RECENT), (false, GAP_RECENT)] {
         let end = |hole: &Hole| hole.before.unwrap_or(hole.after).time;
         let past = recorded.holes().filter(|hole| hole.is_damage == is_damage);
@@ -61,7 +53,21 @@ pub(crate) fn check(
         let recent = latest.filter(|hole| now.duration_since(end(hole)) <= period);
         findings.extend(recent.map(report_past_hole));
     }
-    findings
+    let of_end = check_end(current, recorded, open, expected.history_lag(), now)?;
+    Some(Finding { severity, ..of_end })
+}
+
+/// Checks the end of history with what a running capture has reported since the listing.
+pub(crate) fn check_capture(evidence: &Evidence) -> Option<Finding> {
+    let (listed, capture) = (evidence.history_end.clone(), evidence.capture);
+    match capture.is_current {
+        None => listed,
+        // A capture learns of damage only at its own next listing.
+        Some(true) => listed.filter(|finding| finding.kind == FindingKind::HistoryDamaged),
+        Some(false) => {
+            listed.or_else(|| Some(report_behind("history lacks the latest changes".into())))
+        }
+    }
 }
 
 /// Checks that etcd has not fallen below a revision that only history recorded. `latest` would

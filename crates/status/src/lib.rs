@@ -1,16 +1,24 @@
-//! Whether each cluster is protected, judged from its repositories alone.
+//! The only judge of whether a cluster is protected.
 //!
 //! ```text
-//!   repository ─▶ ClusterFacts ─┐
-//!   settings ───▶ Expectations ─┼─▶ judge ─▶ ClusterStatus ─▶ StatusReport
-//!   the time ───────────────────┘
+//!   repository ─▶ ClusterFacts ─▶ Evidence ─┐
+//!   settings or spec ───────▶ Expectations ─┼─▶ judge ─▶ ClusterStatus
+//!   the time ───────────────────────────────┘
 //! ```
+//!
+//! `lifeboat status` and the console read and judge once. The daemon and the operator keep the
+//! [`Evidence`], which is small, and judge it again as time passes without a store request.
+//!
+//! To add a finding, add a [`FindingKind`] and its rule: in [`Evidence::new`] if it follows from
+//! stored data, or in [`judge()`] if time alone can cause it. Front ends render every kind by its
+//! name, so it reaches metrics, alerts, hooks and conditions without further code.
 //!
 //! **Invariant:** it writes nothing, needs no private key and does not contact etcd.
 //! **Invariant:** the judgement is a pure function of the facts, the expectations and the time.
 
 mod backups;
 mod drills;
+mod evidence;
 mod expectations;
 mod history;
 mod judge;
@@ -20,9 +28,11 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use drills::DrillFacts;
-pub use judge::ClusterFacts;
-pub use read::{StatusOptions, StatusSource, read_facts, read_status};
+pub use drills::{DrillFacts, format_recovery_time};
+pub use evidence::{ClusterFacts, Evidence, FactsReader, LiveCapture, read_facts};
+pub use expectations::{Expectations, ExpectedHistory};
+pub use judge::judge;
+pub use read::{StatusOptions, StatusSource, read_status};
 pub use report::{
     ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource, RestorablePoint,
     Severity, StatusReport, UnconfiguredCluster,

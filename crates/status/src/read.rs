@@ -1,10 +1,8 @@
 //! Reads the repositories, and decides which clusters are judged in each.
 
 use crate::{
-    ClusterStatus, DrillFacts, Finding, FindingKind, Severity, StatusReport, UnconfiguredCluster,
-    backups::{find_last, report_no_backup},
-    expectations::Expectations,
-    judge::{ClusterFacts, judge},
+    ClusterFacts, ClusterStatus, Evidence, Expectations, Finding, FindingKind, Severity,
+    StatusReport, UnconfiguredCluster, backups::report_no_backup, judge, read_facts,
 };
 use advice::{Explain, FailureKind, advise};
 use etcd_live::one_line;
@@ -86,13 +84,13 @@ impl StatusSource {
 
     /// Judges one of its clusters. `stale_after` overrides the age at which a backup is stale.
     pub fn judge(&self, facts: &ClusterFacts, stale_after: Option<Duration>) -> ClusterStatus {
-        let now = Timestamp::now();
-        let last = find_last(&facts.listing, now).map_or(now, |last| last.manifest.finished);
-        let expected = match self.configured.iter().find(|it| it.name == facts.listing.cluster) {
-            Some(cluster) => Expectations::configured(cluster, &self.name, stale_after, last),
-            None => Expectations::unconfigured(stale_after),
+        let (cluster, now) = (&facts.listing.cluster, Timestamp::now());
+        let mut expected = match self.configured.iter().find(|it| it.name == *cluster) {
+            Some(settings) => Expectations::configured(settings, &self.name),
+            None => Expectations::default(),
         };
-        judge(facts, &self.name, &expected, now)
+        expected.stale_after = stale_after.or(expected.stale_after);
+        judge(cluster, &self.name, &Evidence::new(facts, &expected, now), &expected, now)
     }
 
     /// Opens the repository and lists its clusters.
@@ -212,18 +210,6 @@ impl StatusReader<'_> {
         }
         Some(source.judge(&facts, self.options.stale_after))
     }
-}
-
-/// Reads what the judgement of a cluster is based on.
-pub async fn read_facts(
-    repository: &Repository,
-    cluster: &ClusterName,
-) -> Result<ClusterFacts, RepositoryError> {
-    // History is listed last, so that a slow listing of backups does not make it look behind.
-    let listing = repository.backups_by_index(cluster).await?;
-    let drills = DrillFacts::read(repository, cluster, Timestamp::now());
-    let (catalog, drills) = futures::join!(repository.history(cluster), drills);
-    Ok(ClusterFacts { listing, catalog: catalog?, drills })
 }
 
 fn report_error(error: RepositoryError) -> Finding {

@@ -3,10 +3,11 @@
 use advice::{Advice, FailureKind};
 use jiff::Timestamp;
 use repository::{
-    BackupId, ClusterName,
+    BackupId, ClusterName, Manifest,
     drills::{DrillCause, DrillId},
 };
 use serde::{Serialize, Serializer};
+use strum::IntoStaticStr;
 use units::Revision;
 
 /// The protection of all clusters.
@@ -76,7 +77,7 @@ pub enum PointSource {
 }
 
 /// The backup that finished last.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct LastBackup {
     /// Its name.
     pub name: BackupId,
@@ -84,6 +85,26 @@ pub struct LastBackup {
     pub finished: Timestamp,
     /// Its revision.
     pub revision: Revision,
+    /// The size of its snapshot.
+    #[serde(skip)]
+    pub bytes: u64,
+    /// Its size in the store.
+    #[serde(skip)]
+    pub stored_bytes: u64,
+}
+
+impl LastBackup {
+    /// Summarises a manifest.
+    pub fn new(manifest: &Manifest) -> Self {
+        let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
+        Self {
+            name: manifest.id,
+            finished: manifest.finished,
+            revision: manifest.etcd.revision,
+            bytes: manifest.db.bytes,
+            stored_bytes: manifest.object.stored.bytes + include,
+        }
+    }
 }
 
 /// The drill that started last.
@@ -119,8 +140,9 @@ pub struct Finding {
 }
 
 /// How serious a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Severity {
     /// The cluster is not protected as it should be.
     Problem,
@@ -128,8 +150,11 @@ pub enum Severity {
     Warning,
 }
 
-/// What a finding is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a finding is about. Variant names are public: in snake case in JSON, metrics and hooks, and
+/// unchanged in Kubernetes conditions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum FindingKind {
     /// The repository is unreachable, denies access or cannot be parsed.
     RepositoryError,
@@ -168,30 +193,14 @@ pub enum FindingKind {
 impl FindingKind {
     /// The name in JSON and tables.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::RepositoryError => "repository_error",
-            Self::NoBackup => "no_backup",
-            Self::BackupStale => "backup_stale",
-            Self::BackupDamaged => "backup_damaged",
-            Self::BackupUnverified => "backup_unverified",
-            Self::IncludeMissing => "include_missing",
-            Self::RevisionFell => "revision_fell",
-            Self::KeyLoss => "key_loss",
-            Self::VerificationOverdue => "verification_overdue",
-            Self::DrillFailed => "drill_failed",
-            Self::DrillOverdue => "drill_overdue",
-            Self::DrillUnreadable => "drill_unreadable",
-            Self::HistoryBehind => "history_behind",
-            Self::HistoryNoBase => "history_no_base",
-            Self::HistoryGap => "history_gap",
-            Self::HistoryDamaged => "history_damaged",
-        }
+        self.into()
     }
 }
 
-impl Serialize for FindingKind {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(self.name())
+impl Severity {
+    /// The name in JSON and metrics.
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -214,13 +223,18 @@ impl Finding {
 }
 
 impl ClusterStatus {
+    /// The most serious finding of this kind.
+    pub fn find(&self, kind: FindingKind) -> Option<&Finding> {
+        self.attention.iter().find(|finding| finding.kind == kind)
+    }
+
     /// An entry that has only findings.
     pub(crate) fn new(
         cluster: Option<ClusterName>,
         repository: &str,
         mut attention: Vec<Finding>,
     ) -> Self {
-        attention.sort_by_key(|finding| finding.severity);
+        attention.sort_by_key(|finding| (finding.severity, finding.kind));
         Self {
             cluster,
             repository: repository.to_owned(),

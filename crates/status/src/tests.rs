@@ -1,14 +1,14 @@
 //! The judgement at fixed times, of repositories in temporary directories. Times are in minutes
 //! before noon.
 
-use crate::{expectations::Expectations, judge::judge, read::read_facts, *};
+use crate::*;
 use advice::FailureKind;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Repository,
     checks::CheckRecord,
     drills::{DrillCause, DrillFailure, DrillPoint, DrillReport},
-    history::{TimelineId, TimelineStart},
+    history::{DatedRevision, TimelineId, TimelineStart},
 };
 use serde_json::json;
 use settings::Settings;
@@ -96,21 +96,31 @@ impl Stored {
         self.repository.store_drill(&report).await.unwrap();
     }
 
-    /// Judges `prod` with an hourly schedule and these further settings, or without settings.
+    async fn evidence(&self, expected: &Expectations) -> Evidence {
+        let (reader, prod) = (FactsReader::default(), "prod".parse().unwrap());
+        let facts = reader.read(&self.repository, &prod, before(0)).await.unwrap();
+        Evidence::new(&facts, expected, before(0))
+    }
+
     async fn status(&self, more: Option<&str>) -> ClusterStatus {
-        let facts = read_facts(&self.repository, &"prod".parse().unwrap()).await.unwrap();
-        let last = backups::find_last(&facts.listing, before(0)).map(|it| it.manifest.finished);
-        let expected = more.map_or(Expectations::unconfigured(None), |more| {
-            let yaml = format!("clusters: [{}]\nrepositories: []", cluster("prod", "disk", more));
-            let cluster = &Settings::parse(&yaml).unwrap().clusters[0];
-            Expectations::configured(cluster, "disk", None, last.unwrap_or(before(0)))
-        });
-        judge(&facts, "disk", &expected, before(0))
+        let expected = expect(more);
+        judge_after(0, &self.evidence(&expected).await, &expected)
     }
 
     async fn findings(&self, more: Option<&str>) -> Vec<String> {
         names(&self.status(more).await)
     }
+}
+
+/// An hourly schedule and these further settings, or no settings.
+fn expect(more: Option<&str>) -> Expectations {
+    let Some(more) = more else { return Expectations::default() };
+    let yaml = format!("clusters: [{}]\nrepositories: []", cluster("prod", "disk", more));
+    Expectations::configured(&Settings::parse(&yaml).unwrap().clusters[0], "disk")
+}
+
+fn judge_after(minutes: i64, evidence: &Evidence, expected: &Expectations) -> ClusterStatus {
+    judge(&"prod".parse().unwrap(), "disk", evidence, expected, before(-minutes))
 }
 
 fn cluster(name: &str, repositories: &str, more: &str) -> String {
@@ -206,7 +216,7 @@ async fn lost_keys_are_a_warning_and_a_fallen_revision_is_a_problem() {
     stored.backup(200, 30);
     assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
     stored.backup(210, 20);
-    assert_eq!(stored.findings(PLAIN).await, OK, "the loss may be days old");
+    assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
     stored.keys = 0;
     let reset = stored.backup(1, 10);
     assert_eq!(stored.findings(PLAIN).await, ["revision_fell"]);
@@ -352,9 +362,9 @@ async fn an_idle_cluster_with_only_a_capture_is_protected() {
     assert_eq!(stored.findings(None).await, OK);
     assert_eq!(stored.status(None).await.restorable_until.unwrap().time, before(0));
     assert_eq!(stored.findings(HISTORY).await, ["backup_stale"], "the schedule was missed");
-    let facts = read_facts(&stored.repository, &"prod".parse().unwrap()).await.unwrap();
-    let limit = Expectations::unconfigured(Some(std::time::Duration::from_hours(48)));
-    assert_eq!(names(&judge(&facts, "disk", &limit, before(0))), ["backup_stale"]);
+    let stale_after = Some(std::time::Duration::from_hours(48));
+    let limit = Expectations { stale_after, ..Expectations::default() };
+    assert_eq!(names(&judge_after(0, &stored.evidence(&limit).await, &limit)), ["backup_stale"]);
 }
 
 #[tokio::test]
@@ -427,6 +437,75 @@ async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged
             _ => _ = stored.backup(100, 0),
         }
         assert_eq!(stored.findings(HISTORY).await, OK, "{remedy}");
+    }
+}
+
+#[tokio::test]
+async fn keys_are_compared_with_seven_days_of_backups_or_the_previous_one() {
+    for (earlier, keys, is_lost) in [
+        (&[(HOUR, 100)][..], 50, false),
+        (&[(HOUR, 100)], 49, true),
+        (&[(30 * DAY, 100)], 49, true),
+        (&[(7 * DAY, 100), (HOUR, 49)], 49, true),
+        (&[(7 * DAY + 1, 100), (HOUR, 49)], 49, false),
+        (&[(3 * DAY, 100), (2 * DAY, 70), (DAY, 55)], 40, true),
+        (&[(DAY, 100), (HOUR, 1)], 100, false),
+    ] {
+        let mut stored = Stored::new().await;
+        for (revision, &(age, keys)) in (1..).zip(earlier.iter().chain(&[(0, keys)])) {
+            stored.keys = keys;
+            stored.backup(revision, age);
+        }
+        let status = stored.status(PLAIN).await;
+        assert_eq!(status.find(FindingKind::KeyLoss).is_some(), is_lost, "{earlier:?} {keys}");
+        assert!(status.protected);
+    }
+}
+
+#[tokio::test]
+async fn evidence_ages_without_another_listing() {
+    let stored = Stored::new().await;
+    stored.drilled(stored.backup(10, 0), 0, None).await;
+    let expected = expect(Some("verify: {cron: '@daily'}, drill: '@weekly'"));
+    let mut evidence = stored.evidence(&expected).await;
+    for (minutes, findings) in [
+        (2 * HOUR, &OK[..]),
+        (3 * HOUR, &["backup_stale"]),
+        (2 * DAY, &["backup_stale", "verification_overdue"]),
+        (15 * DAY, &["backup_stale", "verification_overdue", "drill_overdue"]),
+    ] {
+        assert_eq!(names(&judge_after(minutes, &evidence, &expected)), findings);
+    }
+    for error in ["refused", "timed out"] {
+        evidence.record_error(error.to_owned(), advice::Advice::NONE);
+        let status = judge_after(3 * HOUR, &evidence, &expected);
+        assert_eq!(names(&status), ["repository_error", "backup_stale"]);
+    }
+}
+
+#[tokio::test]
+async fn a_running_capture_overrides_the_listed_lag_but_not_damage() {
+    for (stopped, is_damaged, is_current, findings) in [
+        (0, false, None, &OK[..]),
+        (0, false, Some(false), &["history_behind"]),
+        (10, false, None, &["history_behind"]),
+        (10, false, Some(true), &OK),
+        (0, true, Some(true), &["history_damaged"]),
+    ] {
+        let (stored, expected) = (Stored::new().await, expect(HISTORY));
+        let timeline = stored.timeline(1, HOUR);
+        stored.backup(10, HOUR);
+        stored.segment(timeline, [10, 20], [HOUR, 40]);
+        stored.segment(timeline, [20, 30], [40, stopped]);
+        if is_damaged {
+            stored.write(&format!("history/{timeline}/{:020}-{:020}.damaged", 21, 30), "{}");
+        }
+        let mut evidence = stored.evidence(&expected).await;
+        let latest = Some(DatedRevision { revision: units::Revision(40), time: before(-20) });
+        evidence.capture = LiveCapture { latest, is_current };
+        let status = judge_after(30, &evidence, &expected);
+        assert_eq!(names(&status), findings, "{stopped} {is_current:?}");
+        assert_eq!(status.restorable_until.unwrap().time == before(-20), !is_damaged);
     }
 }
 

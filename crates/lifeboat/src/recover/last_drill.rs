@@ -1,11 +1,10 @@
 //! The line of a plan that shows the last drill.
 
-use crate::status::format_recovery_time;
 use history::HistoryAccess;
 use jiff::Timestamp;
 use recover::RecoveryPlan;
 use repository::drills::DrillCause;
-use status::DrillFacts;
+use status::{DrillFacts, format_recovery_time};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use units::ago;

@@ -70,24 +70,39 @@ impl HistorySurveyor {
         let (backups, has_listed_pins) =
             list_backups(repository, cluster, self.backups.take(), now).await?;
         let listing = &self.backups.insert(backups).listing;
-        let summarized = match detail {
-            SurveyDetail::Summary(live) => {
-                self.summary.refresh(repository.store(), listing, live).await?
-            }
-            SurveyDetail::Names => None,
-        };
-        let names = if let Some(names) = summarized {
-            names
-        } else {
-            self.summary = HistorySummary::default();
-            let folder = history_folder(cluster);
-            HistoryNames::parse(&folder, repository.store().list(&folder).await?)
-        };
+        let names = list_names(&mut self.summary, repository, listing, detail).await?;
         let catalog = describe(repository, cluster, &names, &mut self.described).await?;
         let status =
             HistoryStatus { segments: names.count, ..HistoryStatus::new(&catalog, listing) };
         Ok(HistorySurvey { catalog, listing, status, has_listed_pins })
     }
+
+    /// Like a survey with [`SurveyDetail::Summary`], for a caller that has listed the backups.
+    pub async fn summarize(
+        &mut self,
+        repository: &Repository,
+        listing: &Listing,
+    ) -> Result<HistoryCatalog, RepositoryError> {
+        let detail = SurveyDetail::Summary(None);
+        let names = list_names(&mut self.summary, repository, listing, detail).await?;
+        describe(repository, &listing.cluster, &names, &mut self.described).await
+    }
+}
+
+async fn list_names(
+    summary: &mut HistorySummary,
+    repository: &Repository,
+    listing: &Listing,
+    detail: SurveyDetail,
+) -> Result<HistoryNames, RepositoryError> {
+    if let SurveyDetail::Summary(live) = detail
+        && let Some(names) = summary.refresh(repository.store(), listing, live).await?
+    {
+        return Ok(names);
+    }
+    *summary = HistorySummary::default();
+    let folder = history_folder(&listing.cluster);
+    Ok(HistoryNames::parse(&folder, repository.store().list(&folder).await?))
 }
 
 /// Returns the backups, and whether they were listed in full.

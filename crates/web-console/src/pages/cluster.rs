@@ -1,9 +1,8 @@
 //! The page of a cluster: its status, its timeline, and its backups and marks.
 
 use super::{
-    drills::format_seconds,
     key_counts::{self, HistoryCounts, Sample},
-    overview::{judge, render_finding},
+    overview::{describe_verdict, render_finding},
     timeline,
     window::Window,
 };
@@ -22,7 +21,7 @@ use repository::{
     history::{HistoryCatalog, HistoryStatus},
     listing::{ListedBackup, Listing, UnfitReason, is_bump},
 };
-use status::{ClusterStatus, PointSource, read_facts};
+use status::{ClusterStatus, PointSource, format_recovery_time, read_facts};
 use std::{cmp::Reverse, sync::Arc};
 use units::humanize_bytes;
 
@@ -107,7 +106,7 @@ fn find_period(data: &ClusterData) -> Option<Window> {
 }
 
 fn render_heading(scope: &Scope, data: &ClusterData) -> Markup {
-    let (tone, verdict) = judge(&data.status);
+    let (tone, verdict) = describe_verdict(&data.status);
     let title = html! { (scope.cluster.as_str()) " " (ui::badge(tone, verdict)) };
     let latest = data.listing.backups.first().map(|backup| &backup.manifest);
     let subtitle = html! {
@@ -139,7 +138,7 @@ fn render_figures(data: &ClusterData) -> Markup {
     let (recovery, drilled) = match status.drill {
         Some(drill) => match drill.recovery_seconds.filter(|_| drill.passed) {
             Some(seconds) => (
-                html! { (format_seconds(seconds)) },
+                html! { (format_recovery_time(seconds)) },
                 html! { "in a drill " (ui::ago(drill.started)) },
             ),
             None => (html! { span.toned.bad { "Drill failed" } }, ui::ago(drill.started)),

@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use maud::{Markup, html};
 use repository::drills::{DrillId, DrillReport};
+use status::format_recovery_time;
 use units::humanize_bytes;
 
 /// Enough for a year of weekly drills, or a quarter of daily ones.
@@ -26,15 +27,6 @@ pub(super) struct Selected {
 
 /// The scope and the URL.
 pub(super) type CacheKey = (ScopeKey, String);
-
-/// `0.42 s`, `12.3 s`, `4 min 10 s`.
-pub(super) fn format_seconds(seconds: f64) -> String {
-    match seconds {
-        ..10.0 => format!("{seconds:.2} s"),
-        10.0..100.0 => format!("{seconds:.1} s"),
-        _ => format!("{} min {} s", seconds.round().div_euclid(60.0), seconds.round() % 60.0),
-    }
-}
 
 async fn select(scope: Scope) -> Result<Selected, Problem> {
     let (query, pager) = (scope.query(), Pager::new(&scope.url, REPORTS_PER_PAGE)?);
@@ -116,7 +108,8 @@ fn render_figures(Selected { ids, reports, .. }: &Selected) -> Markup {
     let passed = reports.iter().filter_map(|(_, it)| it.as_ref().ok()).filter(|it| it.passed);
     let mut times: Vec<_> = passed.filter_map(|report| report.recovery_seconds).collect();
     times.sort_by(f64::total_cmp);
-    let seconds = |time: Option<&f64>| time.map_or("–".to_owned(), |it| format_seconds(*it));
+    let seconds =
+        |time: Option<&f64>| time.map_or("–".to_owned(), |it| format_recovery_time(*it));
     let last = ids.iter().find(|id| id.passed).map(|id| id.started);
     let age = last.map_or_else(|| html! { "Never" }, ui::ago);
     let share = format!("{} of {}", ui::count(ids.len() - failed), ui::count(ids.len()));
@@ -151,7 +144,7 @@ fn render_summary(selected: &Selected) -> Markup {
                 td.number {
                     (report.point.as_ref().map_or("–".to_owned(), |it| it.revision.to_string()))
                 }
-                td.number { (report.recovery_seconds.map_or("–".to_owned(), format_seconds)) }
+                td.number { (report.recovery_seconds.map_or("–".to_owned(), format_recovery_time)) }
                 td { (report.host) }
             } @else {
                 td colspan="5" { (ui::badge(Tone::Warning, "Unreadable report")) }
@@ -166,7 +159,7 @@ fn render_report(id: DrillId, report: &DrillReport) -> Markup {
         @for step in &report.steps { tr {
             th scope="row" { (name_step(&step.name)) }
             td { (render_result(step.passed)) }
-            td.number { (format_seconds(step.seconds)) }
+            td.number { (format_recovery_time(step.seconds)) }
             td.wrap { (step.detail) }
         } }
     };
@@ -195,7 +188,7 @@ fn render_facts(id: DrillId, report: &DrillReport) -> Markup {
     html! {
         dl.facts {
             @if let Some(seconds) = report.recovery_seconds {
-                dt { "Recovery time" } dd { strong { (format_seconds(seconds)) } }
+                dt { "Recovery time" } dd { strong { (format_recovery_time(seconds)) } }
             }
             dt { "Requested point" } dd { (report.requested) }
             @if let Some(point) = &report.point {

@@ -1,6 +1,5 @@
 //! The overview: one row for each cluster of the status report, with problems first.
 
-use super::drills::format_seconds;
 use crate::{
     Console,
     cache::Cached,
@@ -14,7 +13,10 @@ use axum::{extract::State, http::Uri, response::Response};
 use jiff::Timestamp;
 use maud::{Markup, html};
 use repository::ClusterName;
-use status::{ClusterStatus, Finding, Severity, StatusOptions, StatusReport, read_status};
+use status::{
+    ClusterStatus, Finding, Severity, StatusOptions, StatusReport, format_recovery_time,
+    read_status,
+};
 use std::sync::Arc;
 
 const HEADERS: [&str; 7] =
@@ -45,7 +47,7 @@ fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Marku
     let wanted = name.trim().to_lowercase();
     let is_wanted = |it: &&ClusterStatus| describe(it).to_lowercase().contains(&wanted);
     let mut shown: Vec<_> = report.clusters.iter().filter(is_wanted).collect();
-    shown.sort_by_key(|status| judge(status).0);
+    shown.sort_by_key(|status| describe_verdict(status).0);
     let subtitle = html! {
         @match console.options.repositories.as_slice() {
             [only] => { (only.source.name()) }
@@ -94,7 +96,7 @@ fn render_unconfigured(console: &Console, report: &StatusReport) -> Markup {
 
 fn render_totals(report: &StatusReport) -> Markup {
     let all = || report.clusters.iter();
-    let judged = |tone| all().filter(|status| judge(status).0 == tone).count();
+    let judged = |tone| all().filter(|status| describe_verdict(status).0 == tone).count();
     let total = |label, number: usize, tone: Tone, note| {
         let tone = if number > 0 { tone } else { Tone::Neutral };
         ui::stat(label, html! { span.toned.(tone.class()) { (ui::count(number)) } }, note)
@@ -112,7 +114,7 @@ fn render_totals(report: &StatusReport) -> Markup {
 
 fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
     let link = |page| link_by_name(console, &status.repository, status.cluster.as_ref()?, page);
-    let (tone, verdict) = judge(status);
+    let (tone, verdict) = describe_verdict(status);
     let age = |time: Option<Timestamp>| time.map_or_else(|| html! { span.muted { "–" } }, ui::ago);
     html! {
         tr {
@@ -136,7 +138,7 @@ fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
                         (ui::ago(drill.started))
                     }
                     @if let Some(seconds) = drill.recovery_seconds.filter(|_| drill.passed) {
-                        span.muted title="Recovery time" { " · " (format_seconds(seconds)) }
+                        span.muted title="Recovery time" { " · " (format_recovery_time(seconds)) }
                     }
                 } @else { (age(None)) }
             }
@@ -161,7 +163,7 @@ pub(super) fn render_finding(console: &Console, finding: &Finding) -> Markup {
     ui::notice(tone, ui::sentence(&finding.message), render_help(console, finding))
 }
 
-pub(super) fn judge(status: &ClusterStatus) -> (Tone, &'static str) {
+pub(super) fn describe_verdict(status: &ClusterStatus) -> (Tone, &'static str) {
     match (status.protected, status.attention.is_empty()) {
         (false, _) => (Tone::Bad, "Not protected"),
         (true, false) => (Tone::Warning, "Warning"),

@@ -1,0 +1,190 @@
+//! Reads what a repository has of a cluster, and reduces it to the evidence for a verdict.
+
+use crate::{
+    DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill, PointSource,
+    RestorablePoint, backups, history,
+};
+use advice::Advice;
+use jiff::Timestamp;
+use repository::{
+    ClusterName, Repository, RepositoryError,
+    checks::find_last_success,
+    history::{DatedRevision, HistoryCatalog, HistoryStatus, HistorySurveyor, find_latest},
+    listing::{FallenRevision, Listing, Target},
+};
+use tokio::sync::Mutex;
+
+/// What a repository has of a cluster.
+#[derive(Debug)]
+pub struct ClusterFacts {
+    /// Its backups.
+    pub listing: Listing,
+    /// Its history.
+    pub catalog: HistoryCatalog,
+    /// Its drills.
+    pub drills: DrillFacts,
+}
+
+/// Reads the facts once, with the name of every history segment.
+pub async fn read_facts(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Result<ClusterFacts, RepositoryError> {
+    read_with(None, repository, cluster, Timestamp::now()).await
+}
+
+/// Reads one cluster's facts repeatedly, at a cost that does not grow with its history.
+#[derive(Debug, Default)]
+pub struct FactsReader(Mutex<HistorySurveyor>);
+
+impl FactsReader {
+    /// Reads the facts. Their segment names cannot be used to read history.
+    pub async fn read(
+        &self,
+        repository: &Repository,
+        cluster: &ClusterName,
+        now: Timestamp,
+    ) -> Result<ClusterFacts, RepositoryError> {
+        read_with(Some(&self.0), repository, cluster, now).await
+    }
+}
+
+async fn read_with(
+    surveyor: Option<&Mutex<HistorySurveyor>>,
+    repository: &Repository,
+    cluster: &ClusterName,
+    now: Timestamp,
+) -> Result<ClusterFacts, RepositoryError> {
+    // History is listed last, so that a slow listing of backups does not make it look behind.
+    let listing = repository.backups_by_index(cluster).await?;
+    let catalog = async {
+        match surveyor {
+            Some(surveyor) => surveyor.lock().await.summarize(repository, &listing).await,
+            None => repository.history(cluster).await,
+        }
+    };
+    let (catalog, drills) = futures::join!(catalog, DrillFacts::read(repository, cluster, now));
+    Ok(ClusterFacts { listing, catalog: catalog?, drills })
+}
+
+/// What a verdict is based on. The default is an empty repository. A process that has created a
+/// backup, verified one or captured history since the listing updates those fields.
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// The backup that finished last.
+    pub last_backup: Option<LastBackup>,
+    /// When a verification last found no damage.
+    pub last_verification: Option<Timestamp>,
+    /// The state of a running capture.
+    pub capture: LiveCapture,
+    /// The number of backups.
+    pub backups: usize,
+    /// Their size in the store.
+    pub stored_bytes: u64,
+    /// How many configured `include` paths the last backup lacks.
+    pub missing_includes: usize,
+    /// The backups between which the revision fell. None if only history shows the fall.
+    pub fallen: Option<FallenRevision>,
+    /// The last drill, whatever its result.
+    pub drill: Option<LastDrill>,
+    /// When the last drill that passed started.
+    pub last_passed_drill: Option<Timestamp>,
+    /// Since when the repository is known to have had the cluster.
+    pub(crate) since: Option<Timestamp>,
+    pub(crate) latest_point: Option<RestorablePoint>,
+    /// Whether no backup is due, because there is no schedule and nothing was written.
+    pub(crate) is_idle: bool,
+    /// Why history could not be restored up to the time of the listing.
+    pub(crate) history_end: Option<Finding>,
+    /// The findings that hold until the next listing.
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// What a running capture reports. It is more recent than a listing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LiveCapture {
+    /// The latest point that history can restore.
+    pub latest: Option<DatedRevision>,
+    /// Whether that is within the allowed lag. None while the capture is starting or unreachable.
+    pub is_current: Option<bool>,
+}
+
+impl Evidence {
+    /// Applies the rules about stored data to facts that were read at `now`.
+    pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
+        let ClusterFacts { listing, catalog, drills } = facts;
+        let last = backups::find_last(listing, now);
+        let mut evidence = Self {
+            last_backup: last.map(|last| LastBackup::new(&last.manifest)),
+            last_verification: find_last_success(&listing.checks),
+            backups: listing.backups.len(),
+            stored_bytes: listing.stored_bytes(),
+            fallen: listing.fallen_revision(now),
+            drill: drills.last_drill(),
+            last_passed_drill: drills.last_passed.map(|id| id.started),
+            since: find_start(facts),
+            latest_point: find_latest_point(facts, now),
+            findings: backups::check_damage(listing, last),
+            ..Self::default()
+        };
+        let Some(last) = last else { return evidence };
+        let findings = &mut evidence.findings;
+        if let Some(fallen) = &evidence.fallen {
+            findings.push(Finding::problem(
+                FindingKind::RevisionFell,
+                fallen.to_string(),
+                fallen.advice(),
+            ));
+        } else {
+            findings.extend(history::check_revision(catalog, listing, last));
+            findings.extend(backups::check_keys(listing, last));
+        }
+        let missing = listing.list_missing_includes(last, &expected.include);
+        evidence.missing_includes = missing.len();
+        findings.extend(backups::check_includes(&missing));
+        findings.extend(drills.check_result(last, now));
+
+        let (recorded, since) =
+            (HistoryStatus::new(catalog, listing), evidence.since.unwrap_or(now));
+        evidence.history_end = history::check(catalog, &recorded, since, expected, now, findings);
+        evidence.is_idle = expected.schedule.is_none()
+            && expected.stale_after.is_none()
+            && recorded.latest.is_some_and(|latest| {
+                latest.revision == last.manifest.etcd.revision
+                    && now.duration_since(latest.time) <= expected.history_lag()
+            });
+        evidence
+    }
+
+    /// Records that the repository cannot be read. The earlier evidence and the first error remain.
+    pub fn record_error(&mut self, message: String, help: Advice) {
+        if !self.has(FindingKind::RepositoryError) {
+            self.findings.push(Finding::problem(FindingKind::RepositoryError, message, help));
+        }
+    }
+
+    pub(crate) fn has(&self, kind: FindingKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
+    }
+}
+
+fn find_start(facts: &ClusterFacts) -> Option<Timestamp> {
+    let backups = facts.listing.backups.iter().map(|backup| backup.manifest.finished);
+    backups.chain(facts.catalog.timelines.iter().map(|timeline| timeline.start.id.began)).min()
+}
+
+/// The end of usable history, or the latest usable backup if that is later.
+fn find_latest_point(facts: &ClusterFacts, now: Timestamp) -> Option<RestorablePoint> {
+    let backup = facts.listing.find(&Target::Newest, now).ok().map(|found| RestorablePoint {
+        time: found.backup.manifest.started,
+        revision: found.backup.manifest.etcd.revision,
+        source: PointSource::Backup,
+    });
+    let stretches = facts.catalog.stretches(&facts.listing);
+    let history = find_latest(&stretches).map(|stretch| RestorablePoint {
+        time: stretch.until(),
+        revision: stretch.revisions.last,
+        source: PointSource::History,
+    });
+    backup.into_iter().chain(history).max_by_key(|point| point.time)
+}
