@@ -70,11 +70,11 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a, repository: r}
       exp_annotations:
-        summary: 'The latest backup of a in r has a lower revision than an earlier one'
+        summary: 'The revision of a in r is below an earlier backup or earlier history'
         description: >-
           The cluster was reinitialised, empty or from an old copy, or the backup came from a
-          partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
-          earlier ones, which may hold data that the cluster has lost.
+          partitioned member. `lifeboat status` shows both revisions. Retention keeps the
+          earlier backups, which may hold data that the cluster has lost.
   - {eval_time: 25m, alertname: LifeboatRevisionFell}
   - {eval_time: 9m, alertname: LifeboatNewRepository}
   - eval_time: 10m
@@ -411,3 +411,29 @@ tests:
       exp_annotations:
         summary: No successful restore drill of weekly in r for 8d 3h 0m 0s
         description: Run `lifeboat status`, and check the daemon's log.
+
+- interval: 1m
+  input_series:
+  - series: lifeboat_finding{cluster="a", repository="r", kind="any_kind", severity="problem"}
+    values: 1x30 stale
+  - series: lifeboat_finding{cluster="a", repository="r", kind="key_loss", severity="warning"}
+    values: 1x30 stale
+  alert_rule_test:
+  - {eval_time: 10m, alertname: LifeboatNotProtected}
+  - eval_time: 20m
+    alertname: LifeboatNotProtected
+    exp_alerts:
+    - exp_labels: {severity: critical, cluster: a, repository: r, kind: any_kind}
+      exp_annotations:
+        summary: 'a is not protected in r: any_kind'
+        description: '`lifeboat status` shows the cause and what to do.'
+  - {eval_time: 40m, alertname: LifeboatNotProtected}
+  - {eval_time: 10m, alertname: LifeboatNeedsAttention}
+  - eval_time: 20m
+    alertname: LifeboatNeedsAttention
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: a, repository: r, kind: key_loss}
+      exp_annotations:
+        summary: 'a needs attention in r: key_loss'
+        description: '`lifeboat status` shows the cause and what to do.'
+  - {eval_time: 40m, alertname: LifeboatNeedsAttention}

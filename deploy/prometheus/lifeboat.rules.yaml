@@ -5,6 +5,21 @@
 groups:
 - name: lifeboat
   rules:
+  - alert: LifeboatNotProtected
+    # This and the next alert cover every finding of `lifeboat status`.
+    expr: lifeboat_finding{severity="problem"}
+    for: 15m
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.cluster }} is not protected in {{ $labels.repository }}: {{ $labels.kind }}'
+      description: '`lifeboat status` shows the cause and what to do.'
+  - alert: LifeboatNeedsAttention
+    expr: lifeboat_finding{severity="warning"}
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.cluster }} needs attention in {{ $labels.repository }}: {{ $labels.kind }}'
+      description: '`lifeboat status` shows the cause and what to do.'
   - alert: LifeboatNoBackup
     # Computed by the daemon from stale-after.
     expr: lifeboat_backup_stale == 1
@@ -31,11 +46,11 @@ groups:
     expr: lifeboat_backup_revision_fell == 1
     labels: {severity: critical}
     annotations:
-      summary: 'The latest backup of {{ $labels.cluster }} in {{ $labels.repository }} has a lower revision than an earlier one'
+      summary: 'The revision of {{ $labels.cluster }} in {{ $labels.repository }} is below an earlier backup or earlier history'
       description: >-
         The cluster was reinitialised, empty or from an old copy, or the backup came from a
-        partitioned member. Compare the backups with `lifeboat list` first. Retention keeps the
-        earlier ones, which may hold data that the cluster has lost.
+        partitioned member. `lifeboat status` shows both revisions. Retention keeps the
+        earlier backups, which may hold data that the cluster has lost.
   - alert: LifeboatIncludeMissing
     expr: lifeboat_backup_missing_includes > 0
     for: 1h

@@ -49,7 +49,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, namespace: a, name: fell}
       exp_annotations:
-        summary: 'The latest backup of schedule a/fell has a lower revision than an earlier one'
+        summary: 'The revision of schedule a/fell is below an earlier backup or earlier history'
         description: >-
           etcd may have been reinitialised or lost writes. Retention keeps the earlier backups;
           `kubectl describe etcdbackupschedule` names them.
@@ -327,3 +327,29 @@ tests:
       exp_annotations:
         summary: 'The private key of BackupStore a/broken is missing'
         description: Backups continue, but restores fail. See the Decryptable condition.
+
+- interval: 1m
+  input_series:
+  - series: lifeboat_schedule_finding{namespace="a", name="s", kind="any_kind", severity="problem"}
+    values: 1x30 stale
+  - series: lifeboat_schedule_finding{namespace="a", name="s", kind="key_loss", severity="warning"}
+    values: 1x30 stale
+  alert_rule_test:
+  - {eval_time: 10m, alertname: LifeboatScheduleNotProtected}
+  - eval_time: 20m
+    alertname: LifeboatScheduleNotProtected
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: a, name: s, kind: any_kind}
+      exp_annotations:
+        summary: 'The cluster of schedule a/s is not protected: any_kind'
+        description: The schedule's Protected condition has the cause.
+  - {eval_time: 40m, alertname: LifeboatScheduleNotProtected}
+  - {eval_time: 10m, alertname: LifeboatScheduleNeedsAttention}
+  - eval_time: 20m
+    alertname: LifeboatScheduleNeedsAttention
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: a, name: s, kind: key_loss}
+      exp_annotations:
+        summary: 'Schedule a/s needs attention: key_loss'
+        description: The schedule's Protected condition has the cause.
+  - {eval_time: 40m, alertname: LifeboatScheduleNeedsAttention}

@@ -5,6 +5,21 @@
 groups:
 - name: lifeboat-operator
   rules:
+  - alert: LifeboatScheduleNotProtected
+    # This and the next alert cover every finding of `lifeboat status`.
+    expr: lifeboat_schedule_finding{severity="problem"}
+    for: 15m
+    labels: {severity: critical}
+    annotations:
+      summary: 'The cluster of schedule {{ $labels.namespace }}/{{ $labels.name }} is not protected: {{ $labels.kind }}'
+      description: The schedule's Protected condition has the cause.
+  - alert: LifeboatScheduleNeedsAttention
+    expr: lifeboat_schedule_finding{severity="warning"}
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Schedule {{ $labels.namespace }}/{{ $labels.name }} needs attention: {{ $labels.kind }}'
+      description: The schedule's Protected condition has the cause.
   - alert: LifeboatScheduleStale
     expr: |
       time() - (lifeboat_schedule_last_success_timestamp_seconds or lifeboat_schedule_created_timestamp_seconds)
@@ -28,7 +43,7 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: 'The latest backup of schedule {{ $labels.namespace }}/{{ $labels.name }} has a lower revision than an earlier one'
+      summary: 'The revision of schedule {{ $labels.namespace }}/{{ $labels.name }} is below an earlier backup or earlier history'
       description: >-
         etcd may have been reinitialised or lost writes. Retention keeps the earlier backups;
         `kubectl describe etcdbackupschedule` names them.

@@ -12,6 +12,7 @@ use crate::{board::StatusBoard, metrics::FailedHook};
 use etcd_live::one_line;
 use jiff::Timestamp;
 use jobs::plain_command;
+use repository::ClusterName;
 use serde::Serialize;
 use settings::{Hook, HookEvent};
 use std::{process::Stdio, sync::Arc};
@@ -25,7 +26,7 @@ const QUEUE_EVENTS: usize = 8192;
 /// What a hook is told, as JSON and as variables.
 #[derive(Clone, Debug, Serialize)]
 pub struct HookMessage {
-    /// `success`, `failure`, `stale`, `damage`.
+    /// The name of the [`HookEvent`].
     pub event: &'static str,
     /// The name of the cluster.
     pub cluster: String,
@@ -70,9 +71,20 @@ impl HookMessage {
             error: None,
         }
     }
-}
 
-impl HookMessage {
+    /// An event of a cluster in one repository.
+    pub(crate) fn of_place(
+        occasion: HookEvent,
+        cluster: &ClusterName,
+        repository: &str,
+        at: Timestamp,
+    ) -> Self {
+        Self {
+            repository: Some(repository.to_owned()),
+            ..Self::new(occasion, cluster.as_str(), at)
+        }
+    }
+
     /// The same for a command that reads no JSON.
     fn variables(&self) -> impl Iterator<Item = (&'static str, String)> {
         let backups = (!self.backups.is_empty()).then(|| self.backups.join(" "));
@@ -138,8 +150,10 @@ impl Hooks {
     }
 
     /// Tells all hooks that wait for it.
-    pub fn tell(&self, occasion: HookEvent, event: &HookMessage) {
-        for queue in self.queues.iter().filter(|queue| queue.hook.on.contains(&occasion)) {
+    pub fn tell(&self, event: &HookMessage) {
+        let is_wanted =
+            |queue: &&HookQueue| queue.hook.on.iter().any(|on| on.name() == event.event);
+        for queue in self.queues.iter().filter(is_wanted) {
             if queue.events.try_send(event.clone()).is_err() {
                 queue.failures.add("dropped");
                 tracing::warn!(
@@ -285,8 +299,8 @@ mod tests {
     async fn told(hook: Hook, event: &HookMessage) -> String {
         let board = Arc::new(StatusBoard::default());
         let (hooks, tasks) = Hooks::start(&[hook], &board);
-        hooks.tell(HookEvent::Failure, event);
-        hooks.tell(HookEvent::Success, event);
+        hooks.tell(event);
+        hooks.tell(event);
         drop(hooks);
         for task in tasks {
             task.await.unwrap();

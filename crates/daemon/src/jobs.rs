@@ -16,14 +16,13 @@ use jobs::{
     verify::{VerifyReport, VerifyScope},
 };
 use repository::{
-    BackupId, ClusterName,
+    ClusterName,
     drills::{DrillCause, DrillReport},
-    listing::FallenRevision,
     prune::PruneReport,
 };
+use status::{Evidence, LastBackup};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
-use units::Revision;
 
 /// The work itself. Each call is one attempt; the runner tries again.
 pub trait DaemonJobs: Send + Sync + 'static {
@@ -175,62 +174,27 @@ pub enum BackupOutcome {
 /// A backup that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MadeBackup {
-    /// The name of the backup.
-    pub id: BackupId,
-    /// The newest revision in the snapshot.
-    pub revision: Revision,
-    /// When it was whole.
-    pub finished: Timestamp,
-    /// Size of the snapshot.
-    pub bytes: u64,
-    /// Size of all that is stored.
-    pub stored_bytes: u64,
+    /// The backup.
+    pub backup: LastBackup,
     /// How long it took.
     pub took: Duration,
     /// Members whose HashKV differs.
     pub differing_members: Vec<String>,
     /// Whether the repository was made for it, as there was none.
     pub in_new_repository: bool,
-    /// Which earlier backup has a higher revision, if one has.
-    pub fallen: Option<FallenRevision>,
 }
 
 /// What a repository has of a cluster.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub struct StoreSurvey {
     /// The newest slot that is done.
     pub last_scheduled: Option<Timestamp>,
-    /// The newest backup, if there is one.
-    pub newest: Option<NewestBackup>,
-    /// How many there are.
-    pub backups: u64,
-    /// What they take in the store.
-    pub stored_bytes: u64,
-    /// When a verification last found everything sound, as the repository has noted.
-    pub last_verified: Option<Timestamp>,
+    /// What the verdict is based on.
+    pub evidence: Evidence,
     /// The last drill that passed, and then the last drill if it failed.
     pub drills: Vec<DrillResult>,
-    /// How many configured `include` paths the latest backup lacks.
-    pub missing_includes: u64,
-    /// Which earlier backup has a higher revision than the newest, if one has.
-    pub fallen: Option<FallenRevision>,
     /// Whether the store refuses a second creation; without, two daemons are kept apart as well as can be, no better.
     pub create_only: bool,
-}
-
-/// The newest backup of a cluster in a repository.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewestBackup {
-    /// The name of the backup.
-    pub id: BackupId,
-    /// The newest revision in the snapshot.
-    pub revision: Revision,
-    /// When it was whole.
-    pub finished: Timestamp,
-    /// Size of the snapshot.
-    pub bytes: u64,
-    /// Size of what is stored.
-    pub stored_bytes: u64,
 }
 
 /// The result of a drill.

@@ -30,7 +30,7 @@ use futures::{
 use jiff::{SignedDuration, Timestamp};
 use jobs::{Failure, FailureReason, verify::VerifyScope};
 use outages::Dependency;
-use repository::{ClusterName, lease::Clock, listing::FallenRevision};
+use repository::{ClusterName, lease::Clock};
 use settings::{HookEvent, Schedule, in_settings};
 use std::{collections::BTreeSet, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 use tokio::sync::{RwLock, Semaphore, watch};
@@ -76,8 +76,6 @@ pub struct ClusterPlan {
     pub defragment: Option<Schedule>,
     /// Whether to prune after each success.
     pub prune: bool,
-    /// How long there may be no success.
-    pub stale_after: Option<Duration>,
     /// Attempts for a slot.
     pub attempts: u32,
     /// The first wait between attempts.
@@ -133,6 +131,9 @@ impl ClusterRunner {
         shared: Arc<RunnerContext>,
         directive: watch::Receiver<RunnerDirective>,
     ) -> Self {
+        for repository in &plan.repositories {
+            shared.board.add_place(&plan.cluster, repository, shared.clock.now());
+        }
         let cluster_access = RwLock::new(());
         Self { started: shared.clock.now(), plan, shared, directive, capture: None, cluster_access }
     }
@@ -409,22 +410,18 @@ impl ClusterRunner {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         match catch_panic(self.shared.jobs.survey(cluster, repository)).await {
             Ok(survey) => {
-                // Without a schedule of verifications, one that was run by hand must not raise an alert when it gets old.
-                let earlier = survey.last_verified.filter(|at| *at < self.started);
-                if let Some(at) = earlier.filter(|_| self.plan.verify.is_some()) {
-                    board.record_earlier_verification(cluster, repository, at);
-                }
                 for drill in &survey.drills {
                     board.record_drill(cluster, repository, *drill, drill.started >= self.started);
                 }
                 board.record_survey(cluster, repository, &survey);
-                self.warn_if_revision_fell(repository, survey.fallen.as_ref());
+                self.renew_verdict(repository);
                 Some(survey)
             }
             Err(failure) => {
                 if board.record_survey_failure(cluster, repository, &failure) {
                     tracing::warn!(%cluster, repository, error = failure.error, "cannot list the backups in the store");
                 }
+                self.renew_verdict(repository);
                 None
             }
         }
@@ -444,53 +441,39 @@ impl ClusterRunner {
     }
 
     async fn succeeded(&self, repository: &str, slot: Option<Timestamp>, made: &MadeBackup) {
-        let cluster = &self.plan.cluster;
+        let (cluster, backup) = (&self.plan.cluster, made.backup);
         let was_requested = self.shared.board.close_backup_request(cluster, repository);
         self.shared.board.record_backup(cluster, repository, made);
         if was_requested || self.lacks_verification(repository) {
-            self.shared.board.request_verification(cluster, repository, made.id);
+            self.shared.board.request_verification(cluster, repository, backup.name);
         }
         tracing::info!(
-            %cluster, repository, backup = %made.id, revision = made.revision.0, bytes = made.bytes,
-            stored_bytes = made.stored_bytes, seconds = made.took.as_secs_f64(), "backup done"
+            %cluster, repository, backup = %backup.name, revision = backup.revision.0, bytes = backup.bytes,
+            stored_bytes = backup.stored_bytes, seconds = made.took.as_secs_f64(), "backup done"
         );
         if !made.differing_members.is_empty() {
             tracing::error!(%cluster, members = ?made.differing_members, "members disagree on HashKV: their data differs");
         }
-        self.warn_if_revision_fell(repository, made.fallen.as_ref());
         if made.in_new_repository {
             self.shared.board.record_new_repository(cluster, repository);
         }
         let event = HookMessage {
-            repository: Some(repository.to_owned()),
             scheduled_for: slot,
-            backups: vec![made.id.to_string()],
-            revision: Some(made.revision),
-            bytes: Some(made.bytes),
-            ..HookMessage::new(HookEvent::Success, cluster.as_str(), self.shared.clock.now())
+            backups: vec![backup.name.to_string()],
+            revision: Some(backup.revision),
+            bytes: Some(backup.bytes),
+            ..HookMessage::of_place(
+                HookEvent::Success,
+                cluster,
+                repository,
+                self.shared.clock.now(),
+            )
         };
-        self.shared.hooks.tell(HookEvent::Success, &event);
+        self.shared.hooks.tell(&event);
         if self.plan.prune {
             self.prune(repository).await;
         }
         self.shared.board.request_survey(cluster, repository);
-    }
-
-    /// Says once that the revision fell: the cluster may have lost its data, and hooks that wait for damage hear of it.
-    fn warn_if_revision_fell(&self, repository: &str, fallen: Option<&FallenRevision>) {
-        let cluster = &self.plan.cluster;
-        let is_news = self.shared.board.record_revision_fall(cluster, repository, fallen);
-        let Some(fallen) = fallen.filter(|_| is_news) else { return };
-        tracing::error!(%cluster, repository, help = in_settings(&fallen.advice()), "{fallen}");
-        let event = HookMessage {
-            repository: Some(repository.to_owned()),
-            backups: vec![fallen.newest.to_string(), fallen.highest.to_string()],
-            revision: Some(fallen.newest_revision),
-            reason: Some("revision-fell"),
-            error: Some(fallen.to_string()),
-            ..HookMessage::new(HookEvent::Damage, cluster.as_str(), self.shared.clock.now())
-        };
-        self.shared.hooks.tell(HookEvent::Damage, &event);
     }
 
     async fn prune(&self, repository: &str) {
@@ -535,17 +518,17 @@ impl ClusterRunner {
 
     fn send_failure_event(&self, repository: &str, slot: Option<Timestamp>, failure: &Failure) {
         let event = HookMessage {
-            repository: Some(repository.to_owned()),
             scheduled_for: slot,
             reason: Some(failure.reason.name()),
             error: Some(failure.error.clone()),
-            ..HookMessage::new(
+            ..HookMessage::of_place(
                 HookEvent::Failure,
-                self.plan.cluster.as_str(),
+                &self.plan.cluster,
+                repository,
                 self.shared.clock.now(),
             )
         };
-        self.shared.hooks.tell(HookEvent::Failure, &event);
+        self.shared.hooks.tell(&event);
     }
 
     fn is_stopped(&self) -> bool {

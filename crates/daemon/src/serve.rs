@@ -4,7 +4,7 @@ mod captures;
 mod slots;
 
 use crate::{
-    board::StatusBoard,
+    board::{PlaceSettings, StatusBoard},
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
@@ -29,6 +29,7 @@ use settings::{
     VerifySettings, in_settings,
 };
 use slots::BackupSlots;
+use status::Expectations;
 use std::{
     collections::BTreeMap,
     io::Write,
@@ -271,7 +272,7 @@ impl Daemon {
             verifications: Semaphore::new(1),
             drills: Semaphore::new(1),
         });
-        self.show_places(&plans);
+        self.show_places();
         self.captures.apply(&self.settings, &shared);
         let mut before = std::mem::take(&mut self.runners);
         for running in before.values() {
@@ -297,20 +298,24 @@ impl Daemon {
         self.leaving.extend(before.into_values().map(|running| running.task));
     }
 
-    fn show_places(&self, plans: &[ClusterPlan]) {
-        for (cluster, plan) in self.settings.clusters.iter().zip(plans) {
-            let interval = plan.verify.as_ref().and_then(|(it, _)| it.period(self.clock.now()));
-            let drill_interval = plan.drill.as_ref().and_then(|it| it.period(self.clock.now()));
+    fn show_places(&self) {
+        let now = self.clock.now();
+        for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
-                self.board.add_place(&cluster.name, name);
-                self.board.set_drill_interval(&cluster.name, name, drill_interval);
-                let is_keyless = self.settings.repository(name).is_some_and(|repository| {
-                    !repository.recipients.is_empty() && is_keyless(&self.settings, repository)
-                });
-                self.board.set_verification(&cluster.name, name, interval, is_keyless);
-                let Some(policy) = self.settings.retention(cluster, name) else { continue };
-                // One is kept even where none is asked for.
-                self.board.set_min_backups(&cluster.name, name, policy.min_backups.max(1));
+                let expected = Expectations::configured(cluster, name);
+                let retention = self.settings.retention(cluster, name);
+                let settings = PlaceSettings {
+                    verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),
+                    drill_interval: expected.drill.as_ref().and_then(|it| it.period(now)),
+                    is_keyless: self.settings.repository(name).is_some_and(|repository| {
+                        !repository.recipients.is_empty() && is_keyless(&self.settings, repository)
+                    }),
+                    // One is kept even where none is asked for.
+                    min_backups: retention.map(|policy| policy.min_backups.max(1)),
+                    expected,
+                };
+                self.board.add_place(&cluster.name, name, now);
+                self.board.configure(&cluster.name, name, settings);
             }
         }
     }
@@ -502,7 +507,6 @@ fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError>
             drill: cluster.drill.as_ref().map(|it| it.schedule()).transpose()?,
             defragment: cluster.defragment.as_ref().map(|it| it.schedule()).transpose()?,
             prune: cluster.prune,
-            stale_after: cluster.stale_after.map(|span| span.0),
             attempts: settings.retries.attempts,
             first_wait: settings.retries.first_wait.0,
             longest_wait: settings.retries.longest_wait.0,

@@ -5,7 +5,7 @@
 use daemon::{
     board::StatusBoard,
     hooks::Hooks,
-    jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, NewestBackup, StoreSurvey},
+    jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, StoreSurvey},
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use futures::{FutureExt, future::BoxFuture};
@@ -170,7 +170,7 @@ impl World {
     fn add_cluster(&self, cluster: &str, repositories: &[&str]) -> ClusterPlan {
         let mut hourly = Schedule::new("0 * * * *", "UTC").unwrap();
         hourly.catch_up = false;
-        let plan = ClusterPlan {
+        ClusterPlan {
             cluster: cluster.parse().unwrap(),
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
             schedule: Schedule::new("@daily", "UTC").unwrap(),
@@ -178,13 +178,10 @@ impl World {
             drill: Some(Schedule::new("0 9 * * *", "UTC").unwrap()),
             defragment: None,
             prune: false,
-            stale_after: None,
             attempts: 1,
             first_wait: Duration::from_secs(1),
             longest_wait: Duration::from_secs(1),
-        };
-        repositories.iter().for_each(|name| self.board.add_place(&plan.cluster, name));
-        plan
+        }
     }
 
     fn make_context(&self) -> RunnerContext {
@@ -268,8 +265,8 @@ async fn drills_run_one_at_a_time_and_not_again_after_one_has_passed() {
     assert_eq!(drills_within(100, &["a", "b"]).await, 0, "a missed drill waits for a backup");
     let (finished, revision) = (world.clock.now(), units::Revision(1));
     let id = BackupId::new(1, finished);
-    world.jobs.survey.lock().unwrap().newest =
-        Some(NewestBackup { id, revision, finished, bytes: 1, stored_bytes: 1 });
+    world.jobs.survey.lock().unwrap().evidence.last_backup =
+        Some(status::LastBackup { name: id, revision, finished, bytes: 1, stored_bytes: 1 });
     assert_eq!(drills_within(50, &["a", "b"]).await, 1, "the second waits for the first");
     assert_eq!(drills_within(200, &["a", "b"]).await, 2, "the first was abandoned");
     assert_eq!(drills_within(200, &["a", "b"]).await, 0);

@@ -148,15 +148,16 @@ impl Simulated {
         tokio::time::sleep(Duration::from_millis(self.dice.below(90_000))).await;
         lease.commit(&manifest(id, order, lease.fence(), &content)).await?;
         Ok(BackupOutcome::Made(Box::new(MadeBackup {
-            id,
-            revision: Revision(7),
-            finished: self.clock.now(),
-            bytes: 1,
-            stored_bytes: 1,
+            backup: status::LastBackup {
+                name: id,
+                revision: Revision(7),
+                finished: self.clock.now(),
+                bytes: 1,
+                stored_bytes: 1,
+            },
             took: Duration::ZERO,
             differing_members: Vec::new(),
             in_new_repository: false,
-            fallen: None,
         })))
     }
 }
@@ -244,7 +245,6 @@ fn plan() -> ClusterPlan {
         drill: None,
         defragment: None,
         prune: false,
-        stale_after: None,
         attempts: 1000,
         first_wait: Duration::from_secs(2),
         longest_wait: Duration::from_secs(20),

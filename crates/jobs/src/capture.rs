@@ -9,7 +9,6 @@ mod metrics;
 mod state;
 mod threads;
 
-pub use metrics::HistoryMetrics;
 pub use state::{CaptureSummary, RecordedHistory};
 
 use crate::{Failure, limits::explain_limit, starts::wait_for_turn};

@@ -17,6 +17,7 @@ pub mod capture;
 mod failure;
 pub mod http;
 pub mod limits;
+pub mod scrape;
 pub mod starts;
 mod unattended;
 pub mod verify;

@@ -114,7 +114,7 @@ impl OperatorContext {
         Self {
             recorder: Recorder::new(client.clone(), reporter),
             client,
-            metrics: Metrics::new(),
+            metrics: Metrics::default(),
             files: SecretFiles::default(),
             watches: WatchFailures::default(),
             store_rechecks: StoreRechecks::default(),

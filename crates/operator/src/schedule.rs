@@ -15,6 +15,7 @@ mod findings;
 mod ready;
 mod recording;
 mod retention;
+mod series;
 mod shared_name;
 mod store_changes;
 
@@ -27,11 +28,11 @@ use crate::{
     decode::list_valid,
     failure::{ConditionReason, Failure},
     fair_queue::FairQueue,
-    metrics,
     names::short_hash,
 };
 use apply::ScheduleActions;
 pub use capture::run_in_pod as run_capture_in_pod;
+use findings::Inspections;
 use futures::{FutureExt, channel::mpsc};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -45,6 +46,7 @@ use kube::{
 };
 pub use retention::RetentionRules;
 pub(crate) use retention::{is_schedule_deleted, open_repository, parse_cluster_name};
+pub(crate) use series::{ShownSchedule, add_series};
 use settings::schedule::{Due, Schedule, ScheduleError};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
@@ -63,7 +65,7 @@ const RETRY_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 /// The condition that says whether old backups were deleted.
 const RETAINED: &str = "Retained";
 
-/// The condition that says whether the newest backup has a lower revision than an earlier one.
+/// The condition that says whether the revision is below an earlier backup or earlier history.
 const REVISION_FALLEN: &str = "RevisionFallen";
 
 /// What to do about a schedule.
@@ -182,7 +184,7 @@ fn has_retention_failed(status: &EtcdBackupScheduleStatus) -> bool {
     conditions::find_false(&status.conditions, RETAINED).is_some()
 }
 
-/// Whether the newest backup has a lower revision than an earlier one.
+/// Whether the revision is below an earlier backup or earlier history.
 fn has_revision_fallen(status: &EtcdBackupScheduleStatus) -> bool {
     conditions::find_true(&status.conditions, REVISION_FALLEN).is_some()
 }
@@ -294,12 +296,13 @@ pub async fn run_controller(
         .graceful_shutdown_on(stop);
     let schedules = controller.store();
     let (queue, cached) = (Arc::new(FairQueue::new(CONCURRENCY)), schedules.clone());
+    let inspections = Arc::new(Inspections::new(schedules.clone()));
     let following = crate::controller::drive_controller(
         controller,
         context.clone(),
         "EtcdBackupSchedule",
         move |schedule, context| {
-            reconcile_in_turn(queue.clone(), cached.clone(), schedule, context)
+            reconcile_in_turn(queue.clone(), cached.clone(), inspections.clone(), schedule, context)
         },
     )
     .boxed()
@@ -314,6 +317,7 @@ pub async fn run_controller(
 async fn reconcile_in_turn(
     queue: Arc<FairQueue>,
     schedules: Store<EtcdBackupSchedule>,
+    inspections: Arc<Inspections>,
     queued: Arc<EtcdBackupSchedule>,
     context: Arc<OperatorContext>,
 ) -> Result<Action, Failure> {
@@ -321,7 +325,7 @@ async fn reconcile_in_turn(
         // The schedule may have changed while it waited.
         let current = schedules.get(&ObjectRef::from_obj(&*queued));
         match current.filter(|_| !*context.stopping.borrow()) {
-            Some(schedule) => Box::pin(reconcile(schedule, context)).await,
+            Some(schedule) => Box::pin(reconcile(schedule, &inspections, context)).await,
             None => Ok(Action::await_change()),
         }
     };
@@ -330,6 +334,7 @@ async fn reconcile_in_turn(
 
 async fn reconcile(
     schedule: Arc<EtcdBackupSchedule>,
+    inspections: &Inspections,
     context: Arc<OperatorContext>,
 ) -> Result<Action, Failure> {
     if schedule.meta().deletion_timestamp.is_some() {
@@ -347,7 +352,7 @@ async fn reconcile(
     {
         decision.wake_in(wait, now);
     }
-    ScheduleActions { context: &context, schedule: &schedule, api, children }
+    ScheduleActions { context: &context, schedule: &schedule, inspections, api, children }
         .carry_out(decision, now)
         .await
 }
@@ -380,38 +385,6 @@ async fn list_backups(
 fn is_made_by(child: &EtcdBackup, schedule: &EtcdBackupSchedule) -> bool {
     let uid = schedule.uid().unwrap_or_default();
     child.owner_references().iter().any(|owner| owner.uid == uid)
-}
-
-/// Shows the status of a schedule as metrics.
-fn show_metrics(
-    context: &OperatorContext,
-    schedule: &EtcdBackupSchedule,
-    status: &EtcdBackupScheduleStatus,
-) {
-    #[expect(clippy::cast_precision_loss, reason = "seconds are far below 2^53")]
-    let as_seconds = |time: &Time| time.0.as_second() as f64;
-    let ready = conditions::get(&status.conditions, "Ready").filter(|_| !schedule.spec.suspend);
-    let success = status.last_success_time.as_ref().map(as_seconds);
-    let has_fallen = success.is_some().then(|| has_revision_fallen(status));
-    let shown = metrics::ScheduleMetrics {
-        is_ready: ready.map(|ready| ready.status == "True"),
-        has_fallen,
-        has_retention_failed: schedule
-            .spec
-            .retention
-            .is_some()
-            .then(|| has_retention_failed(status)),
-        is_name_shared: is_name_shared(status),
-        created: schedule.meta().creation_timestamp.as_ref().map(as_seconds),
-        next: status.next_schedule_time.as_ref().map(as_seconds),
-        success,
-    };
-    let namespace = schedule.namespace().unwrap_or_default();
-    let object = metrics::ObjectLabels { namespace: namespace.clone(), name: schedule.name_any() };
-    context.metrics.show_schedule(&object, shown);
-    context.metrics.show_checks(&object, status);
-    let backup_labels = metrics::BackupLabels::of_spec(namespace, &schedule.spec.template.spec);
-    context.metrics.show_known_backup(&backup_labels, success, status.last_success_revision);
 }
 
 #[cfg(test)]

@@ -135,7 +135,7 @@ async fn reconcile(
     if let Some(until) = valid_until(&cached, &status, now).filter(|_| !is_doubted) {
         // The store was checked a moment ago: this reconcile was triggered by our own status, or another operator has
         // checked.
-        show_metrics(&context, &cached, &status);
+        context.metrics.show_store(metric_labels(&cached), &status);
         return Ok(crate::controller::requeue_at(now, until));
     }
     // The cache may be older than the last status, and the repository's id must not get lost.
@@ -164,7 +164,7 @@ async fn reconcile(
     // The status may say that the store was checked only after the objects were updated.
     shown?;
     context.write_status(&store, &status).await?;
-    show_metrics(&context, &store, &status);
+    context.metrics.show_store(metric_labels(&store), &status);
     let wait = next_check_delay(&status);
     if let Ok(found) = look.found {
         context.listings.put(&uid, found.listings);
@@ -242,25 +242,6 @@ async fn report_changes(context: &OperatorContext, store: &BackupStore, look: &S
         );
         context.publish_warning(store, reason, &text).await;
     }
-}
-
-/// Shows a status as metrics. An operator that has just started does not check every store again.
-fn show_metrics(context: &OperatorContext, store: &BackupStore, status: &BackupStoreStatus) {
-    let is_up = is_ready(Some(status)) == Some(true);
-    let keys = conditions::get(&status.conditions, DECRYPTABLE);
-    let key_fits = match keys.map(|found| found.reason.as_str()) {
-        Some("KeyFits") => Some(true),
-        Some("KeyUnfit") => Some(false),
-        _ => None,
-    };
-    let is_key_missing = keys.map(|found| found.reason == "KeyMissing");
-    context.metrics.show_store(
-        &metric_labels(store),
-        is_up,
-        status.backups,
-        key_fits,
-        is_key_missing,
-    );
 }
 
 /// Until when the last check is good enough. None if a new one is needed.

@@ -486,6 +486,10 @@ pub enum HookEvent {
     Stale,
     /// A check found a damaged backup, or damaged history.
     Damage,
+    /// A finding of `lifeboat status` leaves the cluster unprotected.
+    Problem,
+    /// A finding needs attention, but the cluster is still protected.
+    Warning,
 }
 
 /// Log level and format.
@@ -643,6 +647,8 @@ impl HookEvent {
             Self::Failure => "failure",
             Self::Stale => "stale",
             Self::Damage => "damage",
+            Self::Problem => "problem",
+            Self::Warning => "warning",
         }
     }
 }

@@ -417,7 +417,7 @@ fn describe_kind(kind: &str) -> String {
         "HashMismatch" => "`warn` or `fail`",
         "PointChoice" => "`latest` or `random`",
         "LogFormat" => "`text` or `json`",
-        "HookEvent" => "`success`, `failure`, `stale`, `damage`",
+        "HookEvent" => "`success`, `failure`, `stale`, `damage`, `problem`, `warning`",
         other => {
             let name = other.strip_suffix("Settings").unwrap_or(other);
             return format!("[{name}](#{})", name.to_lowercase());

@@ -86,9 +86,9 @@ pub struct Evidence {
     /// The backups between which the revision fell. None if only history shows the fall.
     pub fallen: Option<FallenRevision>,
     /// The last drill, whatever its result.
-    pub drill: Option<LastDrill>,
+    pub(crate) drill: Option<LastDrill>,
     /// When the last drill that passed started.
-    pub last_passed_drill: Option<Timestamp>,
+    pub(crate) last_passed_drill: Option<Timestamp>,
     /// Since when the repository is known to have had the cluster.
     pub(crate) since: Option<Timestamp>,
     pub(crate) latest_point: Option<RestorablePoint>,

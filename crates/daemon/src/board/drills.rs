@@ -1,8 +1,8 @@
 //! The results of drills, whether this daemon ran them or read them from the repository.
 
-use super::{StatusBoard, metric_labels, seconds};
-use crate::{jobs::DrillResult, metrics::FailedDrill};
-use jiff::{SignedDuration, Timestamp};
+use super::{StatusBoard, failure_labels, metric_labels};
+use crate::jobs::DrillResult;
+use jiff::Timestamp;
 use repository::ClusterName;
 
 impl StatusBoard {
@@ -15,28 +15,23 @@ impl StatusBoard {
         drill: DrillResult,
         is_recent: bool,
     ) {
-        let (place, metrics) = (metric_labels(cluster, repository), &self.metrics);
         let mut places = self.places();
-        let Some(state) = places.get_mut(&place) else { return };
+        let Some(state) = places.get_mut(&metric_labels(cluster, repository)) else { return };
         // The names of reports have milliseconds.
         let is_later = |than: Timestamp| drill.started.as_millisecond() > than.as_millisecond();
         if drill.cause.is_none() && state.drilled.is_none_or(is_later) {
             state.drilled = Some(drill.started);
-            if let Some(recovery) = drill.recovery_seconds {
-                metrics.drill_recovery.get_or_create(&place).set(recovery);
-            }
-            metrics.last_drill.get_or_create(&place).set(seconds(drill.started));
+            state.figures.recovery_seconds =
+                drill.recovery_seconds.or(state.figures.recovery_seconds);
         }
         if state.drill.is_some_and(|last| !is_later(last.started)) {
             return;
         }
         state.drill = Some(drill);
-        metrics.drill_failed.get_or_create(&place).set(i64::from(drill.cause.is_some()));
         if let Some(cause) = drill.cause.filter(|_| is_recent) {
             let reason = serde_json::json!(cause).as_str().unwrap_or_default().to_owned();
-            let labels =
-                FailedDrill { cluster: place.cluster, repository: place.repository, reason };
-            metrics.drill_failures.get_or_create(&labels).inc();
+            let labels = failure_labels(cluster, repository, &reason);
+            self.metrics.drill_failures.get_or_create(&labels).inc();
         }
     }
 
@@ -44,19 +39,5 @@ impl StatusBoard {
     pub fn has_backup(&self, cluster: &ClusterName, repository: &str) -> bool {
         let places = self.places();
         places.get(&metric_labels(cluster, repository)).is_some_and(|it| it.last_success.is_some())
-    }
-
-    /// Shows how often drills run, if at all.
-    pub fn set_drill_interval(
-        &self,
-        cluster: &ClusterName,
-        repository: &str,
-        interval: Option<SignedDuration>,
-    ) {
-        let (place, gauges) = (metric_labels(cluster, repository), &self.metrics.drill_interval);
-        match interval {
-            Some(interval) => _ = gauges.get_or_create(&place).set(interval.as_secs_f64()),
-            None => _ = gauges.remove(&place),
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! Work that is wanted outside the schedules. It is kept on the board so that it survives a reload.
 
-use super::{StatusBoard, metric_labels};
+use super::StatusBoard;
 use repository::{BackupId, ClusterName};
 use std::{
     collections::BTreeMap,
@@ -97,8 +97,6 @@ impl StatusBoard {
         repository: &str,
         work: impl FnOnce(&mut Requests) -> T,
     ) -> T {
-        let mut places = self.places();
-        let state = places.get_mut(&metric_labels(cluster, repository));
-        state.map(|state| work(&mut state.requests)).unwrap_or_default()
+        self.update(cluster, repository, |state| work(&mut state.requests))
     }
 }

@@ -6,8 +6,7 @@ mod history;
 
 use super::{
     BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
-    MadeBackup, NewestBackup, StoreSurvey, TargetEnd,
-    watching::{EventRecorder, WatchedFacts},
+    MadeBackup, StoreSurvey, TargetEnd, watching::EventRecorder,
 };
 use crate::known::KnownRepositories;
 use advice::{Explain, advise};
@@ -20,15 +19,14 @@ use jobs::{
     verify::{SelectError, VerifyReport, VerifyRequest, VerifyScope},
 };
 use repository::{
-    ClusterName, Manifest, Repository, RepositoryError,
-    checks::find_last_success,
+    ClusterName, Repository, RepositoryError,
     drills::DrillReport,
     lease::{self, Clock, Holder, LeaseError},
-    listing::ListedBackup,
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
     retention::Policy,
 };
 use settings::{AccessError, ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
+use status::{Evidence, Expectations, FactsReader, LastBackup};
 use std::{
     collections::BTreeMap,
     ops::Deref,
@@ -60,6 +58,7 @@ pub(super) struct OpenedRepository {
     /// Whether no identities are configured. Unusable ones must fail a verification instead.
     is_keyless: bool,
     overwrite_warning: std::sync::Once,
+    readers: BTreeMap<ClusterName, FactsReader>,
 }
 
 impl Deref for OpenedRepository {
@@ -98,9 +97,18 @@ impl LiveJobs {
             let endpoint = repository.options.get("endpoint").map_or("", String::as_str);
             let address = format!("{} {endpoint}", repository.url).trim_end().to_owned();
             let is_keyless = is_keyless(settings, repository);
+            let own =
+                settings.clusters.iter().filter(|it| it.repositories.contains(&repository.name));
+            let readers = own.map(|it| (it.name.clone(), FactsReader::default())).collect();
             places.insert(
                 repository.name.clone(),
-                Arc::new(OpenedRepository { access, address, is_keyless, overwrite_warning }),
+                Arc::new(OpenedRepository {
+                    access,
+                    address,
+                    is_keyless,
+                    overwrite_warning,
+                    readers,
+                }),
             );
         }
         let jobs = Self {
@@ -171,19 +179,14 @@ impl LiveJobs {
         let claim = lease::read_current_claim(&place.store, cluster)
             .await
             .map_err(|e| Failure::from(&e))?;
-        let listing = repository.backups_by_index(cluster).await.map_err(|e| Failure::from(&e))?;
-        let newest = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
-        let include = &self.cluster(cluster)?.include;
-        let missing = newest.map(|newest| listing.list_missing_includes(newest, include).len());
+        let reader = place.readers.get(cluster).ok_or_else(|| unknown_name(cluster.as_str()))?;
+        let (expected, now) =
+            (Expectations::configured(self.cluster(cluster)?, name), self.clock.now());
+        let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
-            newest: newest.map(describe_newest),
-            backups: listing.backups.len() as u64,
-            stored_bytes: listing.stored_bytes(),
-            last_verified: find_last_success(&listing.checks),
-            drills: drill::read_results(&repository, cluster, self.clock.now()).await,
-            missing_includes: missing.unwrap_or(0) as u64,
-            fallen: listing.fallen_revision(self.clock.now()),
+            evidence: Evidence::new(&facts, &expected, now),
+            drills: drill::read_results(&facts.drills, &repository, cluster).await,
             create_only,
         })
     }
@@ -196,12 +199,12 @@ impl LiveJobs {
         let begun = Instant::now();
         let job = self.job(order)?;
         let watching = EventRecorder::new(self, order, Arc::clone(&progress))?;
-        let noted = Arc::clone(&watching.noted);
+        let created = Arc::clone(&watching.created);
         let watcher = progress.pulse.watch_events(watching.watcher());
         let (names, heard) = (order.repositories.to_vec(), Arc::clone(&progress));
         let done = move |index: usize, result: &TargetResult| {
-            let noted = noted.lock().ok().and_then(|noted| noted.get(&index).cloned());
-            if let Some(ended) = describe_end(result, begun.elapsed(), noted.unwrap_or_default()) {
+            let is_new = created.lock().is_ok_and(|created| created.contains(&index));
+            if let Some(ended) = describe_end(result, begun.elapsed(), is_new) {
                 heard.ended(&names[index], ended);
             }
         };
@@ -398,9 +401,14 @@ impl DaemonJobs for LiveJobs {
 }
 
 /// What is told of one repository; nothing if it is the whole run that has failed.
-fn describe_end(result: &TargetResult, took: Duration, noted: WatchedFacts) -> Option<TargetEnd> {
+fn describe_end(result: &TargetResult, took: Duration, is_new: bool) -> Option<TargetEnd> {
     Some(match result {
-        Ok(manifest) => Ok(BackupOutcome::Made(Box::new(describe_made(manifest, took, noted)))),
+        Ok(manifest) => Ok(BackupOutcome::Made(Box::new(MadeBackup {
+            backup: LastBackup::new(manifest),
+            took,
+            differing_members: manifest.etcd.hash_kv.differed.clone(),
+            in_new_repository: is_new,
+        }))),
         Err(TargetError::Lease(LeaseError::Done { .. })) => Ok(BackupOutcome::AlreadyDone),
         Err(TargetError::NoSnapshot) => return None,
         Err(error) => Err(Failure::of_target(error)),
@@ -426,36 +434,6 @@ impl OpenedRepository {
         }
         Ok(create_only)
     }
-}
-
-fn describe_made(manifest: &Manifest, took: Duration, noted: WatchedFacts) -> MadeBackup {
-    MadeBackup {
-        id: manifest.id,
-        revision: manifest.etcd.revision,
-        finished: manifest.finished,
-        bytes: manifest.db.bytes,
-        stored_bytes: stored_bytes(manifest),
-        took,
-        differing_members: manifest.etcd.hash_kv.differed.clone(),
-        in_new_repository: noted.is_new,
-        fallen: noted.fallen,
-    }
-}
-
-fn describe_newest(backup: &ListedBackup) -> NewestBackup {
-    let manifest = &backup.manifest;
-    NewestBackup {
-        id: manifest.id,
-        revision: manifest.etcd.revision,
-        finished: manifest.finished,
-        bytes: manifest.db.bytes,
-        stored_bytes: stored_bytes(manifest),
-    }
-}
-
-fn stored_bytes(manifest: &Manifest) -> u64 {
-    let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
-    manifest.object.stored.bytes + include
 }
 
 fn log_findings(cluster: &ClusterName, repository: &str, report: &VerifyReport) {

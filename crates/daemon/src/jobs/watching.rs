@@ -4,10 +4,10 @@ use super::{BackupOrder, BackupProgress, LiveJobs};
 use crate::known::KnownRepositories;
 use backup::{Event, Watcher};
 use jobs::Failure;
-use repository::{ClusterName, listing::FallenRevision};
+use repository::ClusterName;
 use settings::in_settings;
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -18,16 +18,8 @@ pub(super) struct EventRecorder {
     repositories: Vec<(String, String)>,
     known: Arc<KnownRepositories>,
     progress: Arc<BackupProgress>,
-    pub(super) noted: Arc<Mutex<BTreeMap<usize, WatchedFacts>>>,
-}
-
-/// What is noted of a repository.
-#[derive(Clone, Debug, Default)]
-pub(super) struct WatchedFacts {
-    /// It was made just now.
-    pub(super) is_new: bool,
-    /// The revision of its newest backup is lower than one before.
-    pub(super) fallen: Option<FallenRevision>,
+    /// The repositories that were created for this backup.
+    pub(super) created: Arc<Mutex<BTreeSet<usize>>>,
 }
 
 impl EventRecorder {
@@ -42,7 +34,7 @@ impl EventRecorder {
             repositories: order.repositories.iter().map(place).collect::<Result<_, Failure>>()?,
             known: Arc::clone(&live.known),
             progress,
-            noted: Arc::default(),
+            created: Arc::default(),
         })
     }
 
@@ -61,9 +53,6 @@ impl EventRecorder {
                         %cluster, repository = name(repository), %doubt, "newer data may exist than was backed up"
                     );
                 }
-            }
-            Event::RevisionFell { repository, fallen } => {
-                self.note(repository, |noted| noted.fallen = Some(fallen));
             }
             Event::OtherCluster { repository, first, found } => tracing::warn!(
                 %cluster,
@@ -99,14 +88,11 @@ impl EventRecorder {
         }
     }
 
-    fn note(&self, index: usize, note: impl FnOnce(&mut WatchedFacts)) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        note(noted.entry(index).or_default());
-    }
-
     fn note_opened(&self, index: usize, id: &str, is_new: bool) {
         let (name, address) = &self.repositories[index];
-        self.note(index, |noted| noted.is_new |= is_new);
+        if is_new {
+            self.created.lock().unwrap_or_else(PoisonError::into_inner).insert(index);
+        }
         remember_repository(&self.known, &self.cluster, (name, address), id, is_new);
     }
 }

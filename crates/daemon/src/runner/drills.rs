@@ -91,18 +91,18 @@ impl ClusterRunner {
             DrillResult { started, recovery_seconds, cause },
             true,
         );
+        board.request_survey(cluster, repository);
         let Some(DrillFailure { cause, message, help }) = failure else {
             return tracing::info!(%cluster, repository, recovery_seconds, "drill passed");
         };
         let error = format!("{}: {message}", cause.summary());
         tracing::error!(%cluster, repository, error, help, "drill failed");
         let event = HookMessage {
-            repository: Some(repository.to_owned()),
             scheduled_for: Some(slot),
             reason: Some("drill"),
             error: Some(error),
-            ..HookMessage::new(HookEvent::Failure, cluster.as_str(), clock.now())
+            ..HookMessage::of_place(HookEvent::Failure, cluster, repository, clock.now())
         };
-        self.shared.hooks.tell(HookEvent::Failure, &event);
+        self.shared.hooks.tell(&event);
     }
 }

@@ -1,8 +1,6 @@
 //! What stores hold, and what does not happen.
 
-use super::{ClusterRunner, WAKE};
-use crate::hooks::HookMessage;
-use settings::HookEvent;
+use super::{ClusterRunner, RunnerContext, WAKE};
 use std::time::Duration;
 
 /// The time between two surveys of a store: a survey is a listing.
@@ -38,57 +36,35 @@ impl ClusterRunner {
             let survey = self.unless_stopped(self.survey(repository)).await.flatten();
             last = clock.monotonic();
             // The next backup may be far off, or be created by another daemon.
-            if let Some(newest) = survey.and_then(|survey| survey.newest)
+            if let Some(newest) = survey.and_then(|survey| survey.evidence.last_backup)
                 && left.is_zero()
                 && self.lacks_verification(repository)
                 && !std::mem::replace(&mut has_requested_verification, true)
             {
-                board.request_verification(cluster, repository, newest.id);
+                board.request_verification(cluster, repository, newest.name);
             }
         }
     }
 
-    /// Notices what does not happen.
+    /// Judges the evidence as it ages. The first events wait one turn, so that a daemon that has just
+    /// started can catch up.
     pub(super) async fn watch(&self) {
+        let RunnerContext { board, clock, hooks, .. } = &*self.shared;
         while !self.is_stopped() {
             self.sleep(WAKE).await;
-            if !self.is_stopped() {
-                self.check_staleness();
-                self.check_history_lag();
+            for repository in self.plan.repositories.iter().filter(|_| !self.is_stopped()) {
+                self.renew_verdict(repository);
+                for event in board.take_news(&self.plan.cluster, repository, clock.now()) {
+                    hooks.tell(&event);
+                }
             }
         }
     }
 
-    fn check_staleness(&self) {
-        let now = self.shared.clock.now();
-        let limit = |last| self.plan.schedule.stale_after(self.plan.stale_after, last);
-        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
-        for repository in &self.plan.repositories {
-            if let Some(after) =
-                board.record_staleness(cluster, repository, (now, self.started), limit)
-            {
-                tracing::error!(%cluster, repository, longer_than = %after, "backup overdue: no recent backup succeeded");
-                let event = HookMessage {
-                    repository: Some(repository.clone()),
-                    ..HookMessage::new(HookEvent::Stale, cluster.as_str(), now)
-                };
-                self.shared.hooks.tell(HookEvent::Stale, &event);
-            }
-        }
-    }
-
-    fn check_history_lag(&self) {
-        let (cluster, now) = (&self.plan.cluster, self.shared.clock.now());
-        for repository in &self.plan.repositories {
-            if self.shared.board.record_history_lag(cluster, repository, now) {
-                tracing::error!(%cluster, repository, "history is lagging: the latest changes cannot be restored");
-                let event = HookMessage {
-                    repository: Some(repository.clone()),
-                    reason: Some("history"),
-                    ..HookMessage::new(HookEvent::Stale, cluster.as_str(), now)
-                };
-                self.shared.hooks.tell(HookEvent::Stale, &event);
-            }
+    pub(super) fn renew_verdict(&self, repository: &str) {
+        let RunnerContext { board, clock, hooks, .. } = &*self.shared;
+        if let Some(event) = board.judge(&self.plan.cluster, repository, clock.now()) {
+            hooks.tell(&event);
         }
     }
 }

@@ -59,12 +59,11 @@ impl ClusterRunner {
         let cluster = &self.plan.cluster;
         tracing::error!(%cluster, repository, "{damage}");
         let event = HookMessage {
-            repository: Some(repository.to_owned()),
             reason: Some("history"),
             error: Some(damage.to_owned()),
-            ..HookMessage::new(HookEvent::Damage, cluster.as_str(), self.shared.clock.now())
+            ..HookMessage::of_place(HookEvent::Damage, cluster, repository, self.shared.clock.now())
         };
-        self.shared.hooks.tell(HookEvent::Damage, &event);
+        self.shared.hooks.tell(&event);
     }
 
     async fn verify(&self, repository: &str, scope: VerifyScope) {
@@ -98,11 +97,10 @@ impl ClusterRunner {
                 let damaged: Vec<_> = found.damaged.iter().map(|(id, _)| id.to_string()).collect();
                 tracing::error!(%cluster, repository, ?damaged, "damaged backups");
                 let event = HookMessage {
-                    repository: Some(repository.to_owned()),
                     backups: damaged,
-                    ..HookMessage::new(HookEvent::Damage, cluster.as_str(), now)
+                    ..HookMessage::of_place(HookEvent::Damage, cluster, repository, now)
                 };
-                self.shared.hooks.tell(HookEvent::Damage, &event);
+                self.shared.hooks.tell(&event);
             }
             Err(failure) => {
                 board.record_verification_failure(cluster, repository, &failure);

@@ -23,7 +23,7 @@ impl ClusterRunner {
             error: Some(error),
             ..HookMessage::new(HookEvent::Failure, cluster.as_str(), self.shared.clock.now())
         };
-        self.shared.hooks.tell(HookEvent::Failure, &event);
+        self.shared.hooks.tell(&event);
     }
 
     fn cluster_labels(&self) -> ClusterLabels {

@@ -1,11 +1,7 @@
 //! The metrics of captures, which `serve` and the operator have alike.
 
-use crate::capture::CaptureSummary;
-use prometheus_client::{
-    encoding::EncodeLabelSet,
-    metrics::{family::Family, gauge::Gauge},
-    registry::Registry,
-};
+use crate::{capture::CaptureSummary, scrape::Series};
+use prometheus_client::encoding::EncodeLabelSet;
 use std::{fmt::Debug, hash::Hash};
 
 /// Reads the value of a gauge, which has no series while that is unknown.
@@ -46,28 +42,11 @@ const GAUGES: [(&str, &str, ReadValue); 10] = [
     }),
 ];
 
-/// The gauges of all captures, each of which has labels of the type `L`.
-#[derive(Debug)]
-pub struct HistoryMetrics<L>(Vec<(Family<L, Gauge>, ReadValue)>);
-
-impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static> HistoryMetrics<L> {
-    /// Adds the gauges to a registry.
-    pub fn register(registry: &mut Registry) -> Self {
-        let gauges = GAUGES.map(|(name, help, read)| {
-            let family = Family::<L, Gauge>::default();
-            registry.register(name, help, family.clone());
-            (family, read)
-        });
-        Self(gauges.into())
-    }
-
-    /// Shows the state of a capture, or removes the series of one that has ended.
-    pub fn show_capture(&self, labels: &L, summary: Option<&CaptureSummary>) {
-        for (family, read) in &self.0 {
-            match summary.and_then(read) {
-                Some(value) => _ = family.get_or_create(labels).set(value),
-                None => _ = family.remove(labels),
-            }
+impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static, S> Series<'_, L, S> {
+    /// Adds the gauges of captures.
+    pub fn history(&mut self, capture: impl Fn(&S) -> Option<&CaptureSummary>) {
+        for (name, help, read) in GAUGES {
+            self.gauge(name, help, |state| read(capture(state)?));
         }
     }
 }

@@ -2,13 +2,14 @@
 
 use super::{
     RETAINED, RETRY_INTERVAL, SCHEDULE_LABEL, ScheduleDecision,
-    findings::BackupFindings,
-    is_made_by,
+    findings::Inspections,
+    has_retention_failed, is_made_by, is_name_shared,
     ready::{READY, ScheduleFacts, judge_schedule},
     recording::SUSPENDED,
     retention::{self, LockedObjects, PruneSummary},
+    series::show_metrics,
     shared_name::NAME_SHARED,
-    short_name, show_metrics,
+    short_name,
 };
 use crate::{
     admission::explain_rejection,
@@ -28,11 +29,13 @@ use kube::{
     runtime::controller::Action,
 };
 use serde_json::json;
+use status::ClusterStatus;
 
 /// A schedule with what is needed to act on it.
 pub(super) struct ScheduleActions<'a> {
     pub(super) context: &'a OperatorContext,
     pub(super) schedule: &'a EtcdBackupSchedule,
+    pub(super) inspections: &'a Inspections,
     pub(super) api: Api<EtcdBackup>,
     pub(super) children: Vec<EtcdBackup>,
 }
@@ -66,31 +69,32 @@ impl ScheduleActions<'_> {
         if let (Ok(store), true) = (&store, decision.retains) {
             crate::store::recheck_if_keys_changed(context, store).await;
         }
-        let may_share_name =
-            store.as_ref().is_ok_and(|it| self.may_share_name(it, &decision.status));
-        // An etcd that restarts empty gets a new timeline and base, but no EtcdBackup.
-        let timeline = |status: &EtcdBackupScheduleStatus| status.history.as_ref()?.timeline;
-        let before = schedule.status.as_ref().and_then(timeline);
-        let has_new_timeline = before.is_some() && before != timeline(&decision.status);
         let mut gone = std::mem::take(&mut decision.remove);
-        match &schedule.spec.retention {
-            Some(policy) if decision.retains => {
-                for child in self.apply_retention(policy, &mut decision.status, now).await {
-                    // Retention is repeated until the new status is written, so these objects
-                    // are deleted first, except for the one that the status has yet to record.
-                    match stored_backup(child) == decision.status.last_success_backup.as_ref() {
-                        true => gone.push(child.name_any()),
-                        false => self.delete_backup_object(&child.name_any()).await?,
-                    }
+        if let Some(policy) = schedule.spec.retention.as_ref().filter(|_| decision.retains) {
+            for child in self.apply_retention(policy, &mut decision.status, now).await {
+                // Retention is repeated until the new status is written, so these objects
+                // are deleted first, except for the one that the status has yet to record.
+                match stored_backup(child) == decision.status.last_success_backup.as_ref() {
+                    true => gone.push(child.name_any()),
+                    false => self.delete_backup_object(&child.name_any()).await?,
                 }
             }
-            _ if decision.retains || may_share_name || has_new_timeline => {
-                self.inspect_backups(&mut decision.status, now).await;
-            }
-            _ => {}
         }
-        self.report_verdict(&mut decision.status, store.as_deref(), not_created.as_ref(), now)
-            .await;
+        let status = &mut decision.status;
+        let must_list = if decision.retains {
+            !has_retention_failed(status)
+        } else {
+            store.as_ref().is_ok_and(|it| self.may_share_name(it, status))
+        };
+        let protection = self.judge_protection(status, store.as_deref().ok(), must_list, now).await;
+        self.report_verdict(
+            status,
+            store.as_deref(),
+            not_created.as_ref(),
+            protection.as_ref(),
+            now,
+        )
+        .await;
         // The status records the results of the remaining objects before they are deleted.
         if schedule.status.as_ref() != Some(&decision.status) {
             context.write_status(schedule, &decision.status).await?;
@@ -98,7 +102,7 @@ impl ScheduleActions<'_> {
         for name in gone {
             self.delete_backup_object(&name).await?;
         }
-        show_metrics(context, schedule, &decision.status);
+        show_metrics(&context.metrics, schedule, decision.status, protection);
         Ok(match decision.wake {
             Some(wake) => crate::controller::requeue_at(now, wake),
             None => Action::await_change(),
@@ -111,11 +115,13 @@ impl ScheduleActions<'_> {
         status: &mut EtcdBackupScheduleStatus,
         store: Result<&BackupStore, &Failure>,
         not_created: Option<&Failure>,
+        protection: Option<&ClusterStatus>,
         now: Timestamp,
     ) {
         let Self { context, schedule, children, .. } = self;
-        let verdict =
-            judge_schedule(&ScheduleFacts { schedule, status, children, store, not_created, now });
+        let facts =
+            ScheduleFacts { schedule, status, children, store, not_created, protection, now };
+        let verdict = judge_schedule(&facts);
         let (reason, error) = (&verdict.reason, &verdict.message);
         let is_new = conditions::get(&status.conditions, READY).is_none_or(|before| {
             before.reason != *reason || before.observed_generation != schedule.meta().generation
@@ -212,12 +218,10 @@ impl ScheduleActions<'_> {
         let may_wait = conditions::find_true(&status.conditions, RETAINED).is_some();
         let planned = retention::plan_prune(context, schedule, policy, may_wait, now).await?;
         let Some(planned) = planned else {
-            self.inspect_backups(status, now).await;
             return Ok(None);
         };
-        let findings = BackupFindings::new(planned.plan.listing(), schedule, status, now);
-        self.report_findings(&findings, status, now).await;
-        if findings.shared.is_some() {
+        self.report_shared_name(planned.plan.listing(), status, now).await;
+        if is_name_shared(status) {
             return Err(Failure::new(
                 ConditionReason::ClusterNameShared,
                 "refusing to prune: the store has another cluster's backups under this name",

@@ -230,7 +230,7 @@ impl CaptureKeeper<'_> {
     fn publish_state(&self, recording: Verdict, deployed: Option<Verdict>) {
         let ScheduleCapture { context, schedule, summary, .. } = self.capture;
         let (namespace, summary) = (self.capture.namespace(), summary.borrow());
-        context.metrics.history.show_capture(&self.metric_labels(), summary.as_ref());
+        context.metrics.show_capture(self.metric_labels(), summary.as_ref());
         let status = CaptureStatus {
             generation: schedule.meta().generation,
             place: BackupLabels::of_spec(namespace.clone(), &schedule.spec.template.spec),
@@ -246,7 +246,7 @@ impl CaptureKeeper<'_> {
     async fn finish(&mut self) {
         let ScheduleCapture { context, schedule, .. } = self.capture;
         self.stop_own().await;
-        context.metrics.history.show_capture(&self.metric_labels(), None);
+        context.metrics.show_capture(self.metric_labels(), None);
         context.captures.forget_capture(&schedule.uid().unwrap_or_default());
     }
 

@@ -1,35 +1,83 @@
-//! What a cluster's stored backups show: a fallen revision, or another cluster with its name.
+//! Lists a schedule's repository, has `status` judge it, and reports the findings.
 
 use super::{
     REVISION_FALLEN,
     apply::ScheduleActions,
-    has_revision_fallen, open_repository,
+    capture::choose_capture_options,
+    has_revision_fallen, open_repository, parse_cluster_name, parse_times,
+    ready::{READY, conditions_of, has_own_identity},
+    recording::RECORDING,
     shared_name::{NAME_SHARED, SharedName},
 };
 use crate::{
-    api::{BackupStore, EtcdBackupSchedule, EtcdBackupScheduleStatus},
-    conditions,
+    api::{BackupStore, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
+    backup::stored::STORED,
+    conditions::{self, find_false, find_true},
     failure::Failure,
     help::in_objects,
 };
-use jiff::Timestamp;
-use kube::{Resource, ResourceExt};
-use repository::listing::{FallenRevision, Listing};
+use advice::advise;
+use jiff::{SignedDuration, Timestamp};
+use kube::{
+    Resource, ResourceExt,
+    runtime::reflector::{ObjectRef, Store},
+};
+use repository::{history::DatedRevision, listing::Listing};
+use status::{
+    ClusterStatus, Evidence, Expectations, ExpectedHistory, FactsReader, Finding, FindingKind,
+    LiveCapture, judge,
+};
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{Mutex, PoisonError},
+};
 
-pub(super) struct BackupFindings {
-    fallen: Option<FallenRevision>,
-    pub(super) shared: Option<SharedName>,
+/// How long a listing is used if no object shows a change. Each check of the store triggers the
+/// schedule, so this needs no timer.
+const LISTING_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
+
+/// The same while the cluster is not protected, so that a remedy shows soon.
+const UNPROTECTED_LISTING_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
+
+/// The last listing for each schedule.
+pub(super) struct Inspections {
+    schedules: Store<EtcdBackupSchedule>,
+    last: Mutex<HashMap<ObjectRef<EtcdBackupSchedule>, Inspection>>,
 }
 
-impl BackupFindings {
-    pub(super) fn new(
-        listing: &Listing,
-        schedule: &EtcdBackupSchedule,
-        status: &EtcdBackupScheduleStatus,
-        now: Timestamp,
-    ) -> Self {
-        let shared = SharedName::find(listing, schedule, status);
-        Self { fallen: listing.fallen_revision(now), shared }
+#[derive(Default)]
+struct Inspection {
+    /// The schedule's uid, store and cluster name.
+    place: (Option<String>, String, String),
+    reader: FactsReader,
+    evidence: Evidence,
+    listed: Timestamp,
+    /// The result of `digest_changes` at that time.
+    changes: u64,
+    has_failed: bool,
+    is_protected: bool,
+}
+
+impl Inspections {
+    pub(super) fn new(schedules: Store<EtcdBackupSchedule>) -> Self {
+        Self { schedules, last: Mutex::default() }
+    }
+
+    fn take(&self, schedule: &EtcdBackupSchedule) -> Inspection {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.len() > self.schedules.len() {
+            last.retain(|key, _| self.schedules.get(key).is_some());
+        }
+        let spec = &schedule.spec.template.spec;
+        let place = (schedule.uid(), spec.store_name.clone(), spec.cluster.name.clone());
+        let known = last.remove(&ObjectRef::from_obj(schedule)).filter(|it| it.place == place);
+        known.unwrap_or_else(|| Inspection { place, ..Inspection::default() })
+    }
+
+    fn put(&self, schedule: &EtcdBackupSchedule, inspection: Inspection) {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.insert(ObjectRef::from_obj(schedule), inspection);
     }
 }
 
@@ -43,49 +91,110 @@ impl ScheduleActions<'_> {
         let Self { context, schedule, .. } = *self;
         let cluster = &schedule.spec.template.spec.cluster.name;
         let is_shared = |listing: &Listing| SharedName::find(listing, schedule, status).is_some();
-        conditions::find_true(&status.conditions, NAME_SHARED).is_some()
+        find_true(&status.conditions, NAME_SHARED).is_some()
             || context.listings.is_listed_and(store, cluster, is_shared)
     }
 
-    /// Lists the backups and reports the findings, where retention has not.
-    pub(super) async fn inspect_backups(
+    /// Returns the verdict on the cluster. There is none before the schedule has stored anything,
+    /// or if only its Jobs can read the store.
+    pub(super) async fn judge_protection(
         &self,
         status: &mut EtcdBackupScheduleStatus,
+        store: Option<&BackupStore>,
+        must_list: bool,
         now: Timestamp,
-    ) {
-        let Self { context, schedule, .. } = *self;
-        let listing = async {
-            let (repository, cluster) = open_repository(context, schedule).await?;
-            repository.backups_by_index(&cluster).await.map_err(|error| Failure::caused_by(&error))
-        };
-        match listing.await {
-            Ok(listing) => {
-                let findings = BackupFindings::new(&listing, schedule, status, now);
-                self.report_findings(&findings, status, now).await;
-            }
-            // They are listed again after the next backup.
-            Err(failure) => tracing::warn!(
-                schedule = schedule.name_any(),
-                error = failure.message,
-                "cannot check for a fallen revision or a shared cluster name"
-            ),
+    ) -> Option<ClusterStatus> {
+        let Self { schedule, inspections, .. } = *self;
+        let (cluster, capture) = (parse_cluster_name(schedule).ok()?, describe_capture(status));
+        if !must_list && status.last_success_time.is_none() && capture.latest.is_none() {
+            return None;
         }
+        let (mut last, expected) = (inspections.take(schedule), expect(schedule, status));
+        let changes = self.digest_changes(status, store);
+        let age_max = if last.is_protected { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
+        if must_list || last.changes != changes || now.duration_since(last.listed) > age_max {
+            // Waiting for a store that is known to be down would delay the `Ready` condition.
+            let down = store.and_then(|it| find_false(&it.status.as_ref()?.conditions, READY));
+            let listed = match down.filter(|_| !must_list) {
+                Some(down) => Err(Failure::settings(down.message.clone(), "")),
+                None => self.inspect(&last.reader, &expected, status, now).await,
+            };
+            (last.listed, last.changes, last.has_failed) = (now, changes, listed.is_err());
+            match listed {
+                Ok(evidence) => last.evidence = evidence,
+                Err(Failure { message, remedy, .. }) => {
+                    tracing::warn!(
+                        schedule = schedule.name_any(),
+                        error = message,
+                        "cannot list the backups in the store"
+                    );
+                    last.evidence.record_error(message, advise!("{}").about(remedy));
+                }
+            }
+        }
+        last.evidence.capture = capture;
+        let store_name = &schedule.spec.template.spec.store_name;
+        let verdict = judge(&cluster, store_name, &last.evidence, &expected, now);
+        if !last.has_failed {
+            self.report_fallen_revision(verdict.find(FindingKind::RevisionFell), status, now).await;
+        }
+        let is_unknown = last.has_failed && store.is_some_and(|it| has_own_identity(schedule, it));
+        inspections.put(schedule, Inspection { is_protected: verdict.protected, ..last });
+        (!is_unknown).then_some(verdict)
     }
 
-    pub(super) async fn report_findings(
+    /// Changes whenever the objects show that the repository or the expectations have changed.
+    fn digest_changes(
         &self,
-        findings: &BackupFindings,
+        status: &EtcdBackupScheduleStatus,
+        store: Option<&BackupStore>,
+    ) -> u64 {
+        let mut digest = DefaultHasher::new();
+        (self.schedule.meta().generation, &status.last_success_backup).hash(&mut digest);
+        // An etcd that restarts empty gets a new timeline and base, but no EtcdBackup.
+        status
+            .history
+            .as_ref()
+            .map(|it| (it.timeline, it.holes, it.damaged_ranges))
+            .hash(&mut digest);
+        for check in status.verify.iter().chain(&status.drill) {
+            check.last.as_ref().map(|last| &last.job).hash(&mut digest);
+        }
+        let lost = self.children.iter().filter_map(|it| find_false(conditions_of(it), STORED));
+        lost.count().hash(&mut digest);
+        let ready = store.and_then(|it| find_true(&it.status.as_ref()?.conditions, READY));
+        ready.map(|ready| ready.observed_generation).hash(&mut digest);
+        digest.finish()
+    }
+
+    async fn inspect(
+        &self,
+        reader: &FactsReader,
+        expected: &Expectations,
+        status: &mut EtcdBackupScheduleStatus,
+        now: Timestamp,
+    ) -> Result<Evidence, Failure> {
+        let (repository, cluster) = open_repository(self.context, self.schedule).await?;
+        let facts = reader.read(&repository, &cluster, now).await;
+        let facts = facts.map_err(|error| Failure::caused_by(&error))?;
+        self.report_shared_name(&facts.listing, status, now).await;
+        Ok(Evidence::new(&facts, expected, now))
+    }
+
+    pub(super) async fn report_shared_name(
+        &self,
+        listing: &Listing,
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
     ) {
         let Self { context, schedule, .. } = *self;
-        self.report_fallen_revision(findings.fallen.as_ref(), status, now).await;
+        let shared = SharedName::find(listing, schedule, status);
         let conditions = &mut status.conditions;
-        let Some(shared) = &findings.shared else {
+        let Some(shared) = shared else {
             return conditions.retain(|condition| condition.type_ != NAME_SHARED);
         };
         let (text, generation) = (shared.describe(schedule), schedule.meta().generation);
-        if conditions::find_true(conditions, NAME_SHARED).is_none() {
+        if find_true(conditions, NAME_SHARED).is_none() {
             context.publish_warning(schedule, NAME_SHARED, &text).await;
             // The other cluster's schedule learns of this from the check of its store.
             let namespace = schedule.namespace().unwrap_or_default();
@@ -95,11 +204,9 @@ impl ScheduleActions<'_> {
         conditions::set(conditions, NAME_SHARED, true, shared.reason(), &text, generation, now);
     }
 
-    /// Reports whether the newest backup has a lower revision than an earlier one, which means that etcd started anew
-    /// or lost writes.
     async fn report_fallen_revision(
         &self,
-        fallen: Option<&FallenRevision>,
+        fallen: Option<&Finding>,
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
     ) {
@@ -114,12 +221,47 @@ impl ScheduleActions<'_> {
             }
             return;
         };
-        let text = format!("{fallen}; {}", in_objects(&fallen.advice()));
+        let text = explain(fallen);
         conditions::set(conditions, REVISION_FALLEN, true, REVISION_FALLEN, &text, generation, now);
         if !had_fallen {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
             tracing::warn!(namespace, schedule = name, text, "the revision has fallen");
             context.publish_warning(schedule, REVISION_FALLEN, &text).await;
         }
+    }
+}
+
+pub(super) fn explain(finding: &Finding) -> String {
+    match in_objects(&finding.help) {
+        help if help.is_empty() => finding.message.clone(),
+        help => format!("{}; {help}", finding.message),
+    }
+}
+
+fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> Expectations {
+    let (spec, times) = (&schedule.spec, |cron: &str| parse_times(schedule, cron, "").ok());
+    // A check that was just added waits for its first scheduled time, so it is not overdue.
+    let of_check = |spec: Option<&CheckSpec>, status: &Option<CheckStatus>| {
+        status.as_ref()?.last.as_ref().and(times(&spec?.schedule))
+    };
+    Expectations {
+        schedule: times(&spec.schedule),
+        history: match choose_capture_options(schedule) {
+            Ok(Some(options)) => ExpectedHistory::Enabled(options.segment_age),
+            _ => ExpectedHistory::Disabled,
+        },
+        verify: of_check(spec.verify.as_ref(), &status.verify),
+        drill: of_check(spec.drill.as_ref().map(|drill| &drill.check), &status.drill),
+        ..Expectations::default()
+    }
+}
+
+fn describe_capture(status: &EtcdBackupScheduleStatus) -> LiveCapture {
+    let recording = find_true(&status.conditions, RECORDING).map(|_| true);
+    LiveCapture {
+        latest: status.history.as_ref().and_then(|it| {
+            Some(DatedRevision { revision: it.revision?, time: it.recoverable_until.as_ref()?.0 })
+        }),
+        is_current: recording.or(find_false(&status.conditions, RECORDING).map(|_| false)),
     }
 }

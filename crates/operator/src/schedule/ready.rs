@@ -1,18 +1,22 @@
 //! The verdict on a schedule: whether backups are being stored, up to when the cluster can be
 //! restored, and what needs attention. No function does I/O, and no verdict stops a run.
+//!
+//! `Ready` reports obstacles that Kubernetes objects show. `Protected` renders the verdict of the
+//! `status` crate, and `ATTENTION` lists both.
 
 use super::{
     RETAINED, REVISION_FALLEN,
     capture::choose_capture_options,
+    findings::explain,
     finish_time, is_active, phase_of,
-    recording::{RECORDING, STARTING, SUSPENDED},
+    recording::{MESSAGE_BYTES_MAX, RECORDING, STARTING, SUSPENDED},
     shared_name::{CONCURRENT, NAME_SHARED},
     start_delay,
 };
 use crate::{
     api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
     backup::stored::STORED,
-    conditions::{self, find_false, find_true},
+    conditions::{self, find_false, find_true, whole_seconds},
     failure::Failure,
     store::DECRYPTABLE,
 };
@@ -20,8 +24,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
 use repository::BackupId;
+use status::{ClusterStatus, Finding, FindingKind};
 
 pub(super) const READY: &str = "Ready";
+const PROTECTED: &str = "Protected";
+const NOT_RECORDING: &str = "HistoryNotRecording";
 
 /// The reason while the last backup is a failed one.
 const BACKUP_FAILED: &str = "BackupFailed";
@@ -52,6 +59,7 @@ pub(super) struct ScheduleFacts<'a> {
     pub(super) store: Result<&'a BackupStore, &'a Failure>,
     /// Why the EtcdBackup that is due could not be created.
     pub(super) not_created: Option<&'a Failure>,
+    pub(super) protection: Option<&'a ClusterStatus>,
     pub(super) now: Timestamp,
 }
 
@@ -61,6 +69,7 @@ pub(super) struct ScheduleVerdict {
     pub(super) message: String,
     pub(super) restorable_until: Option<Timestamp>,
     pub(super) attention: Vec<String>,
+    protection: Option<ClusterStatus>,
 }
 
 /// The reason and message of a false `Ready` condition.
@@ -82,6 +91,7 @@ pub(super) fn judge_schedule(facts: &ScheduleFacts<'_>) -> ScheduleVerdict {
         message,
         restorable_until: facts.find_restorable_point(),
         attention: facts.list_attention(),
+        protection: facts.protection.cloned(),
     }
 }
 
@@ -94,8 +104,16 @@ impl ScheduleVerdict {
     ) {
         let Self { is_ready, reason, message, .. } = self;
         conditions::set(&mut status.conditions, READY, *is_ready, reason, message, generation, now);
-        status.restorable_until = self.restorable_until.map(Time);
+        status.restorable_until = self.restorable_until.map(whole_seconds);
         status.attention = Some(self.attention.join(",")).filter(|text| !text.is_empty());
+        let conditions = &mut status.conditions;
+        let Some(ClusterStatus { protected, attention, .. }) = &self.protection else {
+            return conditions.retain(|condition| condition.type_ != PROTECTED);
+        };
+        let reason = attention.first().map_or("NoFindings".to_owned(), name_finding);
+        let mut text = Vec::from_iter(attention.iter().map(explain)).join("\n");
+        text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
+        conditions::set(conditions, PROTECTED, *protected, &reason, &text, generation, now);
     }
 }
 
@@ -183,10 +201,8 @@ impl ScheduleFacts<'_> {
 
     fn find_store_obstacle(&self) -> Option<Obstacle<'_>> {
         let store = self.store.ok()?;
-        // A Job with its own cloud identity may write where the operator's check cannot.
-        let has_own_identity =
-            self.schedule.spec.template.spec.runs_in_job() && store.spec.credentials.is_none();
-        let unusable = find_false(self.store_conditions(), READY).filter(|_| !has_own_identity);
+        let unusable = find_false(self.store_conditions(), READY)
+            .filter(|_| !has_own_identity(self.schedule, store));
         // A missing key may be kept elsewhere. A wrong one suggests that nobody has the right one.
         let wrong_key = find_false(self.store_conditions(), DECRYPTABLE);
         let found = unusable.or(wrong_key.filter(|found| found.reason == "KeyUnfit"))?;
@@ -210,7 +226,14 @@ impl ScheduleFacts<'_> {
         }
     }
 
+    /// Falls back on the schedule's own objects if the repository is unreadable or shared.
     fn find_restorable_point(&self) -> Option<Timestamp> {
+        if let Some(verdict) = self.protection
+            && verdict.find(FindingKind::RepositoryError).is_none()
+            && self.find_concurrent_cluster().is_none()
+        {
+            return verdict.restorable_until.map(|point| point.time);
+        }
         let last = self.status.last_success_backup.as_ref().filter(|_| self.find_loss().is_none());
         let stored =
             self.children.iter().filter(|child| find_true(conditions_of(child), STORED).is_some());
@@ -234,7 +257,7 @@ impl ScheduleFacts<'_> {
         });
         let problems = [
             (is_true(NAME_SHARED), NAME_SHARED),
-            (is_unrecorded, "HistoryNotRecording"),
+            (is_unrecorded, NOT_RECORDING),
             (is_false("VerificationPassed"), "VerificationFailed"),
             (status.verify.as_ref().is_some_and(|it| it.blocked.is_some()), "VerificationBlocked"),
             (is_false("DrillPassed"), "DrillFailed"),
@@ -244,7 +267,13 @@ impl ScheduleFacts<'_> {
         ];
         let key = find_false(self.store_conditions(), DECRYPTABLE).map(|it| it.reason.as_str());
         let problems = problems.into_iter().filter_map(|(applies, name)| applies.then_some(name));
-        key.into_iter().chain(problems).map(str::to_owned).collect()
+        let mut names: Vec<_> = key.into_iter().chain(problems).map(str::to_owned).collect();
+        for name in self.protection.iter().flat_map(|it| &it.attention).map(name_finding) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
     }
 
     /// Why the last backup is missing or damaged. Retention prunes it only if there is a later one.
@@ -274,7 +303,21 @@ impl ScheduleFacts<'_> {
     }
 }
 
-fn conditions_of(child: &EtcdBackup) -> &[Condition] {
+/// The name of a finding in `ATTENTION` and as a reason.
+fn name_finding(finding: &Finding) -> String {
+    match finding.kind {
+        FindingKind::RevisionFell => REVISION_FALLEN.to_owned(),
+        FindingKind::HistoryBehind => NOT_RECORDING.to_owned(),
+        kind => format!("{kind:?}"),
+    }
+}
+
+/// A Job with its own cloud identity may use a store that the operator cannot.
+pub(super) fn has_own_identity(schedule: &EtcdBackupSchedule, store: &BackupStore) -> bool {
+    schedule.spec.template.spec.runs_in_job() && store.spec.credentials.is_none()
+}
+
+pub(super) fn conditions_of(child: &EtcdBackup) -> &[Condition] {
     child.status.as_ref().map_or(&[], |status| &status.conditions)
 }
 

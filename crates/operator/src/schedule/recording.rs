@@ -26,7 +26,7 @@ pub(super) const POD_NOT_RUNNING: &str = "PodNotRunning";
 pub(super) const CANNOT_BEGIN: &str = "CannotBegin";
 
 /// The longest message of a condition. Part of it may come from a pod.
-const MESSAGE_BYTES_MAX: usize = 4000;
+pub(super) const MESSAGE_BYTES_MAX: usize = 4000;
 
 /// Brings the status up to date, and publishes an event if a condition has changed. Returns when to
 /// do so again; a capture whose conditions change triggers it earlier.

@@ -39,7 +39,15 @@ fn decided(schedule: &EtcdBackupSchedule, children: &[EtcdBackup], now: &str) ->
     let (now, store) = (at(now), ready::tests::store(&[]));
     let mut decision = decide_next(schedule, children, now).unwrap();
     let (status, store) = (&decision.status, Ok(&store));
-    let facts = ready::ScheduleFacts { schedule, status, children, store, not_created: None, now };
+    let facts = ready::ScheduleFacts {
+        schedule,
+        status,
+        children,
+        store,
+        not_created: None,
+        protection: None,
+        now,
+    };
     ready::judge_schedule(&facts).write_to(&mut decision.status, None, now);
     decision
 }

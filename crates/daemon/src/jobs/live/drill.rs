@@ -88,11 +88,10 @@ impl LiveJobs {
 /// Reads the last drill that passed, and the last drill if it failed. Backups do not depend on
 /// these, so an error is not a failure of the store.
 pub(super) async fn read_results(
+    facts: &DrillFacts,
     repository: &Repository,
     cluster: &ClusterName,
-    now: Timestamp,
 ) -> Vec<DrillResult> {
-    let facts = DrillFacts::read(repository, cluster, now).await;
     let recovery_seconds = facts.read_recovery_seconds(repository, cluster).await;
     let passed = facts.last_passed.map(|id| DrillResult {
         started: id.started,

@@ -36,6 +36,7 @@ fn judge(status: Value, children: &[EtcdBackup], of_store: &[&str], now: &str) -
         children,
         store: Ok(&store(of_store)),
         not_created: None,
+        protection: None,
         now: at(now),
     });
     assert_eq!(verdict.is_ready, verdict.reason == "Scheduled");
@@ -123,5 +124,33 @@ fn the_restorable_point_is_the_latest_of_history_and_intact_backups() {
         let last = backup(BackupPhase::Succeeded, 1, &format!("Stored {stored}"));
         let found = judge(status, &[last], &[], "09:50:00");
         assert_eq!((&*found.reason, found.restorable_until), (reason, until.map(at)), "{stored}");
+    }
+}
+
+#[test]
+fn a_finding_reaches_attention_and_the_protected_condition_but_not_ready() {
+    let (now, prod) = (at("09:50:00"), "prod".parse().unwrap());
+    let mut protection = status::judge(&prod, "s", &Default::default(), &Default::default(), now);
+    for (kind, reason, attention) in [
+        (FindingKind::NoBackup, "NoBackup", "DrillFailed,NoBackup"),
+        (FindingKind::DrillFailed, "DrillFailed", "DrillFailed"),
+        (FindingKind::RevisionFell, "RevisionFallen", "DrillFailed,RevisionFallen"),
+    ] {
+        protection.attention[0].kind = kind;
+        let mut status =
+            from_value(json!({ "conditions": [condition("DrillPassed False Failed")] })).unwrap();
+        let verdict = judge_schedule(&ScheduleFacts {
+            schedule: &schedule(json!({})),
+            status: &status,
+            children: &[],
+            store: Ok(&store(&[])),
+            not_created: None,
+            protection: Some(&protection),
+            now,
+        });
+        verdict.write_to(&mut status, None, now);
+        assert!(verdict.is_ready);
+        assert_eq!(find_false(&status.conditions, PROTECTED).unwrap().reason, reason);
+        assert_eq!(status.attention.unwrap(), attention);
     }
 }

@@ -1,0 +1,115 @@
+use super::*;
+
+fn hour(hour: i64) -> Timestamp {
+    Timestamp::from_second(hour * 3600).unwrap()
+}
+
+fn board() -> (StatusBoard, ClusterName) {
+    let (board, prod) = (StatusBoard::default(), "prod".parse().unwrap());
+    board.add_place(&prod, "disk", hour(0));
+    (board, prod)
+}
+
+fn survey_with_backup(finished: Timestamp) -> StoreSurvey {
+    let (mut survey, name) = (StoreSurvey::default(), repository::BackupId::new(7, finished));
+    survey.evidence.last_backup =
+        Some(LastBackup { name, finished, revision: Revision(7), bytes: 8, stored_bytes: 9 });
+    survey.evidence.stored_bytes = 9;
+    survey
+}
+
+#[test]
+fn a_verification_that_has_read_nothing_is_no_success() {
+    let (board, prod) = board();
+    let verified = |sound| {
+        let found = VerifyReport { sound, ..VerifyReport::default() };
+        board.record_verification(&prod, "disk", Timestamp::UNIX_EPOCH, &found);
+        board.status_lines()[0].state.verified
+    };
+    assert_eq!(verified(0), None);
+    assert_eq!(verified(1), Some(Timestamp::UNIX_EPOCH));
+}
+
+#[test]
+fn only_a_success_of_the_same_kind_clears_a_failure() {
+    let (board, prod) = board();
+    let failure = |reason, error: &str| Failure {
+        reason,
+        error: error.to_owned(),
+        advice: advice::advise!("fix it"),
+        retryable: true,
+    };
+    let status = || serde_json::to_value(&board.status_lines()[0]).unwrap();
+    board.record_failure(&prod, "disk", &failure(FailureReason::StoreFull, "disk\nfull"));
+    board.record_survey(&prod, "disk", &StoreSurvey::default());
+    assert_eq!(status()["store_up"], false, "a listing does not show that writes work");
+    board.record_survey_failure(&prod, "disk", &failure(FailureReason::Store, "no listing"));
+    assert_eq!(status()["error"], "no listing; fix it");
+    board.record_survey(&prod, "disk", &StoreSurvey::default());
+    assert_eq!(status()["error"], "disk full; fix it");
+    assert_eq!(status()["store_up"], true);
+    board.record_slot_done(&prod, "disk");
+    assert!(status()["error"].is_null() && status()["failing"].is_null());
+}
+
+#[test]
+fn a_reload_does_not_postpone_staleness_where_no_backup_ever_succeeded() {
+    let (board, prod) = board();
+    assert!(board.take_news(&prod, "disk", hour(1)).is_empty());
+    board.add_place(&prod, "disk", hour(26));
+    assert_eq!(board.take_news(&prod, "disk", hour(27))[0].event, "stale");
+}
+
+#[test]
+fn a_finding_reaches_metrics_and_hooks_once_and_ends_with_its_cause() {
+    let (board, prod) = board();
+    let series = r#"lifeboat_finding{cluster="prod",repository="disk",kind="backup_stale",severity="problem"} 1"#;
+    let new = [("problem", Some("backup_stale")), ("stale", None)];
+    for (backup, now, is_protected, events) in
+        [(0, 1, true, &[][..]), (0, 27, false, &new), (0, 28, false, &[]), (28, 29, true, &[])]
+    {
+        board.record_survey(&prod, "disk", &survey_with_backup(hour(backup)));
+        board.judge(&prod, "disk", hour(now));
+        let news = board.take_news(&prod, "disk", hour(now));
+        assert_eq!(Vec::from_iter(news.iter().map(|it| (it.event, it.reason))), events);
+        assert_eq!(board.status_lines()[0].protected, Some(is_protected));
+        assert_eq!(board.render_metrics(hour(now)).contains(series), !is_protected);
+    }
+    board.retain_places(|_| false);
+    board.record_survey(&prod, "disk", &StoreSurvey::default());
+    assert!(!board.render_metrics(hour(30)).contains("prod"));
+}
+
+#[test]
+fn names_and_labels_are_what_alerts_are_written_for_in_both_formats() {
+    let (board, prod) = board();
+    board.add_place(&prod, "a # b", hour(0));
+    let finished = Timestamp::from_millisecond(1500).unwrap();
+    board.record_survey(&prod, "disk", &survey_with_backup(finished));
+    board.judge(&prod, "disk", hour(1));
+    let failure = Failure { reason: FailureReason::StoreUnreachable, ..Failure::of_panic() };
+    board.record_failure(&prod, "disk", &failure);
+    let text = board.render_metrics(hour(1));
+    let older = jobs::http::in_text_format(&text);
+    for line in [
+        r#"lifeboat_protected{cluster="prod",repository="disk"} 1"#,
+        r#"lifeboat_backup_last_success_timestamp_seconds{cluster="prod",repository="disk"} 1.5"#,
+        r#"lifeboat_backup_last_success_revision{cluster="prod",repository="disk"} 7"#,
+        r#"lifeboat_backup_size_bytes{cluster="prod",repository="disk"} 8"#,
+        r#"lifeboat_store_bytes{cluster="prod",repository="disk"} 9"#,
+        r#"lifeboat_backups_total{cluster="prod",repository="a # b"} 0"#,
+        r#"lifeboat_backup_failures_total{cluster="prod",repository="disk",reason="store-unreachable"} 1"#,
+        concat!("lifeboat_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1"),
+    ] {
+        assert!(text.contains(line) && older.contains(line), "{line} is not in\n{text}");
+    }
+    for (name, help, kind) in [
+        ("build_info", "Lifeboat version", "gauge"),
+        ("backup_size_bytes", "Snapshot size of the latest backup", "gauge"),
+        ("backups_total", "Backups created by this daemon", "counter"),
+    ] {
+        let head = format!("# HELP lifeboat_{name} {help}.\n# TYPE lifeboat_{name} {kind}\n");
+        assert!(older.contains(&head), "{head} is not in\n{older}");
+    }
+    assert!(!older.contains("# UNIT") && !older.contains("# EOF"), "{older}");
+}

@@ -1,0 +1,90 @@
+//! Has the evidence judged, and finds what hooks have not been sent yet.
+
+use super::StatusBoard;
+use crate::hooks::HookMessage;
+use jiff::Timestamp;
+use repository::ClusterName;
+use settings::{HookEvent, in_settings};
+use status::{FindingKind, LiveCapture, Severity, judge};
+use std::mem::replace;
+
+impl StatusBoard {
+    /// Renews the verdict. Returns an event if the revision has fallen.
+    pub(crate) fn judge(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        now: Timestamp,
+    ) -> Option<HookMessage> {
+        self.update(cluster, repository, |state| {
+            let evidence = &mut state.evidence;
+            evidence.last_verification = evidence.last_verification.max(state.verified);
+            evidence.capture = state.history.as_ref().map_or(LiveCapture::default(), |it| LiveCapture {
+                latest: it.recorded.and_then(|recorded| recorded.latest),
+                is_current: if it.is_behind(now) { Some(false) } else { it.is_current(now).then_some(true) },
+            });
+            // There is no verdict before the first listing has ended.
+            state.is_store_reachable?;
+            let verdict = judge(cluster, repository, evidence, &state.settings.expected, now);
+            let fell = state.verdict.insert(verdict).find(FindingKind::RevisionFell);
+            let before = replace(&mut state.revision_fell, fell.map(|it| it.message.clone()));
+            // Each further backup is reported, but not each further revision in history.
+            let fallen = evidence.fallen.as_ref();
+            let is_new = before.is_none() || (fallen.is_some() && before != state.revision_fell);
+            let fell = fell.filter(|_| is_new)?;
+            tracing::error!(%cluster, repository, help = in_settings(&fell.help), "{}", fell.message);
+            let last = evidence.last_backup?;
+            let backups = fallen.map_or(vec![last.name], |it| vec![it.newest, it.highest]);
+            Some(HookMessage {
+                backups: backups.iter().map(ToString::to_string).collect(),
+                revision: Some(fallen.map_or(last.revision, |it| it.newest_revision)),
+                reason: Some("revision-fell"),
+                error: Some(fell.message.clone()),
+                ..HookMessage::of_place(HookEvent::Damage, cluster, repository, now)
+            })
+        })
+    }
+
+    /// Returns an event for each finding and each delay that is new since the last call.
+    pub(crate) fn take_news(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        now: Timestamp,
+    ) -> Vec<HookMessage> {
+        let event = |event, reason| HookMessage {
+            reason,
+            ..HookMessage::of_place(event, cluster, repository, now)
+        };
+        self.update(cluster, repository, |state| {
+            let mut events = Vec::new();
+            let findings = state.verdict.as_ref().map_or(&[][..], |verdict| &verdict.attention);
+            let known = findings.iter().map(|it| (it.kind, it.severity)).collect();
+            let known = replace(&mut state.announced, known);
+            for finding in findings.iter().filter(|it| !known.contains(&(it.kind, it.severity))) {
+                let occasion = match finding.severity {
+                    Severity::Problem => HookEvent::Problem,
+                    Severity::Warning => HookEvent::Warning,
+                };
+                let (kind, error) = (finding.kind.name(), Some(finding.message.clone()));
+                tracing::warn!(%cluster, repository, kind, error, help = in_settings(&finding.help), "needs attention");
+                events.push(HookMessage { error, ..event(occasion, Some(kind)) });
+            }
+            // Without a backup, the limit counts from when one was first expected.
+            let last = state.last_success.unwrap_or(state.expected_since);
+            let exceeded = state.settings.expected.find_exceeded_age(last, now);
+            let is_stale = exceeded.is_some() || findings.iter().any(|it| it.kind == FindingKind::BackupStale);
+            if !replace(&mut state.stale, is_stale) && is_stale {
+                let longer_than = exceeded.map(tracing::field::display);
+                tracing::error!(%cluster, repository, longer_than, "backup overdue: no recent backup succeeded");
+                events.push(event(HookEvent::Stale, None));
+            }
+            let is_behind = state.evidence.capture.is_current == Some(false);
+            if !replace(&mut state.is_history_behind, is_behind) && is_behind {
+                tracing::error!(%cluster, repository, "history is lagging: the latest changes cannot be restored");
+                events.push(event(HookEvent::Stale, Some("history")));
+            }
+            events
+        })
+    }
+}
