@@ -29,13 +29,14 @@ def metrics_in(text):
 
 
 def exported():
-    """Names as the daemon's source registers them: units are added, and `_total` to what is a Counter."""
+    """Names as the daemon's source registers them: `_total` is added to counters."""
     source = pathlib.Path("../crates/daemon/src/metrics.rs").read_text()
     counters = set(re.findall(r"(\w+): (?:Family<\w+, )?Counter\b", source))
-    unit = {"plain": "", "in_seconds": "_seconds", "in_bytes": "_bytes"}
-    registered = re.findall(r'(\w+): (plain|in_seconds|in_bytes)\(\s*&mut r,\s*"(\w+)"', source)
-    names = [name + unit[how] + "_total" * (field in counters) for field, how, name in registered]
-    names += re.findall(r'"(history_\w+)"', pathlib.Path("../crates/daemon/src/metrics/history.rs").read_text())
+    added = re.findall(r'scrape\.add\(\s*"(\w+)",\s*"[^"]*",\s*&self\.(\w+)', source)
+    names = [name + "_total" * (field in counters) for name, field in added]
+    series = re.findall(r'each\.(\w+)\(\s*"(\w+)"', pathlib.Path("../crates/daemon/src/board/series.rs").read_text())
+    names += [name + "_total" * (kind == "counter") for kind, name in series]
+    names += re.findall(r'"(history_\w+)"', pathlib.Path("../crates/jobs/src/capture/metrics.rs").read_text())
     return {"lifeboat_" + name for name in names}
 
 

@@ -228,11 +228,11 @@ def check_monitoring(folder):
     (dashboard,) = [one for one in rendered.of("ConfigMap") if "lifeboat-operator.json" in one["data"]]
     panels = json.loads(dashboard["data"]["lifeboat-operator.json"])
     check(len({panel["id"] for panel in panels["panels"]}) == len(panels["panels"]), "every panel has an id of its own")
-    source = pathlib.Path("crates/operator/src/metrics.rs").read_text()
-    of_history = pathlib.Path("crates/daemon/src/metrics/history.rs").read_text()
+    files = ["operator/src/metrics.rs", "operator/src/schedule/series.rs", "jobs/src/capture/metrics.rs"]
+    source = "".join(pathlib.Path("crates", file).read_text() for file in files)
     for name in sorted(set(re.findall(r"\blifeboat_([a-z0-9_]+)", str(rules["spec"]) + str(panels)))):
-        plain = re.sub(r"_(total|seconds|bytes)$", "", name)
-        check(f'"{plain}"' in source or f'"{name}"' in source + of_history, f"the operator exports lifeboat_{name}")
+        plain = name.removesuffix("_total")
+        check(f'"{plain}"' in source, f"the operator exports lifeboat_{name}")
 
 
 def check_notes():
