@@ -135,9 +135,9 @@ struct PlaceFigures {
 }
 
 impl PlaceStatus {
-    /// The evidence, once a listing has succeeded.
+    /// The evidence, once a listing has succeeded and was judged.
     fn listed(&self) -> Option<&Evidence> {
-        self.figures.create_only.and(Some(&self.evidence))
+        (self.figures.create_only.is_some() && self.verdict.is_some()).then_some(&self.evidence)
     }
 
     fn record_latest(&mut self, latest: LastBackup) {
