@@ -10,7 +10,7 @@ use crate::{
     local::LocalMember,
     process::{OpenFile, identify, with_limit},
 };
-use recover::{quote, spec::Service};
+use hosts::{quote, spec::Service};
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,

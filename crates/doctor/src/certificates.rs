@@ -15,8 +15,8 @@ use etcd_live::{
     ConnectOptions, Connector, Identity, LiveError, TlsOptions, TlsSetupError, one_line,
 };
 use futures::future::join_all;
+use hosts::{quote, spec::Service};
 use jiff::Timestamp;
-use recover::{quote, spec::Service};
 use serde::{Deserialize, Serialize};
 use std::{fs, io, path::Path, path::PathBuf};
 use userfile::pem::{PemError, read_certificates};

@@ -6,7 +6,8 @@ use crate::{
     finding::{Cause, Finding, Step},
     live::{FaultKind, ListedMember, LiveFacts, MemberState},
 };
-use recover::{HashVote, quote};
+use etcd_live::HashVote;
+use hosts::quote;
 
 /// Finds running members that hold other data than the rest.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {

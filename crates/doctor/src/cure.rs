@@ -4,7 +4,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     finding::Step,
 };
-use recover::{
+use hosts::{
     discover::{host_of_platform_member, host_of_url, remote_host_of_url},
     platform::{Platform, replace_advice},
     quote,

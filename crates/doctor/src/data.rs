@@ -16,8 +16,8 @@ use data_dir::{
     repair::{RepairError, check},
 };
 use etcd_live::one_line;
+use hosts::quote;
 use jiff::Timestamp;
-use recover::quote;
 use serde::{Deserialize, Serialize};
 use std::{io::ErrorKind, path::Path};
 

@@ -16,8 +16,8 @@ use crate::{
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::{ConnectOptions, Connector, Endpoint, LiveError, one_line};
 use futures::future::join_all;
+use hosts::spec::{ClusterSpec, ResolvedHost};
 use jiff::Timestamp;
-use recover::spec::{ClusterSpec, ResolvedHost};
 use serde::de::DeserializeOwned;
 use std::{io, path::PathBuf, time::Duration};
 use tokio::time::{Instant, timeout_at};

@@ -3,12 +3,12 @@
 
 use crate::capacity::Load;
 use etcd_live::{
-    ConnectOptions, Connection, Connector, DialError, Endpoint, HashKv, LiveError, Metrics,
-    one_line,
+    ConnectOptions, Connection, Connector, DataHash, DialError, Endpoint, HashKv, LiveError,
+    Metrics, one_line,
 };
 use etcd_schema::{ClusterId, MemberId};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
-use recover::{DataHash, quote};
+use hosts::quote;
 use serde::{Deserialize, Serialize};
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};

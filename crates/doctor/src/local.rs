@@ -2,8 +2,11 @@
 
 use etcd_launch::{EtcdConfig, SettingOrigin};
 use etcd_live::TlsOptions;
-use recover::{
-    discover::{Finding, HostEtcd, HostReport, TLS_SETTINGS, visit_this_host, visit_this_host_for},
+use hosts::{
+    discover::{
+        Finding, HostEtcd, HostReport, TLS_SETTINGS, distribution, visit_this_host,
+        visit_this_host_for,
+    },
     platform::Platform,
     quote,
     spec::{ClientCertificates, ResolvedHost, Service},
@@ -122,7 +125,7 @@ impl LocalMember {
 
     /// All etcds of the host, the main one first, each with the peer URLs of `--initial-cluster`.
     fn list(report: &HostReport) -> Vec<(Self, Vec<String>)> {
-        let etcds = report.etcd.iter().chain(&report.others).chain(&report.ignored);
+        let etcds = report.all_etcds();
         let peers = |etcd: &HostEtcd| {
             etcd.config.initial_cluster().into_iter().map(|(_, url)| url).collect()
         };
@@ -179,7 +182,7 @@ impl LocalMember {
     }
 
     fn of_distribution(report: &HostReport) -> Option<Self> {
-        let etcd = setup::find_distribution_etcd(report)?;
+        let etcd = distribution::find(report, Path::new("/"))?;
         let platform = etcd.installation.platform;
         let stop_command =
             (!etcd.installation.unit.is_empty()).then(|| etcd.installation.stop_command());
@@ -196,7 +199,6 @@ impl LocalMember {
             EtcdConfig::resolve(&[flag], "", &[], |path| fs::read_to_string(path).ok()).ok()
         });
         let locate = |flag: &&str| Some(((*flag).to_owned(), config.as_ref()?.get(flag)?.into()));
-        let (cert, key) = etcd.tls.identity.map(|it| (it.cert, it.key)).unzip();
         Some(Self {
             data_dir: etcd.data_dir,
             // The distribution starts as root, and sets the owner of the data itself.
@@ -205,7 +207,7 @@ impl LocalMember {
             platform: Some(platform),
             stop_command,
             client_urls: etcd.endpoints,
-            client_tls: ClientCertificates { ca: etcd.tls.ca, cert, key },
+            client_tls: etcd.certificates,
             tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
             // That file is generated, so it is not the place to change a setting.
             url_settings: BTreeMap::new(),
@@ -237,9 +239,7 @@ impl LocalMember {
     }
 
     pub(crate) fn tls_options(&self) -> TlsOptions {
-        let tls = self.client_tls.clone();
-        let identity = tls.cert.zip(tls.key).map(|(cert, key)| etcd_live::Identity { cert, key });
-        TlsOptions { ca: tls.ca, identity, ..TlsOptions::default() }
+        self.client_tls.clone().into()
     }
 }
 

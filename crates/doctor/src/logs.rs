@@ -9,8 +9,8 @@ use crate::{
     process::run_tool,
 };
 use etcd_launch::PodManifest;
+use hosts::{quote, spec::Service};
 use jiff::Timestamp;
-use recover::{quote, spec::Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{

@@ -5,10 +5,10 @@ use crate::{
     finding::{Cause, Finding, Step},
 };
 use etcd_live::{Connection, KeyRange, LiveError, LiveKey, one_line};
+use hosts::quote;
 use kube_objects::{
     Catalog, ClusterFinder, DEFAULT_PREFIX, DecodeError, Encoding, has_kind, validate,
 };
-use recover::quote;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use tokio::time::{Instant, timeout_at};

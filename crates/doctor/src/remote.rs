@@ -1,6 +1,6 @@
 //! Runs requests on the hosts of a cluster file.
 
-use recover::{TemporaryAgents, spec::ClusterSpec};
+use hosts::{spec::ClusterSpec, ssh::TemporaryAgents};
 use std::{io, path::Path, time::Duration};
 
 /// The connections to the hosts.

@@ -42,6 +42,7 @@ mod cluster;
 mod connection;
 mod dial;
 mod discovery;
+mod divergence;
 mod endpoint;
 mod error;
 mod options;
@@ -59,6 +60,7 @@ pub use connection::{
 };
 pub use dial::DialError;
 pub use discovery::{DiscoveryError, SrvDiscovery};
+pub use divergence::{DataHash, HashVote};
 pub use endpoint::{DEFAULT_PORT, Endpoint, EndpointError};
 pub use error::{LiveError, Lost, PassedOverAll, Refusal, Request, one_line};
 pub use options::{ConnectOptions, Credentials, Identity, TlsOptions};

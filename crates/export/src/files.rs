@@ -3,7 +3,7 @@
 use crate::{ExportError, FileTree};
 use backup::import::BootstrapKeys;
 use etcd_launch::{CommandOptions, Platform, SystemdUnit, find_config_value};
-use recover::platform::read_rancher_data_dir;
+use hosts::platform::read_rancher_data_dir;
 use snapshot::{Snapshot, Verified};
 use std::path::{Path, PathBuf};
 

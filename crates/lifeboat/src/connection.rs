@@ -370,35 +370,23 @@ impl<'a> ConnectionSettings<'a> {
         ask: &dyn Fn(&str) -> io::Result<String>,
     ) -> Result<ConnectOptions, Failure> {
         let args = self.args;
-        let defaults = ConnectOptions::default();
-        let duration = |flag: &str, given: &Option<String>, default| {
-            self.find(flag, given.as_ref()).map_or(Ok(default), |setting| parse_duration(&setting))
-        };
-        let mut options = ConnectOptions {
-            credentials: self.credentials(ask)?,
-            dial_timeout: duration("dial-timeout", &args.dial_timeout, defaults.dial_timeout)?,
-            command_timeout: duration(
-                "command-timeout",
-                &args.command_timeout,
-                defaults.command_timeout,
-            )?,
-            keepalive_time: duration(
-                "keepalive-time",
-                &args.keepalive_time,
-                defaults.keepalive_time,
-            )?,
-            keepalive_timeout: duration(
-                "keepalive-timeout",
-                &args.keepalive_timeout,
-                defaults.keepalive_timeout,
-            )?,
-            insecure_transport: self.switch(
-                "insecure-transport",
-                args.insecure_transport.as_ref(),
-                defaults.insecure_transport,
-            )?,
-            ..defaults
-        };
+        let mut options =
+            ConnectOptions { credentials: self.credentials(ask)?, ..ConnectOptions::default() };
+        for (flag, given, duration) in [
+            ("dial-timeout", &args.dial_timeout, &mut options.dial_timeout),
+            ("command-timeout", &args.command_timeout, &mut options.command_timeout),
+            ("keepalive-time", &args.keepalive_time, &mut options.keepalive_time),
+            ("keepalive-timeout", &args.keepalive_timeout, &mut options.keepalive_timeout),
+        ] {
+            if let Some(setting) = self.find(flag, given.as_ref()) {
+                *duration = parse_duration(&setting)?;
+            }
+        }
+        options.insecure_transport = self.switch(
+            "insecure-transport",
+            args.insecure_transport.as_ref(),
+            options.insecure_transport,
+        )?;
         options.tls.ca = self.file_path("cacert", "ca-file", args.cacert.as_ref())?.map(Into::into);
         options.tls.identity = self.client_identity()?;
         // Whoever forges a record chooses the host's name, so the certificate has to prove the domain.

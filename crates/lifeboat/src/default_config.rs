@@ -8,7 +8,7 @@ use crate::{
     report::{Exit, Failure},
 };
 use clap::ArgMatches;
-use recover::spec::ClusterSpec;
+use hosts::spec::ClusterSpec;
 use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, Settings};
 use std::{
     collections::BTreeMap,

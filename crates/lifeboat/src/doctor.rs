@@ -15,7 +15,7 @@ use crate::{
 use backups::Backups;
 use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Invocation, Scope};
 use fix::FixOutcome;
-use recover::{quote, spec::ClusterSpec};
+use hosts::{quote, spec::ClusterSpec};
 use repository::ClusterName;
 use std::{path::PathBuf, time::Duration};
 

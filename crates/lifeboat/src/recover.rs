@@ -13,7 +13,6 @@ mod platform;
 mod point;
 mod preflight;
 mod progress_view;
-mod receive;
 mod replace;
 mod rescue;
 mod rollback;
@@ -21,7 +20,10 @@ mod run;
 mod select_run;
 mod status;
 
-use crate::{context::CommandContext, report::Failure};
+use crate::{context::CommandContext, output, report::Failure};
+use hosts::transfer::{sha256_of_file, unpack_to_file};
+use next_commands::NextCommands;
+use std::{io, path::PathBuf};
 
 /// Recover a whole cluster over SSH (disaster recovery)
 ///
@@ -42,25 +44,47 @@ pub(crate) enum RecoverCommand {
     Adopt(adopt::AdoptArgs),
     #[command(hide = true)]
     Agent(agent::AgentArgs),
+    /// Decompress stdin to a new file and print the SHA-256 of the received data (internal)
     #[command(hide = true)]
-    Receive(receive::ReceiveArgs),
+    Receive {
+        /// Output file
+        file: PathBuf,
+    },
+    /// Print the SHA-256 of a file (internal)
     #[command(hide = true)]
-    Digest(receive::DigestArgs),
+    Digest {
+        /// Input file
+        file: PathBuf,
+    },
 }
 
 impl RecoverCommand {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        match self {
-            Self::Plan(args) => args.run(context),
-            Self::Run(args) => args.run(context),
-            Self::Replace(args) => args.run(context),
-            Self::Rollback(args) => args.run(context),
-            Self::Commit(args) => args.run(context),
+        let next = match &self {
+            Self::Plan(plan::PlanArgs { cluster, .. })
+            | Self::Run(run::RunArgs { cluster, .. })
+            | Self::Replace(replace::ReplaceArgs { cluster, .. })
+            | Self::Adopt(adopt::AdoptArgs { cluster, .. }) => NextCommands::for_cluster(cluster),
+            Self::Rollback(args) => NextCommands::for_store(&args.selector.runs),
+            Self::Commit(args) => NextCommands::for_store(&args.selector.runs),
+            _ => NextCommands::default(),
+        };
+        let result = match self {
+            Self::Plan(args) => args.run(context, &next),
+            Self::Run(args) => args.run(context, &next),
+            Self::Replace(args) => args.run(context, &next),
+            Self::Rollback(args) => args.run(&next),
+            Self::Commit(args) => args.run(&next),
             Self::Status(args) => args.run(context),
-            Self::Adopt(args) => args.run(context),
+            Self::Adopt(args) => args.run(&next),
             Self::Agent(args) => args.run(context),
-            Self::Receive(args) => args.run(),
-            Self::Digest(args) => args.run(),
-        }
+            Self::Receive { file } => print_digest(&unpack_to_file(io::stdin().lock(), &file)?),
+            Self::Digest { file } => print_digest(&sha256_of_file(&file)?),
+        };
+        result.map_err(|failure| next.explain(failure))
     }
+}
+
+fn print_digest(sha256: &str) -> Result<(), Failure> {
+    output::print_result(&format!("{sha256}\n"))
 }

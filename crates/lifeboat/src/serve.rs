@@ -1,7 +1,6 @@
 //! `serve` and `config`: the daemon and its file.
 
 mod check;
-mod service;
 
 use crate::{
     backups::find_settings_file,

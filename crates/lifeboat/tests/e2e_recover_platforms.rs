@@ -188,7 +188,7 @@ fn every_printed_lifeboat_command_works_without_access_to_the_hosts() {
     // This backup's members have only loopback URLs.
     assert_eq!(plan("microk8s --backup repo")[1].0, ["HOST"]);
     let urls = ["http://localhost:2380", "https://10.0.0.5:12379"].map(str::to_owned);
-    assert_eq!(recover::discover::host_of_platform_member(&urls[..1], &urls[1..]), "10.0.0.5");
+    assert_eq!(hosts::discover::host_of_platform_member(&urls[..1], &urls[1..]), "10.0.0.5");
 }
 
 #[test]

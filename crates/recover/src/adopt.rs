@@ -13,13 +13,15 @@ use crate::{
     journal::{JournalError, JournalLine, JournalLineKind},
     plan::RecoveryPlan,
     run::{Fleet, RunError, run_all_or_fail},
-    shell::{ScriptFrame, quote, quote_path},
     steps::{RunStep, StepKind, list_steps},
 };
+use hosts::{quote, quote_path, shell::ScriptFrame};
 use std::path::PathBuf;
 
+mod error;
 mod takeover;
 
+pub use error::AdoptError;
 pub use takeover::{AdoptableRun, find_adoptable_runs};
 
 /// What the hosts have recorded about a run.
@@ -34,9 +36,8 @@ pub struct RunHistory {
 impl Fleet {
     /// Finds the plan of a run on the hosts. The first one that can be read counts.
     pub async fn find_stored_plan(&self, run: &str) -> Result<Option<RecoveryPlan>, RunError> {
-        let parts = self.present_hosts().map(|(host, remote)| {
-            let frame =
-                ScriptFrame { run, label: &host.label, state_dir: &host.state_dir, claim: None };
+        let parts = self.present_hosts().map(async |(host, remote)| {
+            let frame = ScriptFrame::new(run, host);
             let text = frame.read_only_script(&format!(
                 "for plan in {}/{}/*/plan.yaml; do\n\
                  if [ -e \"$plan\" ]; then cat \"$plan\"; break; fi\n\
@@ -44,11 +45,10 @@ impl Fleet {
                 quote_path(&host.state_dir.join("recover")),
                 quote(run)
             ));
-            let remote = remote.clone();
-            async move { remote.run_script(&text).await }
+            remote.run_script(&text).await
         });
         let mut failed = None;
-        for text in run_all_or_fail("fetch the run's plan", parts.collect()).await? {
+        for text in run_all_or_fail("fetch the run's plan", parts).await? {
             match RecoveryPlan::parse(&text) {
                 Ok(plan) if plan.run == run => return Ok(Some(plan)),
                 Err(source) if !text.is_empty() => {
@@ -63,7 +63,7 @@ impl Fleet {
 
     /// Collects what the hosts of a plan have recorded about the run.
     pub async fn collect_history(&self, plan: &RecoveryPlan) -> Result<RunHistory, RunError> {
-        let parts = self.present_hosts().map(|(host, remote)| {
+        let parts = self.present_hosts().map(async |(host, remote)| {
             let frame = plan.script_frame(host);
             let run_dir = frame.run_dir();
             let text = frame.read_only_script(&format!(
@@ -72,10 +72,9 @@ impl Fleet {
                  cat {run_dir}/journal 2>/dev/null || true",
                 claim::test_run_holds(plan, &frame.lock_path())
             ));
-            let remote = remote.clone();
-            async move { Ok((remote.label().to_owned(), remote.run_script(&text).await?)) }
+            Ok((remote.label().to_owned(), remote.run_script(&text).await?))
         });
-        let answers = run_all_or_fail("read the hosts' journals", parts.collect()).await?;
+        let answers = run_all_or_fail("read the hosts' journals", parts).await?;
         let (mut lines, mut has_finished) = (Vec::new(), true);
         for (label, answer) in &answers {
             let says = |what: &str| answer.lines().any(|line| line == what);
@@ -114,9 +113,7 @@ fn add_membership_steps(plan: &RecoveryPlan, lines: &mut Vec<JournalLine>) {
     for (number, step) in steps.iter().enumerate() {
         let before = steps[..number].iter().rev().find(|step| step.kind == StepKind::Script);
         let (StepKind::Member(_), Some(before)) = (step.kind, before) else { continue };
-        let begun = lines.iter().find(|line| {
-            line.what == JournalLineKind::Begin && line.step.as_deref() == Some(before.id.as_str())
-        });
+        let begun = lines.iter().find(|line| line.is(JournalLineKind::Begin, &before.id));
         if let Some(begun) = begun.cloned() {
             lines.push(JournalLine { step: Some(step.id.clone()), host: None, ..begun });
         }
@@ -139,12 +136,7 @@ fn add_steps_of_absent_hosts(
     let names: Vec<_> = absent.iter().map(|(_, host)| host.label.as_str()).collect();
     let note = format!("may have started on {}: no response", names.join(", "));
     let steps = list_steps(plan);
-    let begun = |step: &RunStep| {
-        let begun = |line: &JournalLine| {
-            line.what == JournalLineKind::Begin && line.step.as_ref() == Some(&step.id)
-        };
-        lines.iter().any(begun)
-    };
+    let begun = |step: &RunStep| lines.iter().any(|line| line.is(JournalLineKind::Begin, &step.id));
     let next = steps.iter().rposition(begun).map_or(0, |number| number + 1);
     let at = lines.last().map_or(plan.made, |line| line.at);
     for step in &steps[next..] {

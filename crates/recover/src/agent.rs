@@ -3,16 +3,15 @@
 //! The operator's machine may not reach the client URLs, and certificates stay on their hosts, so each host asks its own member. The
 //! question and the answer are JSON on standard input and output.
 
-use crate::{
-    build::BuiltData,
-    divergence::DataHash,
-    rescue::DataDirContents,
-    spec::{CLIENT_PORT, ResolvedHost},
-};
-use etcd_live::AlarmKind;
+use crate::{build::BuiltData, rescue::DataDirContents};
+use etcd_live::{AlarmKind, DataHash};
 use etcd_schema::{ClusterId, MemberId};
+use hosts::spec::{CLIENT_PORT, ClientCertificates, ResolvedHost};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 use units::Revision;
 
 mod ask;
@@ -155,6 +154,11 @@ pub struct AgentAnswer {
 }
 
 impl AgentAnswer {
+    /// Why the member is not healthy, or what else has failed.
+    pub(crate) fn failure(&self) -> &str {
+        self.error.as_deref().unwrap_or("no response")
+    }
+
     /// Whether the member serves, in the same cluster as `other`.
     pub(crate) fn serves_with(&self, other: &Self) -> bool {
         self.healthy && self.cluster_id == other.cluster_id
@@ -166,23 +170,23 @@ impl AgentAnswer {
 }
 
 impl AgentQuestion {
-    /// Prepares a question to the member of a host. A host without a member is asked at etcd's default port.
-    pub fn to_member_of(host: &ResolvedHost) -> Self {
-        let tls = &host.certificates;
-        let scheme = if tls.ca.is_some() { "https" } else { "http" };
-        let likely = || vec![format!("{scheme}://127.0.0.1:{CLIENT_PORT}")];
-        Self {
-            endpoints: host
-                .member
-                .as_ref()
-                .map_or_else(likely, |member| member.client_urls.clone()),
-            ca: tls.ca.clone(),
-            cert: tls.cert.clone(),
-            key: tls.key.clone(),
-            user: host.user.clone(),
-            password_file: host.password_file.clone(),
-            ..Self::default()
-        }
+    /// A question that is repeated for up to `wait_seconds`, until the member is healthy.
+    pub(crate) fn waiting(wait_seconds: u64) -> Self {
+        Self { wait_seconds, ..Self::default() }
+    }
+
+    /// Adds the host's credentials, and its member's URLs unless the question has others. A host
+    /// without a member is asked at etcd's default port.
+    pub(crate) fn for_host(self, host: &ResolvedHost) -> Self {
+        let ClientCertificates { ca, cert, key } = host.certificates.clone();
+        let scheme = if ca.is_some() { "https" } else { "http" };
+        let endpoints = match &host.member {
+            _ if !self.endpoints.is_empty() => self.endpoints,
+            Some(member) => member.client_urls.clone(),
+            None => vec![format!("{scheme}://127.0.0.1:{CLIENT_PORT}")],
+        };
+        let (user, password_file) = (host.user.clone(), host.password_file.clone());
+        Self { endpoints, ca, cert, key, user, password_file, ..self }
     }
 }
 
@@ -205,7 +209,7 @@ pub fn find_cluster_faults(
     for (label, answer) in answers {
         let mut fault = |text: String| faults.push(format!("{label}: {text}"));
         if !answer.healthy {
-            let why = answer.error.as_deref().unwrap_or("no response");
+            let why = answer.failure();
             fault(format!("not healthy: {why}"));
             continue;
         }
@@ -215,10 +219,8 @@ pub fn find_cluster_faults(
         if Some(&answer.member_id) != built.member_ids.get(label) {
             fault(format!("unexpected member ID {}", answer.member_id));
         }
-        let mut found: Vec<_> = answer.members.iter().map(|(id, ..)| *id).collect();
-        let mut planned: Vec<_> = built.member_ids.values().copied().collect();
-        found.sort_unstable();
-        planned.sort_unstable();
+        let found = answer.member_ids();
+        let planned: BTreeSet<_> = built.member_ids.values().copied().collect();
         if found != planned {
             fault(format!("member list is {}, expected {}", list_ids(&found), list_ids(&planned)));
         }
@@ -230,10 +232,7 @@ pub fn find_cluster_faults(
         }
         let Some(expected) = expected else { continue };
         match answer.hash {
-            None => fault(format!(
-                "cannot compute HashKV: {}",
-                answer.error.as_deref().unwrap_or("no response")
-            )),
+            None => fault(format!("cannot compute HashKV: {}", answer.failure())),
             Some(hash) if hash != expected.hash_kv => fault(format!(
                 "HashKV at revision {} is {hash}, expected {}",
                 expected.revision, expected.hash_kv
@@ -244,7 +243,7 @@ pub fn find_cluster_faults(
     faults
 }
 
-fn list_ids(ids: &[MemberId]) -> String {
+fn list_ids(ids: &BTreeSet<MemberId>) -> String {
     let ids: Vec<_> = ids.iter().map(ToString::to_string).collect();
     format!("[{}]", ids.join(", "))
 }

@@ -6,20 +6,22 @@
 use crate::{
     journal::{Journal, JournalError},
     plan::RecoveryPlan,
-    spec::ResolvedHost,
-    transfer::{pack_file, sha256_of_packed_file},
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_raftfiles::restore::RestoredCluster;
 use etcd_schema::{ClusterId, KeyValue, MemberId, Record};
+use hosts::{
+    spec::ResolvedHost,
+    transfer::{pack_file, sha256_of_bytes, sha256_of_file, sha256_of_packed_file},
+};
 use restore::{Destination, Progress, RestoreError, TargetVersion, hash_restored, parse_cluster};
 use serde::{Deserialize, Serialize};
-use snapshot::{DigestHasher, Sha256Digest, SnapshotError};
+use snapshot::SnapshotError;
 use source::{CheckedPoint, RestoreRequest, Restored, SourceError};
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, Read, Write},
+    io::{self, Write},
     path::{Path, PathBuf},
 };
 use units::Revision;
@@ -332,23 +334,6 @@ pub(crate) fn hash_built_data(
         (hash, probed.join().expect("hashing does not panic"))
     });
     Ok(DataHashes { hash_kv: hash?.hash, hash_kv_probed: probed?.hash })
-}
-
-/// The SHA-256 of some bytes, in hex.
-pub(crate) fn sha256_of_bytes(bytes: &[u8]) -> String {
-    Sha256Digest::of(bytes).to_string()
-}
-
-/// The SHA-256 of a file, in hex.
-pub fn sha256_of_file(path: &Path) -> io::Result<String> {
-    let (mut file, mut hasher) = (fs::File::open(path)?, DigestHasher::default());
-    let mut piece = vec![0; 256 << 10];
-    loop {
-        match file.read(&mut piece)? {
-            0 => return Ok(hasher.finish().to_string()),
-            bytes => hasher.update(&piece[..bytes]),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -19,18 +19,14 @@
 //! * A process that the lock does not name any more does nothing further, as the script of every step checks the lock first.
 //! * The mark in the data tells which run has put them in place. These files only describe that run.
 
-use crate::{
-    plan::RecoveryPlan,
-    shell::{quote, quote_path, sync_file},
-    spec::ResolvedHost,
-};
+use crate::plan::RecoveryPlan;
+use hosts::facts::{REPLACING, RunOutcome};
+use hosts::{quote, quote_path, shell::sync_file, spec::ResolvedHost};
 use serde::{Deserialize, Serialize};
-use std::{fmt, path::Path};
+use std::fmt;
 
 /// The exit code of a script that finds the host claimed by another run.
 pub(crate) const HELD: i32 = 75;
-/// Precedes the name of the member in the description of a run that replaces one.
-const REPLACING: &str = "replacing ";
 
 /// A user, machine and process that work on a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,10 +45,11 @@ pub struct RunHolder {
 }
 
 /// What another machine has done with a run, so that it cannot be continued here.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunElsewhere {
     /// The run was rolled back.
+    #[error("was rolled back, {description}")]
     TakenBack {
         /// When, and by whom.
         description: String,
@@ -60,11 +57,13 @@ pub enum RunElsewhere {
         by_us: bool,
     },
     /// The run was committed.
+    #[error("was committed, {description}")]
     Committed {
         /// When, and by whom.
         description: String,
     },
     /// The run was taken over, and goes on there.
+    #[error("was taken over, {description}")]
     TakenOver {
         /// When, and by whom.
         description: String,
@@ -92,44 +91,6 @@ pub struct UnreachedHosts {
     pub seat: String,
 }
 
-/// A run, as its lock or its last note on a host describes it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct RunClaim {
-    /// The run's id.
-    pub run: String,
-    /// The cluster, the time at which the run was begun, and by whom.
-    #[serde(rename = "told")]
-    pub description: String,
-}
-
-/// The run that has put the data in place.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct PlacedRun {
-    /// The run and its description.
-    pub claim: RunClaim,
-    /// How the run ended.
-    pub ended: RunOutcome,
-    /// Where the run has set the earlier data aside, if they are still there.
-    pub old: Option<String>,
-}
-
-/// How a run ended, according to a host.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum RunOutcome {
-    /// The run has not ended, or the host does not know.
-    #[default]
-    Unknown,
-    /// The new cluster serves. The run can still be rolled back.
-    Finished,
-    /// The run is final, and cannot be rolled back any more.
-    Committed,
-    /// The run was rolled back.
-    TakenBack,
-}
-
 impl RunHolder {
     /// Describes this process. It has no seat yet.
     pub fn this_process() -> Self {
@@ -151,45 +112,6 @@ impl fmt::Display for RunHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.user, self.machine)?;
         self.pid.map_or(Ok(()), |pid| write!(f, ", pid {pid}"))
-    }
-}
-
-impl fmt::Display for RunClaim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { run, description } = self;
-        if description.is_empty() { write!(f, "{run}") } else { write!(f, "{run} {description}") }
-    }
-}
-
-impl RunClaim {
-    /// Reads the id of a run, followed by its description.
-    pub(crate) fn parse(text: &str) -> Self {
-        let (run, description) = text.split_once(' ').unwrap_or((text, ""));
-        Self { run: run.to_owned(), description: description.trim().to_owned() }
-    }
-
-    /// The member that the run replaces, if it is a replacement.
-    pub fn replaced_member(&self) -> Option<&str> {
-        self.description.split(", ").find_map(|part| part.strip_prefix(REPLACING))
-    }
-}
-
-impl PlacedRun {
-    /// Reads the id of a run, followed by its outcome and its description.
-    pub(crate) fn parse(text: &str) -> Self {
-        let (run, rest) = text.split_once(' ').unwrap_or((text, ""));
-        let (ended, description) = rest.split_once(' ').unwrap_or((rest, ""));
-        let ended = match ended {
-            "finished" => RunOutcome::Finished,
-            "committed" => RunOutcome::Committed,
-            "taken-back" => RunOutcome::TakenBack,
-            _ => RunOutcome::Unknown,
-        };
-        Self {
-            claim: RunClaim { run: run.to_owned(), description: description.to_owned() },
-            ended,
-            old: None,
-        }
     }
 }
 
@@ -326,11 +248,6 @@ fn remove_lock(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     format!("if {}; then rm -f {lock}; fi", test_run_holds(plan, &lock))
 }
 
-/// Notes that the run was rolled back, and removes its lock.
-pub(crate) fn take_back(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
-    end_and_release(plan, host, RunOutcome::TakenBack)
-}
-
 /// Notes how the run has ended, and removes its lock. The note comes first, so a host always has one of them.
 pub(crate) fn end_and_release(
     plan: &RecoveryPlan,
@@ -358,42 +275,11 @@ pub(crate) fn end_and_release(
     )
 }
 
-/// Commands that print `lock RUN …` for each lock of this member, or of its data directory under another name.
-pub(crate) fn query_locks(lock: &str, state_dir: &Path, data_dir: &str) -> String {
-    format!(
-        "for lock in {}/*.lock; do\n\
-         if [ -e \"$lock\" ] && {{ [ \"$lock\" = {lock} ] || [ \"$(sed -n 3p \"$lock\")\" = {data_dir} ]; }}; then\n\
-         printf 'lock %s %s\\n' \"$(sed -n 1p \"$lock\")\" \"$(sed -n 2p \"$lock\")\"\n\
-         fi\n\
-         done\n",
-        quote_path(&state_dir.join("recover"))
-    )
-}
-
-/// Commands that print `placed RUN …` and `placed-old …` for the run whose data are in `data_dir`.
-pub(crate) fn query_placed_run(state_dir: &Path, data_dir: &str) -> String {
-    format!(
-        "for mark in {data_dir}/member/lifeboat-* {data_dir}/member/snap/lifeboat-*; do\n\
-         case $mark in *.part) continue ;; esac\n\
-         [ -f \"$mark\" ] || continue\n\
-         id=${{mark##*/lifeboat-}}\n\
-         ended=unknown\n\
-         for file in {}/\"$id\"/*/ended; do\n\
-         [ ! -e \"$file\" ] || ended=\"$(sed -n 1p \"$file\") $(sed -n 2p \"$file\")\"\n\
-         done\n\
-         printf 'placed %s %s\\n' \"$id\" \"$ended\"\n\
-         for old in {data_dir}.lifeboat-\"$id\" {data_dir}/member.lifeboat-\"$id\" {data_dir}/member/snap.lifeboat-\"$id\" {data_dir}/member/snap/lifeboat-\"$id\".old; do\n\
-         [ ! -e \"$old\" ] || printf 'placed-old %s\\n' \"$old\"\n\
-         done\n\
-         done\n",
-        quote_path(&state_dir.join("recover"))
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{facts, plan::tests::example_plan, shell::ScriptFrame, steps::list_steps};
+    use crate::{plan::tests::example_plan, steps::list_steps};
+    use hosts::{facts, shell::ScriptFrame};
     use std::{path::PathBuf, process::Command};
 
     /// The folders of a host, on this machine.
@@ -461,7 +347,7 @@ mod tests {
         assert_eq!(place.facts(&renamed).lock.unwrap().to_string(), description);
         let (ok, said) = place.step(&renamed, "lock");
         assert!(!ok && said.contains(&format!("locked by run {description}")), "{said}");
-        assert!(sh(&take_back(&first, &first.hosts()[0])).0);
+        assert!(sh(&end_and_release(&first, &first.hosts()[0], RunOutcome::TakenBack)).0);
         assert!(place.step(&renamed, "lock").0, "what it made in vain is gone");
     }
 
@@ -498,7 +384,7 @@ mod tests {
             assert!(found.claim.description.contains("by ops@laptop, pid 1; "), "{found:?}");
             assert_eq!(found.old.as_deref(), old.to_str());
         }
-        assert!(sh(&take_back(&plan, host)).0);
+        assert!(sh(&end_and_release(&plan, host, RunOutcome::TakenBack)).0);
         assert_eq!(place.facts(&next).placed.unwrap().ended, RunOutcome::TakenBack);
     }
 
@@ -535,7 +421,7 @@ mod tests {
         assert_eq!(elsewhere(&there), None);
         assert!(sh(&end_and_release(&there, host, RunOutcome::Committed)).0);
         assert!(matches!(elsewhere(&here), Some(RunElsewhere::Committed { .. })));
-        assert!(sh(&take_back(&there, host)).0);
+        assert!(sh(&end_and_release(&there, host, RunOutcome::TakenBack)).0);
         let back = |plan| match elsewhere(plan) {
             Some(RunElsewhere::TakenBack { by_us, .. }) => Some(by_us),
             _ => None,

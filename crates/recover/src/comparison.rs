@@ -7,7 +7,7 @@ use crate::{
     lineage::{DataLineage, LineageRelation},
     plan::{ChosenBackup, RecoveryPlan},
     rescue::{RescueSource, SurvivingData, most_recent_data},
-    text::{count_revisions, format_age},
+    text::count_revisions,
 };
 use jiff::{SignedDuration, Timestamp};
 use recovered::{ServedLast, compare_across_recovery, doubt_ranking};
@@ -108,7 +108,7 @@ fn table_row(
         name,
         revision.map_or_else(unknown, |revision| revision.to_string()),
         written.map_or_else(unknown, |written| format!("{written:.0}")),
-        written.map_or_else(unknown, |written| format_age(written, now)),
+        written.map_or_else(unknown, |written| units::age(written.min(now), now)),
         lost,
     ]
 }

@@ -28,7 +28,7 @@ use std::{
 mod find;
 mod times;
 
-pub use find::{FindRunError, KnownRun};
+pub use find::FindRunError;
 pub use times::StepTime;
 
 /// Why the journal of a run cannot be used.
@@ -153,6 +153,18 @@ pub struct ClusterLock {
     since: Timestamp,
 }
 
+impl RunState {
+    pub(crate) fn has_ended(self) -> bool {
+        matches!(self, Self::RolledBack | Self::Committed)
+    }
+}
+
+impl JournalLine {
+    pub(crate) fn is(&self, what: JournalLineKind, step: &str) -> bool {
+        self.what == what && self.step.as_deref() == Some(step)
+    }
+}
+
 impl RunStore {
     /// The runs below a state folder such as `~/.local/state/lifeboat`.
     pub fn new(state: &Path) -> Self {
@@ -196,10 +208,7 @@ impl RunStore {
         let path = self.folder.join("seat");
         if !path.exists() {
             let part = self.folder.join(format!("seat-{}", std::process::id()));
-            write_synced(
-                &part,
-                &RecoveryPlan::new_run_id(Timestamp::now()).map_err(io_error("name", &path))?,
-            )?;
+            write_synced(&part, &RecoveryPlan::new_run_id(Timestamp::now()))?;
             // If another process was faster, its name for the folder counts.
             let _ = fs::hard_link(&part, &path);
             fs::remove_file(&part).map_err(io_error("remove", &part))?;
@@ -351,6 +360,11 @@ impl Journal {
         Ok(self.lines()?.iter().any(|line| line.step.is_some()))
     }
 
+    /// Whether the start of this step was recorded.
+    pub(crate) fn has_begun(&self, step: &str) -> Result<bool, JournalError> {
+        Ok(self.lines()?.iter().any(|line| line.is(JournalLineKind::Begin, step)))
+    }
+
     /// Whether the run has stopped etcd or one of its clients.
     pub fn has_stopped_services(&self) -> Result<bool, JournalError> {
         Ok(self.begun_steps()?.iter().any(|step| step.starts_with("stop-")))
@@ -385,7 +399,7 @@ impl Journal {
         Ok(last.and_then(|(what, line)| Some(format!("{what}: {}", line.note.as_ref()?))))
     }
 
-    /// Ends a run that has changed nothing on any host.
+    /// Ends a run that has left no change on any host.
     pub fn drop_run(&self) -> Result<(), JournalError> {
         self.remove_built_data();
         self.write_line(JournalLineKind::RolledBack, None, None, None)

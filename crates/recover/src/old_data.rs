@@ -2,6 +2,7 @@
 
 use crate::lineage::DataLineage;
 use etcd_schema::{Meta, bucket};
+use hosts::discover::distribution::list;
 use restore::RevisionFloor;
 use std::{
     fs,
@@ -45,10 +46,6 @@ fn is_unstarted_restore(database: &Path) -> Option<bool> {
     let mut pairs = meta.iter().map_while(Result::ok);
     let has_new_log = pairs.any(|(key, value)| key == Meta::CONSISTENT_INDEX && value == index);
     Some(has_new_log && members.iter().all(|member| member.client_urls.is_empty()))
-}
-
-fn list(dir: &Path) -> Vec<PathBuf> {
-    fs::read_dir(dir).into_iter().flatten().map_while(Result::ok).map(|it| it.path()).collect()
 }
 
 fn list_related(dir: &Path, name: &str) -> Vec<PathBuf> {

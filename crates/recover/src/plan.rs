@@ -2,21 +2,23 @@
 
 use crate::{
     claim::{self, RunHolder, RunOwnership, UnreachedHosts},
-    facts::{EtcdDirectory, HostFacts},
     lineage::DataLineage,
     replace::MemberReplacement,
     request::RecoveryRequest,
     rescue::{RescueSource, SurvivingData},
-    shell::ScriptFrame,
-    spec::{ClusterSpec, ResolvedHost},
 };
 use data_swap::{HostDirs, MovedFiles, SwapScope, SwappedDir};
 use etcd_schema::MemberId;
+use hosts::{
+    facts::{EtcdDirectory, HostFacts},
+    shell::ScriptFrame,
+    spec::{ClusterSpec, ResolvedHost},
+};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    hash::{BuildHasher, RandomState},
     path::PathBuf,
 };
 use units::Revision;
@@ -161,6 +163,9 @@ pub struct AgentProgram {
     pub version: String,
     /// The SHA-256 of the file, in hex.
     pub sha256: String,
+    /// The file on this machine. Each process that continues a run brings its own.
+    #[serde(skip)]
+    pub path: PathBuf,
 }
 
 impl AgentProgram {
@@ -202,10 +207,20 @@ impl RevisionBump {
 
 impl RecoveryPlan {
     /// Makes an id for a new run. Ids sort by time.
-    pub fn new_run_id(now: Timestamp) -> io::Result<String> {
-        let mut random = [0; 2];
-        rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())?;
-        Ok(format!("{}-{:04x}", now.strftime("%Y%m%dt%H%M%S"), u16::from_ne_bytes(random)))
+    pub(crate) fn new_run_id(now: Timestamp) -> String {
+        // The standard library seeds each `RandomState` randomly.
+        let random = RandomState::new().hash_one(now) & 0xffff;
+        format!("{}-{random:04x}", now.strftime("%Y%m%dt%H%M%S"))
+    }
+
+    /// The member that the run replaces, if it is a replacement.
+    pub fn replaced_member(&self) -> Option<&str> {
+        self.replace.as_ref().map(|replace| replace.member.as_str())
+    }
+
+    /// Whether the run stops etcd on this host. A replacement changes one host only.
+    pub(crate) fn touches(&self, host: &ResolvedHost) -> bool {
+        self.replaced_member().is_none_or(|member| member == host.label)
     }
 
     /// The hosts in the order of the cluster's file, each with the settings that hold for it.
@@ -284,12 +299,7 @@ impl RecoveryPlan {
     }
 
     pub(crate) fn script_frame<'a>(&'a self, host: &'a ResolvedHost) -> ScriptFrame<'a> {
-        let mut frame = ScriptFrame {
-            run: &self.run,
-            label: &host.label,
-            state_dir: &host.state_dir,
-            claim: None,
-        };
+        let mut frame = ScriptFrame::new(&self.run, host);
         frame.claim = self.by.as_ref().map(|_| claim::test_process_holds(self, &frame.lock_path()));
         frame
     }
@@ -425,7 +435,11 @@ hosts:
             other_backup: None,
             replace: None,
             pull: None,
-            agent: AgentProgram { version: "0.1.0".to_owned(), sha256: "ab".repeat(32) },
+            agent: AgentProgram {
+                version: "0.1.0".to_owned(),
+                sha256: "ab".repeat(32),
+                path: PathBuf::new(),
+            },
             facts: [("m1", facts(2)), ("m2", facts(2)), ("m3", facts(0))]
                 .map(|(label, facts)| (label.to_owned(), facts))
                 .into(),
@@ -507,7 +521,7 @@ hosts:
 
     #[test]
     fn run_ids_sort_by_time_and_differ_by_chance() {
-        let id = |at: &str| RecoveryPlan::new_run_id(at.parse().unwrap()).unwrap();
+        let id = |at: &str| RecoveryPlan::new_run_id(at.parse().unwrap());
         let first = id("2026-11-22T15:00:00Z");
         assert!(first.starts_with("20261122t150000-") && first < id("2026-11-22T15:00:01Z"));
     }

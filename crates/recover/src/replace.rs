@@ -21,9 +21,7 @@
 
 use crate::{
     agent::{AgentAnswer, MembershipChange},
-    build::{MemberFile, sha256_of_bytes},
-    facts::HostFacts,
-    spec::{ClusterSpec, ResolvedHost},
+    build::MemberFile,
     text::indent_lines,
 };
 use advice::{Advice, Explain, FailureKind, advise};
@@ -34,12 +32,19 @@ use etcd_raftfiles::{
     wal::Encoder,
 };
 use etcd_schema::{ClusterId, MemberId};
+use hosts::{
+    facts::HostFacts,
+    spec::{ClusterSpec, ResolvedHost},
+    transfer::sha256_of_bytes,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io, ops::RangeInclusive, path::Path};
 
 mod outlier;
+mod request;
 
 pub(crate) use outlier::describe_hashes;
+pub use request::ReplaceRequest;
 
 /// What to do if the members refuse the user that asks.
 pub const DENIED: &str = "in the cluster file, set etcd.user to a user with the root role, and \
@@ -255,9 +260,7 @@ impl MemberReplacement {
             return Err(ReplaceError::Denied { why: vec![why] });
         }
         for (other, answer) in &healthy {
-            if sorted_member_ids(answer) != sorted_member_ids(known)
-                || answer.cluster_id != known.cluster_id
-            {
+            if answer.member_ids() != known.member_ids() || answer.cluster_id != known.cluster_id {
                 let (one, other) = (first.clone(), other.clone());
                 return Err(ReplaceError::Differ { one, other });
             }
@@ -448,13 +451,7 @@ fn find_member_host<'a>(
 }
 
 fn describe_failure((label, answer): &&(String, AgentAnswer)) -> String {
-    format!("{label}: {}", answer.error.as_deref().unwrap_or("no response"))
-}
-
-fn sorted_member_ids(answer: &AgentAnswer) -> Vec<MemberId> {
-    let mut ids: Vec<_> = answer.members.iter().map(|(id, ..)| *id).collect();
-    ids.sort_unstable();
-    ids
+    format!("{label}: {}", answer.failure())
 }
 
 /// Finds the lost member in the list of the cluster: by its name, or by a URL if it was added but never started.

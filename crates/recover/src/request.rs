@@ -1,7 +1,8 @@
 //! The point and the repository that a run was started with, as the user specified them.
 
-use crate::{plan::RecoveryPlan, shell::quote};
+use crate::plan::RecoveryPlan;
 use data_dir::HistoryPoint;
+use hosts::quote;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use units::Revision;

@@ -17,26 +17,27 @@ mod gather;
 
 use crate::{
     agent::AgentAnswer,
-    facts::HostFacts,
-    journal::{Journal, JournalLineKind},
+    journal::Journal,
     lineage::{DataLineage, LineageRelation},
     plan::RecoveryPlan,
-    run::{RecoveryRun, RunError, RunEvent, RunWatcher, retry_patiently},
-    shell::{CLAIM_STEP, quote_path},
-    spec::ClusterSpec,
-    ssh::{HostError, RemoteHost},
+    run::{Fleet, RecoveryRun, RunError, RunEvent},
     steps::{RunStep, StepKind, list_steps},
 };
 use advice::{Explain, Means};
 use data_dir::{BackupSupply, HistoryPoint, OfflineError, Replayed, StateReport, StoppedMember};
 use etcd_schema::MemberId;
+use hosts::{
+    facts::HostFacts,
+    quote_path,
+    shell::CLAIM_STEP,
+    spec::ClusterSpec,
+    ssh::{HostError, RemoteHost},
+};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
-    error::Error,
-    fmt::Write as _,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -115,17 +116,20 @@ pub struct DataDirContents {
     pub database_alone: bool,
 }
 
-/// What a write-ahead log has beyond the database.
+/// What a write-ahead log has beyond the database. The aliases are those of `snapshot save`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct LogBeyondDatabase {
     /// How many entries are only in the log.
     pub entries: usize,
     /// How many of them are after the last commit that the log records.
+    #[serde(alias = "beyondCommit")]
     pub beyond_commit: usize,
     /// The raft index of the last entry.
+    #[serde(alias = "lastIndex")]
     pub last_index: u64,
     /// The raft term of the last entry, if it is known.
+    #[serde(alias = "lastTerm")]
     pub last_term: Option<u64>,
 }
 
@@ -162,18 +166,9 @@ pub struct RescuedSnapshot {
 #[derive(Deserialize)]
 struct SaveReport {
     revision: Revision,
-    log: Option<SaveReportLog>,
+    log: Option<LogBeyondDatabase>,
     caveat: Option<String>,
     base: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SaveReportLog {
-    entries: usize,
-    beyond_commit: usize,
-    last_index: u64,
-    last_term: Option<u64>,
 }
 
 impl From<Replayed> for LogBeyondDatabase {
@@ -211,7 +206,7 @@ impl DataDirContents {
                 }
             }
             Err(error) => {
-                held.trouble = Some(join_causes(&error));
+                held.trouble = Some(etcd_live::one_line(&error));
                 held.damaged = error.is_damage();
                 let advice = error.advice();
                 held.database_alone = advice.offers(Means::DatabaseOnly);
@@ -221,9 +216,7 @@ impl DataDirContents {
         held.written = written.and_then(|time| Timestamp::try_from(time).ok());
         Some(held)
     }
-}
 
-impl DataDirContents {
     /// The revision and the cluster of the data, to compare them with others.
     pub(crate) fn lineage(&self) -> DataLineage {
         DataLineage { revision: self.revision, members: self.members.clone() }
@@ -255,17 +248,6 @@ impl RescueSource {
             || self.salvage
             || self.db_only && held.revision.is_some()
     }
-}
-
-/// Joins an error and its causes into one line.
-fn join_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let _ = write!(text, ": {error}");
-        cause = error.source();
-    }
-    text
 }
 
 impl SurvivingData {
@@ -328,9 +310,7 @@ pub(crate) fn snapshot_path_on_host(plan: &RecoveryPlan, dirs: &data_swap::HostD
 
 /// The path of the report that `lifeboat snapshot save` has printed about the snapshot.
 pub(crate) fn report_path(snapshot: &Path) -> PathBuf {
-    let mut name = snapshot.as_os_str().to_owned();
-    name.push(".json");
-    name.into()
+    snapshot.with_added_extension("json")
 }
 
 /// Finds a snapshot that was fetched earlier in the run, if it is complete.
@@ -343,7 +323,7 @@ pub fn load_rescued_snapshot(journal: &Journal) -> Option<(RescuedSnapshot, Path
 
 impl RunError {
     /// Whether the data of the member are damaged or lack what was asked for, so that another try would end the same.
-    pub fn is_damaged_source(&self) -> bool {
+    fn is_damaged_source(&self) -> bool {
         if let Self::MemberData(error) = self {
             return error.is_damage()
                 || matches!(**error, OfflineError::Point(_) | OfflineError::Apply { .. });
@@ -355,6 +335,7 @@ impl RunError {
 
 impl RecoveryRun<'_> {
     /// Makes a snapshot of the planned member's data and fetches it. Steps that are done already are skipped.
+    /// If the data is unusable, the run is rolled back.
     ///
     /// Where the state is made on this machine, the log may continue one of `backups`, and `on_state` is told how it was found.
     pub async fn rescue_member_data(
@@ -363,38 +344,32 @@ impl RecoveryRun<'_> {
         on_state: &dyn Fn(&StateReport),
     ) -> Result<RescuedSnapshot, RunError> {
         let steps = list_steps(self.plan);
-        let of = steps.len();
         let rescue = self.plan.rescue.as_ref().expect("the plan is that of a rescue");
         let mut fetched = load_rescued_snapshot(self.journal).map(|(rescued, _)| rescued);
         for (number, step) in steps.iter().enumerate() {
             if !BEFORE_BUILD.contains(&step.id.as_str()) || step.id == TAKE && fetched.is_some() {
                 continue;
             }
-            let title = step.title.clone();
-            (self.fleet.watcher)(RunEvent::Step { number: number + 1, of, title });
-            self.note_step(JournalLineKind::Begin, &step.id, None)?;
-            let done = match self.run_rescue_step(step, &mut fetched).await {
-                taken
-                    if step.id == TAKE
-                        && taken
-                            .as_ref()
-                            .map_or_else(RunError::is_damaged_source, |()| rescue.is_gathered) =>
-                {
-                    self.gather_member_data(rescue, backups.clone()).await.and_then(
-                        |(rescued, report)| {
-                            on_state(&report);
-                            Ok(self.journal.store_value(RESCUED, fetched.insert(rescued))?)
-                        },
-                    )
+            let work = async {
+                let done = self.run_rescue_step(step, &mut fetched).await;
+                let must_gather = match &done {
+                    Ok(()) => rescue.is_gathered,
+                    Err(error) => error.is_damaged_source(),
+                };
+                if step.id != TAKE || !must_gather {
+                    return done;
                 }
-                Ok(()) if step.id == CLAIM_STEP => self.refuse_if_stale().await,
-                done => done,
+                let (rescued, report) = self.gather_member_data(rescue, backups.clone()).await?;
+                on_state(&report);
+                Ok(self.journal.store_value(RESCUED, fetched.insert(rescued))?)
             };
-            if let Err(error) = done {
-                self.note_step(JournalLineKind::Failed, &step.id, Some(&error.to_string()))?;
-                return Err(error);
+            match self.record_step(&steps, number, work).await {
+                Err(error) if error.is_damaged_source() => {
+                    self.give_up_rescue().await?;
+                    return Err(RunError::SourceUnusable(Box::new(error)));
+                }
+                done => done?,
             }
-            self.note_step(JournalLineKind::Done, &step.id, None)?;
         }
         Ok(fetched.expect("the last step fetches it"))
     }
@@ -410,7 +385,7 @@ impl RecoveryRun<'_> {
             let host = &self.fleet.hosts()[part.host];
             let from = snapshot_path_on_host(self.plan, &self.plan.host_dirs(host));
             let to = self.journal.rescued_snapshot_path();
-            let rescued = fetch_snapshot(remote, &from, &to, &self.fleet.watcher).await;
+            let rescued = fetch_snapshot(remote, &from, &to, self.fleet).await;
             let rescued = rescued.map_err(|error| RunError::Hosts {
                 step: step.title.clone(),
                 failures: vec![error],
@@ -422,7 +397,7 @@ impl RecoveryRun<'_> {
     }
 
     /// Undoes [`rescue_member_data`](Self::rescue_member_data) and ends the run. Nothing else was changed by then.
-    pub async fn give_up_rescue(&self) -> Result<(), RunError> {
+    async fn give_up_rescue(&self) -> Result<(), RunError> {
         let steps = list_steps(self.plan);
         let is_done = |step: &&RunStep| {
             BEFORE_BUILD.contains(&step.id.as_str())
@@ -434,9 +409,7 @@ impl RecoveryRun<'_> {
             (self.fleet.watcher)(RunEvent::Step { number: number + 1, of: done.len(), title });
             self.undo_step(step).await?;
         }
-        self.journal.write_line(JournalLineKind::RolledBack, None, None, None)?;
-        self.journal.remove_built_data();
-        Ok(())
+        Ok(self.journal.drop_run()?)
     }
 }
 
@@ -445,26 +418,26 @@ async fn fetch_snapshot(
     remote: &RemoteHost,
     from: &Path,
     to: &Path,
-    watcher: &RunWatcher,
+    fleet: &Fleet,
 ) -> Result<RescuedSnapshot, HostError> {
     let look = format!(
         "set -eu\nsha256sum <{from} | cut -c1-64\nwc -c <{from}\ncat {report}\n",
         from = quote_path(from),
         report = quote_path(&report_path(from))
     );
-    let answer = retry_patiently(remote, watcher, || remote.run_script(&look)).await?;
+    let answer = fleet.run_script(remote, &look).await?;
     let rescued =
         RescuedSnapshot::parse(&answer).ok_or_else(|| remote.unexpected_answer(&answer))?;
     let label = remote.label().to_owned();
     let on_bytes =
-        |bytes| watcher(RunEvent::Sent { label: label.clone(), bytes, of: rescued.bytes });
+        |bytes| (fleet.watcher)(RunEvent::Sent { label: label.clone(), bytes, of: rescued.bytes });
     let command = format!("exec cat {}", quote_path(from));
     let part = to.with_extension("part");
     let local = |source| HostError::Write { path: part.clone(), source };
     for fetches in 1.. {
         let fetch = || remote.fetch_file(&command, &part, rescued.bytes, &on_bytes);
-        retry_patiently(remote, watcher, fetch).await?;
-        let arrived = crate::sha256_of_file(&part).map_err(local)?;
+        fleet.retry(remote, fetch).await?;
+        let arrived = hosts::transfer::sha256_of_file(&part).map_err(local)?;
         if arrived == rescued.sha256 {
             break;
         }
@@ -477,7 +450,11 @@ async fn fetch_snapshot(
         if fetches == FETCHES_MAX {
             return Err(error);
         }
-        watcher(RunEvent::Again { label: label.clone(), why: error.to_string(), left: None });
+        (fleet.watcher)(RunEvent::Again {
+            label: label.clone(),
+            why: error.to_string(),
+            left: None,
+        });
     }
     durable::put_in_place(&part, to).map_err(local)?;
     Ok(rescued)
@@ -490,16 +467,10 @@ impl RescuedSnapshot {
         let sha256 = parts.next()?.trim().to_owned();
         let bytes = parts.next()?.trim().parse().ok()?;
         let saved: SaveReport = serde_json::from_str(parts.next()?).ok()?;
-        let log = saved.log.map(|log| LogBeyondDatabase {
-            entries: log.entries,
-            beyond_commit: log.beyond_commit,
-            last_index: log.last_index,
-            last_term: log.last_term,
-        });
         let other_base = saved.base.filter(|base| base != "database");
         let caveat = saved.caveat.or(other_base
             .map(|base| format!("its database is damaged and was rebuilt (base: {base})")));
-        Some(Self { sha256, bytes, revision: saved.revision, log, caveat })
+        Some(Self { sha256, bytes, revision: saved.revision, log: saved.log, caveat })
     }
 
     /// Describes the snapshot in one line.

@@ -6,13 +6,13 @@ use crate::{
     lineage::LineageRelation,
     plan::RecoveryPlan,
     rescue::RescueSource,
-    spec::ResolvedHost,
-    ssh::ssh_command_line,
     steps::{HostCommands, RunStep, StepKind, list_steps},
-    text::{count_revisions, format_age},
+    text::count_revisions,
 };
+use hosts::{spec::ResolvedHost, ssh::ssh_command_line};
 use jiff::Timestamp;
 use std::fmt::Write as _;
+use units::ago;
 
 mod ended;
 mod replace;
@@ -117,7 +117,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
                 (None, Some(_)) => "as of",
                 (None, None) => "started",
             };
-            line(key, format!("{taken:.0}, {} ago", format_age(taken, now)));
+            line(key, format!("{taken:.0}, {}", ago(taken.min(now), now)));
         }
         (None, Some(dated)) => line(
             "file date",
@@ -135,34 +135,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     if plan.hosts().iter().any(|host| plan.has_old_data(host)) {
         line("kept", "the old data, next to the new data on each host".to_owned());
     }
-    match (backup.revision, plan.bump.margin) {
-        (Some(revision), 0) => line(
-            "revision",
-            format!("{revision}; not bumped, so clients may see the revision decrease"),
-        ),
-        (Some(revision), _) => {
-            let by = plan.bump.amount_above(revision);
-            let to = revision.saturating_add(by);
-            line(
-                "revision",
-                format!(
-                    "{revision}, bumped by {by} to {to}, {}; earlier revisions are marked compacted",
-                    describe_bump(plan)
-                ),
-            );
-        }
-        (None, 0) => line(
-            "revision",
-            "same as the backup; not bumped, so clients may see the revision decrease".to_owned(),
-        ),
-        (None, margin) => line(
-            "revision",
-            format!(
-                "bumped by at least {margin}, {}; earlier revisions are marked compacted",
-                describe_bump(plan)
-            ),
-        ),
-    }
+    line("revision", describe_revision(plan));
     if let Some(pull) = &plan.pull {
         let how = match (pull.variables.as_slice(), &pull.env_file) {
             ([], None) => "using its own role (no credentials are set on this machine)".to_owned(),
@@ -215,6 +188,21 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     text
 }
 
+fn describe_revision(plan: &RecoveryPlan) -> String {
+    let bumped = match (plan.backup.revision, plan.bump.margin) {
+        (revision, 0) => {
+            let revision = revision.map_or("same as the backup".to_owned(), |it| it.to_string());
+            return format!("{revision}; not bumped, so clients may see the revision decrease");
+        }
+        (Some(revision), _) => {
+            let by = plan.bump.amount_above(revision);
+            format!("{revision}, bumped by {by} to {}", revision.saturating_add(by))
+        }
+        (None, margin) => format!("bumped by at least {margin}"),
+    };
+    format!("{bumped}, {}; earlier revisions are marked compacted", describe_bump(plan))
+}
+
 /// Says how far the revision is raised. An earlier recovery may have raised it by the same margin, so the margin is known to be
 /// enough only if a member has told its revision.
 fn describe_bump(plan: &RecoveryPlan) -> &'static str {
@@ -257,13 +245,10 @@ fn describe_loss(plan: &RecoveryPlan, now: Timestamp) -> String {
             format!("writes that had not yet reached {} from other members{seen}", rescue.member)
         }
         (None, Some(taken)) if backup.replay.is_some() => {
-            format!("all writes since that point, {} ago{seen}", format_age(taken, now))
+            format!("all writes since that point, {}{seen}", ago(taken.min(now), now))
         }
         (None, Some(taken)) => {
-            format!(
-                "all writes since the backup, which started {} ago{seen}",
-                format_age(taken, now)
-            )
+            format!("all writes since the backup, which started {}{seen}", ago(taken.min(now), now))
         }
         (None, None) => format!("all writes since the backup{seen}"),
     }

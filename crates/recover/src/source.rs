@@ -4,23 +4,10 @@ use crate::{
     guard::ServingCluster,
     plan::ChosenBackup,
     rescue::{RescueSource, SurvivingData, most_recent_data},
-    spec::ClusterSpec,
     survey::ClusterSurvey,
     text::indent_lines,
 };
-use std::{convert::Infallible, fmt, str::FromStr};
-
-/// The word that stands for the member with the most recent data.
-const MOST_RECENT: &str = "newest";
-
-/// The member whose data are asked for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WantedMember {
-    /// Whichever member has the most recent data.
-    MostRecent,
-    /// The member with this label.
-    Named(String),
-}
+use hosts::spec::{ClusterSpec, WantedMember};
 
 /// What a plan restores, and what it could restore instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,60 +57,45 @@ pub enum MemberDataError {
     },
 }
 
-impl FromStr for WantedMember {
-    type Err = Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(if text == MOST_RECENT { Self::MostRecent } else { Self::Named(text.to_owned()) })
+impl RescueSource {
+    /// Whether this is the data of the `wanted` member.
+    pub fn is_of(&self, wanted: &WantedMember) -> bool {
+        match wanted {
+            WantedMember::MostRecent => true,
+            WantedMember::Named(label) => self.member == *label,
+        }
     }
 }
 
-impl fmt::Display for WantedMember {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::MostRecent => MOST_RECENT,
-            Self::Named(label) => label,
-        })
+/// Finds the member among those that have data left.
+fn find_member_data<'s>(
+    wanted: &WantedMember,
+    survey: &'s ClusterSurvey,
+) -> Result<&'s SurvivingData, MemberDataError> {
+    if let Some(cluster) = ServingCluster::find(&survey.answers) {
+        return Err(MemberDataError::ClusterServing(cluster));
     }
-}
-
-impl WantedMember {
-    /// Whether a run that restores `rescue` restores what is asked for.
-    pub fn is_met_by(&self, rescue: &RescueSource) -> bool {
-        match self {
-            Self::MostRecent => true,
-            Self::Named(label) => rescue.member == *label,
-        }
+    let is_wanted = |data: &&SurvivingData| matches!(wanted, WantedMember::Named(label) if data.label == *label);
+    if let Some(found) = survey.surviving_data.iter().find(is_wanted) {
+        return Ok(found);
     }
-
-    /// Finds the member among those that have data left.
-    fn find_in<'s>(&self, survey: &'s ClusterSurvey) -> Result<&'s SurvivingData, MemberDataError> {
-        if let Some(cluster) = ServingCluster::find(&survey.answers) {
-            return Err(MemberDataError::ClusterServing(cluster));
-        }
-        let is_wanted =
-            |data: &&SurvivingData| matches!(self, Self::Named(label) if data.label == *label);
-        if let Some(found) = survey.surviving_data.iter().find(is_wanted) {
-            return Ok(found);
-        }
-        // Where all are damaged, any will do: the logs of all are joined then.
-        let damaged = survey
-            .surviving_data
-            .iter()
-            .filter(|data| data.held.damaged)
-            .max_by_key(|data| data.held.written);
-        match (most_recent_data(&survey.surviving_data).or(damaged), self) {
-            (Some(best), Self::MostRecent) => Ok(best),
-            (Some(best), Self::Named(member)) => Err(MemberDataError::NoneLeft {
-                member: member.clone(),
-                most_recent: best.label.clone(),
-            }),
-            (None, _) => {
-                let troubles = survey.surviving_data.iter().filter_map(|data| {
-                    Some(format!("{}: {}", data.label, data.held.trouble.as_ref()?))
-                });
-                Err(MemberDataError::NoneUsable { troubles: troubles.collect() })
-            }
+    // Where all are damaged, any will do: the logs of all are joined then.
+    let damaged = survey
+        .surviving_data
+        .iter()
+        .filter(|data| data.held.damaged)
+        .max_by_key(|data| data.held.written);
+    match (most_recent_data(&survey.surviving_data).or(damaged), wanted) {
+        (Some(best), WantedMember::MostRecent) => Ok(best),
+        (Some(best), WantedMember::Named(member)) => Err(MemberDataError::NoneLeft {
+            member: member.clone(),
+            most_recent: best.label.clone(),
+        }),
+        (None, _) => {
+            let troubles = survey.surviving_data.iter().filter_map(|data| {
+                Some(format!("{}: {}", data.label, data.held.trouble.as_ref()?))
+            });
+            Err(MemberDataError::NoneUsable { troubles: troubles.collect() })
         }
     }
 }
@@ -142,7 +114,7 @@ impl ChosenSource {
         asked: RescueSource,
         other_backup: Option<ChosenBackup>,
     ) -> Result<Self, MemberDataError> {
-        let data = wanted.find_in(survey)?;
+        let data = find_member_data(wanted, survey)?;
         let (label, held) = (&data.label, &data.held);
         let (db_only, is_gathered) =
             (asked.db_only, held.damaged || asked.at.is_some() || asked.salvage);
@@ -200,7 +172,7 @@ mod tests {
             ],
         };
         change(&mut survey);
-        let wanted = wanted.parse().unwrap_or_else(|never: Infallible| match never {});
+        let wanted = wanted.parse().unwrap();
         ChosenSource::from_member(
             &plan.spec,
             &survey,

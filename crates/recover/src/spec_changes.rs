@@ -3,11 +3,8 @@
 //! A run carries out the plan that it was begun with. How hosts are reached, and how etcd is asked, may be corrected in the meantime. Other
 //! changes would have no effect, so they are refused instead of ignored.
 
-use crate::{
-    plan::RecoveryPlan,
-    spec::{BackupSource, ClusterSpec, ResolvedHost},
-    text::indent_lines,
-};
+use crate::{plan::RecoveryPlan, text::indent_lines};
+use hosts::spec::{BackupSource, ClusterSpec, ResolvedHost};
 use serde::Serialize;
 use std::path::PathBuf;
 

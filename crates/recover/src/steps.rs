@@ -15,16 +15,13 @@
 //!
 //! Functions that begin with `test_` return a shell expression whose exit code is 0 if the answer is yes. All others return commands.
 
-use crate::{
-    claim,
-    plan::RecoveryPlan,
-    shell::{CLAIM_STEP, quote_path},
-    spec::ResolvedHost,
-};
+use crate::{claim, plan::RecoveryPlan};
 use data_swap::HostDirs;
+use hosts::{facts::RunOutcome, quote_path, shell::CLAIM_STEP, spec::ResolvedHost};
 use services::start_client_steps;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+pub(crate) mod actions;
 mod data;
 mod disks;
 mod replace;
@@ -92,13 +89,6 @@ pub struct HostCommands {
     pub by_hand: Option<String>,
 }
 
-/// The folders on a host into which the files of its member are sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NewDataDirs {
-    pub(crate) snap: PathBuf,
-    pub(crate) wal: PathBuf,
-}
-
 /// Builds the commands for one host of a plan.
 struct StepBuilder<'a> {
     number: usize,
@@ -114,15 +104,10 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
         return replace::list_replacement_steps(plan, replace);
     }
     let hosts = plan.hosts();
-    let builders: Vec<_> = hosts
-        .iter()
-        .enumerate()
-        .map(|(number, host)| StepBuilder::new(number, plan, host))
-        .collect();
+    let builders = StepBuilder::for_hosts(plan, &hosts);
     let members = || builders.iter().filter(|builder| builder.host.member.is_some());
     let lock = builders.iter().map(StepBuilder::claim_host);
-    let mut steps =
-        vec![new_step(CLAIM_STEP, "Lock the hosts for this run", StepKind::Script, lock)];
+    let mut steps = vec![script_step(CLAIM_STEP, "Lock the hosts for this run", lock)];
     for builder in builders.iter().filter(|builder| plan.is_rescue_source(builder.host)) {
         steps.extend(builder.rescue_steps());
     }
@@ -136,39 +121,22 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
                 None => builder.finish_sent_data(),
             }),
         ),
-        new_step(
+        script_step(
             "stop-clients",
             "Stop the etcd clients",
-            StepKind::Script,
             builders
                 .iter()
                 .filter(|builder| builder.clients_to_stop().next().is_some())
                 .map(StepBuilder::stop_clients),
         ),
-        new_step(
-            "stop-etcd",
-            "Stop etcd",
-            StepKind::Script,
-            builders.iter().map(StepBuilder::stop_etcd),
-        ),
-        new_step(
+        script_step("stop-etcd", "Stop etcd", builders.iter().map(StepBuilder::stop_etcd)),
+        script_step(
             "set-aside",
             "Move the old data aside",
-            StepKind::Script,
             builders.iter().map(StepBuilder::set_aside),
         ),
-        new_step(
-            "swap-in",
-            "Move the new data into place",
-            StepKind::Script,
-            members().map(StepBuilder::swap_in),
-        ),
-        new_step(
-            "start-etcd",
-            "Start all members",
-            StepKind::Script,
-            members().map(StepBuilder::start_etcd),
-        ),
+        script_step("swap-in", "Move the new data into place", members().map(StepBuilder::swap_in)),
+        script_step("start-etcd", "Start all members", members().map(StepBuilder::start_etcd)),
         new_step(
             "verify",
             "Wait for the cluster and verify it against the backup",
@@ -179,12 +147,6 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
     steps.extend(start_client_steps(&members().collect::<Vec<_>>()));
     steps.retain(|step| !step.hosts.is_empty());
     steps
-}
-
-/// The folders into which the new files of a host are sent.
-pub(crate) fn new_data_dirs(plan: &RecoveryPlan, host: &ResolvedHost) -> NewDataDirs {
-    let dirs = plan.host_dirs(host);
-    NewDataDirs { snap: dirs.new_snap_dir(), wal: dirs.new_wal_dir() }
 }
 
 /// Shell expression: exit 0 if the host already has its new data.
@@ -206,7 +168,15 @@ fn new_step(
     RunStep { id: id.to_owned(), title: title.to_owned(), kind, hosts: hosts.collect() }
 }
 
+fn script_step(id: &str, title: &str, hosts: impl Iterator<Item = HostCommands>) -> RunStep {
+    new_step(id, title, StepKind::Script, hosts)
+}
+
 impl<'a> StepBuilder<'a> {
+    fn for_hosts(plan: &'a RecoveryPlan, hosts: &'a [ResolvedHost]) -> Vec<Self> {
+        hosts.iter().enumerate().map(|(number, host)| Self::new(number, plan, host)).collect()
+    }
+
     fn new(number: usize, plan: &'a RecoveryPlan, host: &'a ResolvedHost) -> Self {
         let (dirs, run_dir) = (plan.host_dirs(host), plan.script_frame(host).run_dir());
         Self { number, plan, host, dirs, run_dir }
@@ -231,7 +201,7 @@ impl<'a> StepBuilder<'a> {
         self.new_commands(
             claim::test_process_holds(self.plan, &lock),
             claim::claim_host(self.plan, self.host, false),
-            claim::take_back(self.plan, self.host),
+            claim::end_and_release(self.plan, self.host, RunOutcome::TakenBack),
         )
     }
 }

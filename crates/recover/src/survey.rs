@@ -2,18 +2,20 @@
 
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
-    claim::{RunHolder, RunOutcome},
-    facts::HostFacts,
+    claim::RunHolder,
     journal::{RunState, RunStore},
     plan::{AgentProgram, ChosenBackup, RecoveryPlan, RevisionBump},
-    replace::{MemberReplacement, warn_too_many_learners},
+    replace::warn_too_many_learners,
     rescue::{SurvivingData, find_surviving_data},
-    run::{Fleet, RecoveryRun, RunError, RunEvent},
-    spec::{ClusterSpec, ResolvedHost},
+    run::{Fleet, RecoveryRun, RunError},
 };
 use etcd_schema::MemberId;
+use hosts::{
+    facts::{HostFacts, RunOutcome},
+    spec::{ClusterSpec, ResolvedHost},
+};
 use jiff::Timestamp;
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use units::Revision;
 
 /// How often members are asked again that may be electing a leader. For some seconds, a cluster without a leader looks like a dead one.
@@ -34,19 +36,16 @@ pub struct ClusterSurvey {
 }
 
 impl ClusterSurvey {
-    /// Inspects all hosts. If there is a `program` for them, the members are asked too.
+    /// Inspects all hosts. With `ask_members`, the members are asked too.
     pub async fn take(
-        run: String,
         spec: &ClusterSpec,
         fleet: &Fleet,
         agent: &AgentProgram,
-        program: Option<&Path>,
+        ask_members: bool,
     ) -> Result<Self, RunError> {
+        let run = RecoveryPlan::new_run_id(Timestamp::now());
         let mut facts = fleet.inspect_hosts(&run).await?;
-        let answers = match program {
-            Some(program) => fleet.survey_members(agent, program).await?,
-            None => Vec::new(),
-        };
+        let answers = if ask_members { fleet.survey_members(agent).await? } else { Vec::new() };
         for (label, answer) in answers.iter().filter(|(_, answer)| !answer.version.is_empty()) {
             let Some(facts) = facts.get_mut(label) else { continue };
             // For an etcd that a command starts, only its own answer tells the version.
@@ -143,21 +142,6 @@ impl ClusterSurvey {
         }
     }
 
-    /// Plans the replacement of a member.
-    pub fn into_replacement_plan(
-        self,
-        replacement: MemberReplacement,
-        spec: ClusterSpec,
-        agent: AgentProgram,
-    ) -> RecoveryPlan {
-        // The new member will receive what the other members have.
-        let others = self.facts.iter().filter(|(label, _)| **label != replacement.member);
-        let bytes = others.filter_map(|(_, facts)| Some(facts.data.as_ref()?.bytes)).max();
-        let backup = ChosenBackup { bytes: bytes.unwrap_or_default(), ..ChosenBackup::default() };
-        let plan = self.into_plan(spec, agent);
-        RecoveryPlan { backup, survivors: Vec::new(), replace: Some(replacement), ..plan }
-    }
-
     /// Begins a plan with everything that was found out. What it restores or replaces is still missing.
     pub fn into_plan(self, spec: ClusterSpec, agent: AgentProgram) -> RecoveryPlan {
         RecoveryPlan {
@@ -187,13 +171,11 @@ impl Fleet {
     pub async fn survey_members(
         &self,
         agent: &AgentProgram,
-        program: &Path,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        self.push_agent(agent, program).await?;
+        self.push_agent(agent).await?;
         let question = |host: &ResolvedHost| {
             let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
-            let to_member = AgentQuestion::to_member_of(host);
-            Some(AgentQuestion { data_dir, wal_dir, as_root: true, ..to_member })
+            Some(AgentQuestion { data_dir, wal_dir, as_root: true, ..AgentQuestion::default() })
         };
         let mut answers = self.ask_members(agent, question).await?;
         for _ in 0..ELECTION_RETRIES {
@@ -207,10 +189,6 @@ impl Fleet {
             self.report_remark(line);
         }
         Ok(answers)
-    }
-
-    fn report_remark(&self, text: String) {
-        (self.watcher)(RunEvent::Remark { text });
     }
 }
 
@@ -252,7 +230,8 @@ fn may_be_electing(answers: &[(String, AgentAnswer)]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{facts::EtcdDirectory, plan::tests::example_plan};
+    use crate::plan::tests::example_plan;
+    use hosts::facts::EtcdDirectory;
 
     #[test]
     fn a_cluster_that_may_be_electing_is_not_yet_taken_for_dead() {

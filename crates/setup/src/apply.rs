@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How to take back one step.
+/// How to undo one step.
 enum Undo {
     RemoveFile(PathBuf),
     RestoreFile {
@@ -28,7 +28,7 @@ impl SetupPlan {
     /// except that the key and the service's user remain.
     pub async fn apply(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
         let has_service = self.monitor.is_some();
-        let was_active = has_service && service::property("ActiveState")? == "active";
+        let was_active = has_service && service::is_active()?;
         let mut undo = Vec::new();
         let applied = async {
             for change in &self.changes {

@@ -2,7 +2,7 @@
 
 use crate::SetupError;
 use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal};
-use recover::discover::remote_host_of_url;
+use hosts::discover::remote_host_of_url;
 use units::Revision;
 
 /// The running cluster, as one member reports it.

@@ -1,9 +1,13 @@
 //! Finds the etcd that runs on this host.
 
-use crate::{SetupError, distribution, include};
-use etcd_live::{Endpoint, Identity, TlsOptions};
-use recover::{
-    discover::{Finding, HostEtcd, HostReport, visit_this_host},
+use crate::{SetupError, include};
+use etcd_live::{Endpoint, TlsOptions};
+use hosts::{
+    discover::{
+        Finding, HostEtcd, HostReport,
+        distribution::{self, DistributionEtcd, port_of},
+        visit_this_host,
+    },
     platform::Installation,
     spec::Service,
 };
@@ -48,12 +52,12 @@ impl LocalEtcd {
         root: &Path,
         wanted: &[Endpoint],
     ) -> Result<Self, SetupError> {
-        let all = report.etcd.iter().chain(&report.others).chain(&report.ignored);
-        let running: Vec<_> = all.filter(|etcd| etcd.running).collect();
-        let mut found = Vec::from_iter(distribution::find(report, root, &running));
+        let managed = distribution::find(report, root);
+        let mut found = Vec::from_iter(managed.map(|etcd| Self::from_distribution(etcd, root)));
         // A distribution's etcd can also appear as a pod or a process of its own.
         if found.is_empty() || !wanted.is_empty() {
-            found.extend(running.iter().map(|etcd| Self::from_discovered(etcd, report, root)));
+            let running = report.all_etcds().filter(|etcd| etcd.running);
+            found.extend(running.map(|etcd| Self::from_discovered(etcd, report, root)));
         }
         if !wanted.is_empty() {
             // The port is enough here: the caller checks that the endpoint is in the same cluster.
@@ -69,6 +73,18 @@ impl LocalEtcd {
         found.pop().ok_or_else(|| explain_absence(report, root))
     }
 
+    fn from_distribution(etcd: DistributionEtcd, root: &Path) -> Self {
+        Self {
+            title: etcd.installation.platform.name().to_owned(),
+            manager: Manager::Platform(Box::new(etcd.installation)),
+            endpoints: etcd.endpoints,
+            tls: etcd.certificates.into(),
+            data_dir: etcd.data_dir,
+            include: include::with_api_server_files(etcd.files, root),
+            ..Self::default()
+        }
+    }
+
     fn from_discovered(etcd: &HostEtcd, report: &HostReport, root: &Path) -> Self {
         let listening = etcd.config.get("listen-client-urls").unwrap_or_default().split(',');
         let listening = listening.map(|url| url.trim().replace("//0.0.0.0:", "//127.0.0.1:"));
@@ -78,13 +94,7 @@ impl LocalEtcd {
                 endpoints.push(url);
             }
         }
-        let certificates = etcd.certificates.clone().unwrap_or_default();
-        let identity = certificates.cert.zip(certificates.key);
-        let tls = TlsOptions {
-            ca: certificates.ca,
-            identity: identity.map(|(cert, key)| Identity { cert, key }),
-            ..TlsOptions::default()
-        };
+        let tls = TlsOptions::from(etcd.certificates.clone().unwrap_or_default());
         let client_units = report.clients.iter().filter_map(|client| match &client.service {
             Service::Systemd(unit) => Some(unit.clone()),
             _ => None,
@@ -112,10 +122,6 @@ impl LocalEtcd {
     }
 }
 
-pub(crate) fn port_of(url: &str) -> Option<u16> {
-    url.rsplit_once(':')?.1.trim_end_matches('/').parse().ok()
-}
-
 fn explain_absence(report: &HostReport, root: &Path) -> SetupError {
     if let Some(etcd) = &report.etcd {
         return SetupError::NoEtcd { detail: format!(": {} is stopped", etcd.title) };
@@ -130,8 +136,108 @@ fn explain_absence(report: &HostReport, root: &Path) -> SetupError {
     SetupError::NoEtcd { detail: detail.map(|why| format!(": {why}")).unwrap_or_default() }
 }
 
-/// Returns where the host's `path` is found below `root`, which is `/` except in tests.
-pub(crate) fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
-    let path = path.as_ref();
-    root.join(path.strip_prefix("/").unwrap_or(path))
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use distribution::below;
+    use std::fs;
+
+    fn host(files: &[&str]) -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        for file in files {
+            let (path, text) = file.split_once('=').unwrap_or((file, ""));
+            let path = below(root.path(), path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        root
+    }
+
+    fn select(files: &[&str]) -> Result<LocalEtcd, SetupError> {
+        let report = HostReport { hostname: "m1".to_owned(), ..HostReport::default() };
+        LocalEtcd::select(&report, host(files).path(), &[])
+    }
+
+    #[test]
+    fn each_distribution_is_found_with_its_certificate_and_files() {
+        let openshift = "/etc/kubernetes/static-pod-resources/etcd-certs";
+        let bundle = format!("{openshift}/configmaps/etcd-all-bundles/server-ca-bundle.crt");
+        let peer = |node| format!("{openshift}/secrets/etcd-all-certs/etcd-peer-{node}.crt");
+        let (other, own) = (peer("m0.example.com"), peer("m1.example.com"));
+        let cases: [(&[&str], _, _, &str, _); 6] = [
+            (
+                &[
+                    "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
+                    "/var/lib/rancher/k3s/server/db/etcd/member/wal/0.wal",
+                    "/var/lib/rancher/k3s/server/token",
+                ],
+                "k3s",
+                2379,
+                "/var/lib/rancher/k3s/server/tls/etcd/client.crt",
+                "/var/lib/rancher/k3s/server/token",
+            ),
+            (
+                &[
+                    "/etc/rancher/rke2/config.yaml=token: x\ndata-dir: /old",
+                    "/etc/rancher/rke2/config.yaml.d/50.yaml=data-dir: /data",
+                    "/data/server/tls/etcd/server-ca.crt",
+                    "/data/server/db/etcd/member/wal/0.wal",
+                    "/data/server/cred/encryption-config.json",
+                ],
+                "rke2",
+                2379,
+                "/data/server/tls/etcd/client.crt",
+                "/data/server/cred",
+            ),
+            (
+                &["/var/lib/k0s/pki/etcd/ca.crt", "/var/lib/k0s/etcd/member/snap/db"],
+                "k0s",
+                2379,
+                "/var/lib/k0s/pki/apiserver-etcd-client.crt",
+                "/var/lib/k0s/pki",
+            ),
+            (
+                &[&bundle, &other, &own, "/var/lib/etcd/member/snap/db"],
+                "openshift",
+                2379,
+                &own,
+                "/etc/kubernetes/static-pod-resources",
+            ),
+            (
+                &["/srv/kubernetes/kube-apiserver/etcd-ca.crt"],
+                "kops",
+                4001,
+                "/srv/kubernetes/kube-apiserver/etcd-client.crt",
+                "/srv/kubernetes",
+            ),
+            (
+                &[
+                    "/var/snap/microk8s/current/certs/ca.crt",
+                    "/var/snap/microk8s/common/var/run/etcd/member/snap/db",
+                ],
+                "microk8s",
+                12379,
+                "/var/snap/microk8s/current/certs/server.crt",
+                "/var/snap/microk8s/current/certs",
+            ),
+        ];
+        for (files, name, port, certificate, included) in cases {
+            let etcd = select(files).unwrap();
+            assert_eq!(etcd.default_name(), name);
+            assert_eq!(etcd.endpoints[0], format!("https://127.0.0.1:{port}"));
+            assert_eq!(etcd.tls.identity.unwrap().cert, Path::new(certificate));
+            assert!(etcd.include.contains(&included.into()), "{name}: {:?}", etcd.include);
+        }
+    }
+
+    #[test]
+    fn k3s_with_sqlite_is_rejected() {
+        let files = [
+            "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
+            "/var/lib/rancher/k3s/server/db/etcd/name",
+            "/var/lib/rancher/k3s/server/db/state.db",
+        ];
+        assert!(matches!(select(&files), Err(SetupError::OtherDatastore { platform: "k3s" })));
+        assert!(matches!(select(&[]), Err(SetupError::NoEtcd { .. })));
+    }
 }

@@ -1,9 +1,14 @@
 //! Selects the files that a restore on a new machine needs besides the database.
 
-use crate::host::below;
 use etcd_launch::StaticPod;
 use etcd_live::TlsOptions;
-use recover::{discover::HostEtcd, spec::Service};
+use hosts::{
+    discover::{
+        HostEtcd,
+        distribution::{below, list},
+    },
+    spec::Service,
+};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -122,14 +127,6 @@ fn paths_in(command: &[String]) -> impl Iterator<Item = &str> {
         let is_log = flag.ends_with("log-path") || flag.ends_with("log-file");
         (flag.starts_with("--") && value.starts_with('/') && !is_log).then_some(value)
     })
-}
-
-/// Returns the sorted entries of a directory, or none if it cannot be read.
-pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
-    paths.sort();
-    paths
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `lifeboat init`: protects the etcd that runs on this host.
 //!
 //! ```text
-//!   host, distribution ─▶ LocalEtcd ───┐
+//!   host ───────────────▶ LocalEtcd ───┐
 //!   cluster ────────────▶ LiveCluster ─┼─▶ config ─▶ Settings ─▶ SetupPlan ─▶ apply ─▶ first_backup
 //!   join ───────────────▶ cluster name ┘                             └──────▶ sheet
 //! ```
@@ -9,15 +9,17 @@
 //! The service and the recovery sheet are derived from the config file, whether it was just
 //! generated or already existed. A second run therefore finds nothing to change.
 //!
+//! [`ConfigCheck`] tests a config file, in the sandbox of the service if that uses the file.
+//!
 //! **Invariants:** an existing config file or key is never replaced. Planning changes nothing. A
 //! setup that fails is undone, except for a new key, which stored backups may already need.
 
 mod apply;
 mod change;
+mod check;
 mod cluster;
 mod config;
 mod credentials;
-mod distribution;
 mod error;
 mod first_backup;
 mod host;
@@ -26,6 +28,7 @@ mod join;
 mod key;
 mod local_repository;
 mod plan;
+mod sandbox;
 mod service;
 mod sheet;
 mod warning;
@@ -33,9 +36,10 @@ mod warning;
 use settings::DEFAULT_FILE as CONFIG_FILE;
 
 pub use change::{Change, FileContent};
-pub use distribution::{DistributionEtcd, find_distribution_etcd};
+pub use check::{ConfigCheck, probe_inside_service};
 pub use error::SetupError;
 pub use plan::{SetupPlan, SetupRequest};
+pub use service::UNIT;
 pub use warning::SetupWarning;
 
 /// The private key, unless only public keys were given.

@@ -1,7 +1,8 @@
 //! A repository in a directory: whether the service can use it, and whether it outlives etcd's
 //! disk.
 
-use crate::{Change, SetupError, SetupWarning, include::list};
+use crate::{Change, SetupError, SetupWarning};
+use hosts::discover::distribution::list;
 use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},

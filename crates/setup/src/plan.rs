@@ -203,7 +203,7 @@ impl Draft {
             return Err(SetupError::CredentialsMissing(path.clone()));
         }
         // A service that is already running has the variables that it needs.
-        let is_running = service::property("ActiveState").is_ok_and(|state| state == "active");
+        let is_running = service::is_active().unwrap_or(false);
         if is_new || !is_running || !files.is_empty() {
             files.extend(credentials.environment_file());
             self.warnings.extend(credentials.list_warnings());

@@ -9,7 +9,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-pub(crate) const UNIT: &str = "lifeboat.service";
+/// The systemd unit of the daemon.
+pub const UNIT: &str = "lifeboat.service";
 pub(crate) const USER: &str = "lifeboat";
 
 const UNIT_TEXT: &str = include_str!("../../../deploy/systemd/lifeboat.service");
@@ -43,11 +44,14 @@ pub(crate) fn property(name: &str) -> Result<String, SetupError> {
     Ok(line.trim().split_once('=').map_or("", |(_, value)| value).to_owned())
 }
 
+pub(crate) fn is_active() -> Result<bool, SetupError> {
+    Ok(property("ActiveState")? == "active")
+}
+
 /// Whether the service is running with the current files. It is enabled only after its first
 /// backup, so an interrupted setup does not count.
 pub(crate) fn is_current() -> Result<bool, SetupError> {
-    let is_running =
-        property("UnitFileState")? == "enabled" && property("ActiveState")? == "active";
+    let is_running = property("UnitFileState")? == "enabled" && is_active()?;
     // systemd creates this link each time that it starts the unit.
     let started = fs::symlink_metadata(format!("/run/systemd/units/invocation:{UNIT}"));
     let changed_at = |metadata: fs::Metadata| (metadata.ctime(), metadata.ctime_nsec());

@@ -8,7 +8,7 @@ use crate::{
     cluster::LiveCluster,
     host::{LocalEtcd, Manager},
 };
-use recover::{
+use hosts::{
     discover::host_of_url,
     platform::{ExportSource, Installation, Procedure, ProcedureInput},
     quote, quote_path,
@@ -217,7 +217,7 @@ fn platform_steps(installation: &Installation, live: &LiveCluster, source: &str)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use recover::platform::Platform;
+    use hosts::platform::Platform;
     use std::process::Command;
 
     /// Runs a sheet with every program replaced by one that records its arguments.

@@ -90,8 +90,8 @@ impl Scope {
     ) -> String {
         let flags = self.repository().flags.iter().map(String::as_str);
         let flags = flags.chain([cluster_flag, self.cluster.as_str()]);
-        let words = words.into_iter().map(|word| recover::quote_bytes(word.as_ref()));
-        let words = words.chain(flags.map(|flag| recover::quote_bytes(flag.as_bytes())));
+        let words = words.into_iter().map(|word| hosts::quote_bytes(word.as_ref()));
+        let words = words.chain(flags.map(|flag| hosts::quote_bytes(flag.as_bytes())));
         format!("lifeboat {}", words.collect::<Vec<_>>().join(" "))
     }
 

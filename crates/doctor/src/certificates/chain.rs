@@ -86,7 +86,7 @@ pub(super) fn list_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 /// Whether one of the names is valid for the host of a URL. A wildcard stands for one label.
 pub(super) fn covers(names: &[String], url: &str) -> bool {
     let url = format!("https://{}", url.trim_start_matches("https://"));
-    let Some(host) = recover::discover::host_of_url(&url) else { return true };
+    let Some(host) = hosts::discover::host_of_url(&url) else { return true };
     let host = host.trim_end_matches('.');
     let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
     let mut names = names.iter().map(|name| name.trim_end_matches('.'));

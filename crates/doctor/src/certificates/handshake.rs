@@ -3,7 +3,7 @@
 //! The connection is closed as soon as they arrive. The port therefore needs no client certificate,
 //! and etcd gets no TLS alert, which it would log as a certificate error.
 
-use recover::discover::host_of_url;
+use hosts::discover::host_of_url;
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},

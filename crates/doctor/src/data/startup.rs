@@ -9,7 +9,7 @@ use crate::{
     live::ListedMember,
 };
 use etcd_schema::ClusterId;
-use recover::quote;
+use hosts::quote;
 
 /// A finding, and whether its cure continues with new data for the member.
 enum Fault {

@@ -8,7 +8,7 @@ use crate::{
     live::MemberState,
 };
 use data_dir::V2Outline;
-use recover::quote;
+use hosts::quote;
 
 /// The minor number of a version such as `3.5.16` or `v3.5`.
 fn parse_minor(version: &str) -> Option<u32> {

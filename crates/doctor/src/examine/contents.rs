@@ -5,7 +5,7 @@ use crate::{
     objects::ObjectFacts,
     request::{MemberEndpoint, Request},
 };
-use recover::DataHash;
+use etcd_live::DataHash;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 use units::Revision;

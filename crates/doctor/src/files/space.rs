@@ -6,7 +6,7 @@ use crate::{
     finding::{Cause, Finding, Step},
     live::LiveFacts,
 };
-use recover::quote;
+use hosts::quote;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -16,7 +16,7 @@ use crate::{
 use backup::{fetch::FetchError, include::check_absent_or_empty};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use files::SourceFiles;
-use recover::platform::Platform;
+use hosts::platform::Platform;
 use repository::ClusterName;
 use restore::Room;
 use snapshot::{Existing, PartFile, Snapshot, Verified};

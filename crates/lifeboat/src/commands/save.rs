@@ -117,14 +117,8 @@ impl SnapshotSaveArgs {
         let connector = Connector::new(context.connection.connect_options()?)?;
         let endpoints = context.connection.endpoints()?;
         let interrupt = Interrupt::watch()?;
-        let saved = context.block_on(async {
-            tokio::select! {
-                // In this order, nothing is put in place once a signal has come.
-                biased;
-                () = interrupt.wait() => Err(Failure::interrupted()),
-                saved = self.choose_and_save(context, &connector, &endpoints) => saved,
-            }
-        })?;
+        let save = self.choose_and_save(context, &connector, &endpoints);
+        let saved = context.block_on(interrupt.cut_short(save))?;
         let Saved { endpoint, snapshot, .. } = &saved;
         self.print_report(
             context,

@@ -12,7 +12,7 @@ use crate::{
 use backup::Source;
 use doctor::{Examination, Scope};
 use etcd_live::{Connector, Endpoint, choose, one_line};
-use recover::quote;
+use hosts::quote;
 use repository::ClusterName;
 use settings::{ClusterSettings, Settings};
 use status::{StatusOptions, StatusReport, StatusSource, read_status};

@@ -3,7 +3,7 @@
 use crate::{cli::Cli, cobra_arguments::rewrite_arguments};
 use clap::{Args, parser::ValueSource};
 
-pub(crate) use recover::quote_bytes;
+pub(crate) use hosts::quote_bytes;
 
 /// Returns the wanted flags of `A` that this command was given, each after a space. Passwords are
 /// omitted.

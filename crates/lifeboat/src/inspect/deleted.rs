@@ -14,9 +14,9 @@ use crate::{
     report::Failure,
 };
 use history::RestorePoint;
+use hosts::quote;
 use inspect::{Deletion, DeletionGroup, Follow, ObjectName, group_deletions};
 use jiff::SignedDuration;
-use recover::quote;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_hours(24);

@@ -10,7 +10,7 @@
 
 use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal, members_of, one_line};
 
-use super::health::check_each;
+use super::health::check_endpoint;
 use crate::context::{CommandContext, InvokedAs};
 use crate::output;
 use crate::report::{Exit, Failure};
@@ -87,8 +87,7 @@ impl MemberHealth {
 
 impl UrlHealth {
     async fn check(connector: &Connector, endpoint: Endpoint) -> Self {
-        let checked = check_each(connector, std::slice::from_ref(&endpoint)).await;
-        let checked = checked.into_iter().next().expect("one was asked");
+        let checked = check_endpoint(connector, endpoint.clone()).await;
         match &checked.result {
             Err(error) if answers_no_reads(error) => {
                 Self::check_by_status(connector, endpoint).await

@@ -1,8 +1,8 @@
 //! `endpoint …`: questions that each member answers for itself.
 
-use etcd_live::{Connection, Connector, Endpoint, LiveError, Request, members_of, one_line};
+use etcd_live::{Connector, Endpoint, LiveError, Request, Status, members_of, one_line};
+use futures::future::join_all;
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use super::{hashkv, health, status};
 use crate::context::CommandContext;
@@ -89,27 +89,13 @@ async fn announced_endpoints(
     })
 }
 
-/// Asks all endpoints at once; answers come back in the order of the endpoints.
-pub(super) async fn ask_each<T, Asking>(
+/// Reads the status of all endpoints at once, in their order.
+pub(super) async fn read_statuses(
     connector: &Connector,
     endpoints: &[Endpoint],
-    ask: impl Fn(Connection) -> Asking + Copy + Send + Sync + 'static,
-) -> Vec<(Endpoint, Result<T, LiveError>)>
-where
-    T: Send + 'static,
-    Asking: Future<Output = Result<T, LiveError>> + Send,
-{
-    let mut asked = JoinSet::new();
-    for (place, endpoint) in endpoints.iter().cloned().enumerate() {
-        let connector = connector.clone();
-        asked.spawn(async move {
-            let answer = async { ask(connector.connect(&endpoint).await?).await }.await;
-            (place, endpoint, answer)
-        });
-    }
-    let mut answers = asked.join_all().await;
-    answers.sort_by_key(|(place, ..)| *place);
-    answers.into_iter().map(|(_, endpoint, answer)| (endpoint, answer)).collect()
+) -> Vec<(Endpoint, Result<Status, LiveError>)> {
+    let asking = endpoints.iter().map(async |it| connector.connect(it).await?.status().await);
+    endpoints.iter().cloned().zip(join_all(asking).await).collect()
 }
 
 /// Reports the endpoints that gave no `what`, and returns the answers of the others.

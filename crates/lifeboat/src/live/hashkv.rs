@@ -7,11 +7,11 @@
 use std::time::Duration;
 use units::Revision;
 
-use etcd_live::{Connection, Connector, Endpoint, HashKv, LiveError, Request, Status};
+use etcd_live::{Connector, Endpoint, HashKv, LiveError, Request, Status};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::endpoint::{ask_each, render_answers, report_failed};
+use super::endpoint::{read_statuses, render_answers, report_failed};
 use super::wire::{HashKvJson, header_fields};
 use crate::context::CommandContext;
 use crate::etcd_version::EtcdVersion::V3_6;
@@ -61,14 +61,13 @@ impl EndpointHashKvArgs {
         let style = context.style;
         let limit = context.connection.given_command_timeout()?;
         let revision = match (self.rev, endpoints) {
-            (0, [_, _, ..]) => find_common_revision(connector, endpoints).await?,
+            (0, [_, _, ..]) => smallest_revision(read_statuses(connector, endpoints).await)?,
             (given, _) => Revision(given),
         };
-        let ask = move |connection| ask_hash(connection, revision, limit);
         // A member blocks its writes while it hashes, so only one does at a time.
         let mut answers = Vec::new();
-        for endpoint in endpoints.chunks(1) {
-            answers.extend(ask_each(connector, endpoint, ask).await);
+        for endpoint in endpoints {
+            answers.push((endpoint.clone(), ask_hash(connector, endpoint, revision, limit).await));
         }
         let (answers, outcome) = report_failed("hash", answers);
         output::print_result(&render_hashes(style, &answers))?;
@@ -88,10 +87,12 @@ impl EndpointHashKvArgs {
 
 /// Asks a member for its hash, and waits no longer than `limit`.
 async fn ask_hash(
-    connection: Connection,
+    connector: &Connector,
+    endpoint: &Endpoint,
     revision: Revision,
     limit: Option<Duration>,
 ) -> Result<HashKv, LiveError> {
+    let connection = connector.connect(endpoint).await?;
     let Some(after) = limit else { return connection.hash_kv(revision).await };
     timeout(after, connection.hash_kv(revision)).await.unwrap_or_else(|_| {
         let endpoint = connection.endpoint().clone();
@@ -99,16 +100,7 @@ async fn ask_hash(
     })
 }
 
-/// Finds the smallest current revision of all members. An endpoint that does not answer is left out here, and reported when it
-/// is asked for its hash.
-async fn find_common_revision(
-    connector: &Connector,
-    endpoints: &[Endpoint],
-) -> Result<Revision, Failure> {
-    let ask = |connection: Connection| async move { connection.status().await };
-    smallest_revision(ask_each(connector, endpoints, ask).await)
-}
-
+/// An endpoint that does not respond is skipped here, and reported when its hash is requested.
 /// Fails if no member told its revision: each would be hashed at another one, and the hashes would seem to differ.
 fn smallest_revision(
     answers: Vec<(Endpoint, Result<Status, LiveError>)>,

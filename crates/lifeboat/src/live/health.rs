@@ -1,11 +1,11 @@
 //! `endpoint health`: whether the cluster agrees on something through each member.
 
+use futures::future::join_all;
 use std::time::{Duration, Instant};
 
 use doctor::{Cause, Diagnosis, EndpointState};
 use etcd_live::{AlarmKind, Connector, Endpoint, Health, LiveError, one_line};
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use crate::context::{CommandContext, InvokedAs};
 use crate::etcd_version::EtcdVersion::V3_5;
@@ -69,7 +69,8 @@ pub(super) async fn run(
     endpoints: &[Endpoint],
 ) -> Result<(), Failure> {
     let style = context.style;
-    let mut checked = check_each(connector, endpoints).await;
+    let checks = endpoints.iter().map(|endpoint| check_endpoint(connector, endpoint.clone()));
+    let mut checked = join_all(checks).await;
     let causes = diagnose(&mut checked, context.invoked_as);
     let imitates_3_4 = style.is_before(V3_5);
     if imitates_3_4 {
@@ -109,21 +110,7 @@ fn diagnose(checked: &mut [CheckedEndpoint], invoked_as: InvokedAs) -> Vec<Strin
     causes.map(|fault| format!("{} ({})", fault.summary, fault.evidence.join("; "))).collect()
 }
 
-pub(super) async fn check_each(
-    connector: &Connector,
-    endpoints: &[Endpoint],
-) -> Vec<CheckedEndpoint> {
-    let mut checking = JoinSet::new();
-    for (place, endpoint) in endpoints.iter().cloned().enumerate() {
-        let connector = connector.clone();
-        checking.spawn(async move { (place, check_endpoint(&connector, endpoint).await) });
-    }
-    let mut checked = checking.join_all().await;
-    checked.sort_by_key(|(place, _)| *place);
-    checked.into_iter().map(|(_, checked)| checked).collect()
-}
-
-async fn check_endpoint(connector: &Connector, endpoint: Endpoint) -> CheckedEndpoint {
+pub(super) async fn check_endpoint(connector: &Connector, endpoint: Endpoint) -> CheckedEndpoint {
     let begun = Instant::now();
     let (result, state) = match connector.connect(&endpoint).await {
         Ok(connection) => tokio::join!(connection.health(), EndpointState::read(&connection)),

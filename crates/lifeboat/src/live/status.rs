@@ -3,7 +3,7 @@
 use etcd_live::{Connector, Endpoint, Status};
 use serde::Serialize;
 
-use super::endpoint::{ask_each, render_answers, report_failed};
+use super::endpoint::{read_statuses, render_answers, report_failed};
 use super::wire::{StatusJson, header_fields};
 use crate::etcd_version::EtcdVersion::{self, V3_4, V3_6};
 use crate::output::{self, Style, humanize_bytes, quote};
@@ -55,8 +55,7 @@ pub(super) async fn run(
     connector: &Connector,
     endpoints: &[Endpoint],
 ) -> Result<(), Failure> {
-    let ask = |connection: etcd_live::Connection| async move { connection.status().await };
-    let (answers, outcome) = report_failed("status", ask_each(connector, endpoints, ask).await);
+    let (answers, outcome) = report_failed("status", read_statuses(connector, endpoints).await);
     output::print_result(&render_statuses(style, &answers))?;
     outcome
 }

@@ -3,7 +3,6 @@
 use super::{args::open_snapshot_with, backups::describe_failure};
 use crate::backups::IdentityArgs;
 use data_dir::BackupSupply;
-use recover::platform::{Installation, Platform};
 use snapshot::{Snapshot, Verified};
 use std::{
     fs,
@@ -12,15 +11,6 @@ use std::{
     sync::Arc,
 };
 use units::Revision;
-
-/// Returns the k3s or RKE2 that has this data directory, judging by its path.
-pub(super) fn find_installation(data_dir: &Path) -> Option<Installation> {
-    let data_dir = data_dir.canonicalize().ok()?;
-    let dir = data_dir.ancestors().nth(3)?;
-    let platform = Platform::by_name(dir.file_name()?.to_str()?).filter(|it| it.is_rancher())?;
-    let found = Installation { dir: dir.to_owned(), ..Installation::new(platform, "") };
-    (found.etcd_dir()? == data_dir).then_some(found)
-}
 
 /// The files in `SERVER/db/snapshots`.
 #[derive(Debug)]

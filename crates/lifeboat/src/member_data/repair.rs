@@ -1,7 +1,4 @@
-use super::{
-    BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, rancher::find_installation,
-    report_state,
-};
+use super::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state};
 use crate::{
     context::CommandContext,
     doctor::render_finding,
@@ -14,6 +11,7 @@ use data_dir::repair::{
     find_outdated_repair, repair, undo_repair,
 };
 use doctor::{Cause, Finding, Severity, diagnose_directory};
+use hosts::platform::Installation;
 use std::path::PathBuf;
 use units::Revision;
 
@@ -127,7 +125,7 @@ impl RepairArgs {
         );
         let is_running = matches!(error, RepairError::State(InUse { .. }));
         let mut failure = Failure::from(error);
-        if let Some(found) = find_installation(&self.data_dir).filter(|_| is_running) {
+        if let Some(found) = Installation::of_data_dir(&self.data_dir).filter(|_| is_running) {
             failure.help = Some(format!("stop etcd with `{}`, then retry", found.stop_command()));
         }
         let findings = if may_mislead { self.diagnose() } else { Vec::new() };
@@ -177,7 +175,7 @@ impl RepairArgs {
                 " Then restart its clients, such as kube-apiserver: they may have seen writes that no longer exist."
             }
         };
-        let next = match find_installation(&self.data_dir) {
+        let next = match Installation::of_data_dir(&self.data_dir) {
             _ if has_fault => "Fix the faults below".to_owned(),
             Some(found) => format!("Start etcd now with `{}`", found.start_command()),
             None => "Start etcd now".to_owned(),

@@ -1,7 +1,5 @@
 //! Strings in double quotes as Go's `%q` writes them, for `-w fields`.
 
-use std::fmt::Write as _;
-
 /// Quotes `text`; what cannot be printed is escaped.
 pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
@@ -26,7 +24,9 @@ fn push_escaped(quoted: &mut String, character: char) {
         '\u{b}' => quoted.push_str("\\v"),
         '\'' => quoted.push('\''),
         printable if is_printable(printable) => quoted.push(printable),
-        other => push_code_point(quoted, u32::from(other)),
+        ..='\x7f' => *quoted += &format!("\\x{:02x}", u32::from(character)),
+        '\u{80}'..='\u{ffff}' => *quoted += &format!("\\u{:04x}", u32::from(character)),
+        _ => *quoted += &format!("\\U{:08x}", u32::from(character)),
     }
 }
 
@@ -36,15 +36,6 @@ fn is_printable(character: char) -> bool {
     let mut after_a_letter = String::from("a");
     after_a_letter.push(character);
     after_a_letter.escape_debug().last() == Some(character)
-}
-
-fn push_code_point(quoted: &mut String, code: u32) {
-    let written = match code {
-        0..=0x7f => write!(quoted, "\\x{code:02x}"),
-        0x80..=0xffff => write!(quoted, "\\u{code:04x}"),
-        _ => write!(quoted, "\\U{code:08x}"),
-    };
-    written.expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]

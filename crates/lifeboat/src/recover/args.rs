@@ -1,11 +1,13 @@
 //! What the commands of `recover` share: the cluster's file, the backup, the program for the hosts, the folder of runs.
 
+use super::progress_view::show_progress;
 use crate::{
     backups::setting,
     report::{Exit, Failure},
 };
 use history::RestorePoint;
-use recover::{AgentProgram, Fleet, RunStore, sha256_of_file, spec::ClusterSpec};
+use hosts::{spec::ClusterSpec, transfer::sha256_of_file};
+use recover::{AgentProgram, Fleet, RunStore};
 use settings::Span;
 use std::{
     path::{Path, PathBuf},
@@ -43,22 +45,15 @@ pub(super) struct PatienceArgs {
     patience: Option<Duration>,
 }
 
-/// Long enough for a network that fails for a moment, but not for a reboot.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// Reads a length of time. Zero needs no unit.
 fn parse_patience(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { text.parse::<Span>().map(|span| span.0) }
 }
 
 impl PatienceArgs {
-    pub(super) fn duration(&self) -> Duration {
-        self.patience.unwrap_or(PATIENCE)
-    }
-
-    /// Applies the patience to hosts that are contacted for the first time.
-    pub(super) fn apply_before_run(&self, fleet: Fleet) -> Fleet {
-        fleet.with_patience(self.duration()).retrying_likely_mistakes(self.patience.is_some())
+    /// Prepares the connections to the hosts, and shows their progress.
+    pub(super) fn connect(&self, spec: &ClusterSpec) -> Result<Fleet, Failure> {
+        Ok(Fleet::new(spec, show_progress(spec))?.with_patience(self.patience))
     }
 }
 
@@ -106,7 +101,7 @@ impl RunsArgs {
 
 impl ProgramArgs {
     /// The path of the program, and what identifies it.
-    pub(super) fn read_program(&self) -> Result<(PathBuf, AgentProgram), Failure> {
+    pub(super) fn read_program(&self) -> Result<AgentProgram, Failure> {
         let path = match &self.agent {
             Some(path) => path.clone(),
             None => std::env::current_exe()?,
@@ -118,6 +113,6 @@ impl ProgramArgs {
                 "pass --agent with the path of a lifeboat binary for the hosts",
             )
         })?;
-        Ok((path, AgentProgram { version: env!("CARGO_PKG_VERSION").to_owned(), sha256 }))
+        Ok(AgentProgram { version: env!("CARGO_PKG_VERSION").to_owned(), sha256, path })
     }
 }

@@ -23,15 +23,16 @@ use ::backup::{
 use codec::Identities;
 use data_dir::{BackupSupply, HistoryPoint};
 use history::{HistoryAccess, RestorePoint};
+use hosts::{
+    discover::{KnownMember, KnownMembers},
+    spec::ClusterSpec,
+};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use prefetch::Prefetch;
 use recover::{
     AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
-    RecoveryPlan,
-    discover::{KnownMember, KnownMembers},
-    load_rescued_snapshot,
-    spec::ClusterSpec,
+    RecoveryPlan, load_rescued_snapshot,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
@@ -320,11 +321,11 @@ impl BackupArgs {
     }
 
     /// The backup that the flags name, in the form of the cluster's file.
-    pub(super) fn to_spec(&self) -> Option<recover::spec::BackupSource> {
-        let mut backup = recover::spec::BackupSource {
+    pub(super) fn to_spec(&self) -> Option<hosts::spec::BackupSource> {
+        let mut backup = hosts::spec::BackupSource {
             repo: self.repository.repo.clone(),
             cluster: self.backup_cluster.as_ref().and_then(|name| name.as_str().parse().ok()),
-            ..recover::spec::BackupSource::default()
+            ..hosts::spec::BackupSource::default()
         };
         if self.backup.is_some() {
             match self.locate_backup(&ClusterSpec::default()) {
@@ -340,7 +341,7 @@ impl BackupArgs {
     pub(super) fn read_members(
         &self,
         context: &CommandContext,
-        cluster: recover::spec::ClusterName,
+        cluster: hosts::spec::ClusterName,
     ) -> Result<KnownMembers, Failure> {
         let spec = ClusterSpec { cluster, ..ClusterSpec::default() };
         let source = self.find_backup(context, &spec)?;
@@ -479,7 +480,7 @@ impl BackupArgs {
                 (None, None) => {
                     let name = spec.cluster.parse().ok().filter(|name| known.contains(name));
                     // Nobody chose this repository, so its only cluster may be unrelated.
-                    let is_named = spec.cluster != recover::spec::ClusterName::default();
+                    let is_named = spec.cluster != hosts::spec::ClusterName::default();
                     if name.is_none() && is_named && default_config::fallback().is_some() {
                         return Err(Failure::new(
                             Exit::Usage,

@@ -9,10 +9,10 @@ use crate::{
     report::{Exit, Failure},
 };
 use etcd_live::{Connector, Endpoint, real_members_of};
-use recover::{
+use hosts::{
     discover::{
-        Discovery, DiscoverySources, Finding, HOST_PLACEHOLDER, HostReport, KnownMember,
-        KnownMembers, describe_cluster, host_of_platform_member, host_of_url, visit_hosts,
+        Discovery, DiscoverySources, HOST_PLACEHOLDER, HostReport, KnownMember, KnownMembers,
+        describe_cluster, host_of_platform_member, host_of_url, visit_hosts,
     },
     platform::Platform,
     spec::{ClusterName, SshSettings},
@@ -249,7 +249,7 @@ fn print_findings(file: &Path, found: &Discovery) -> Result<(), Failure> {
     for finding in &found.findings {
         stderr_line!("{finding}");
     }
-    let open = found.findings.iter().filter(|finding| needs_decision(finding)).count();
+    let open = found.findings.iter().filter(|finding| finding.needs_decision()).count();
     if open == 0 {
         return Ok(());
     }
@@ -259,15 +259,4 @@ fn print_findings(file: &Path, found: &Discovery) -> Result<(), Failure> {
         format!("{file} needs editing (unresolved items: {open}); see the comments in the file"),
         format!("correct the file, then run `lifeboat recover plan {file}`"),
     ))
-}
-
-fn needs_decision(finding: &Finding) -> bool {
-    let open = matches!(
-        finding,
-        Finding::NotFound { .. }
-            | Finding::Unreachable { .. }
-            | Finding::Unreadable { .. }
-            | Finding::MemberWithoutHost { .. }
-    );
-    open || finding.is_contradiction()
 }

@@ -1,17 +1,18 @@
 //! The commands that an operator can run next, ready to be copied: with the cluster's file and the folder of runs of this one.
 
 use super::args::{ClusterArgs, RunsArgs};
-use crate::report::{Exit, Failure};
+use crate::report::{Failure, help};
+use hosts::quote;
 use recover::{
     HeldHosts, MemberDataError, RecoveryPlan, ReplaceError, RunElsewhere, RunError, RunState,
-    ServingCluster, quote,
+    ServingCluster,
 };
 
 /// Stands for the cluster's file in commands, if none was named.
 const ANY_FILE: &str = "CLUSTER.yaml";
 
 /// Writes commands with the flags that this one was given.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct NextCommands {
     file: Option<String>,
     /// The flag ` --state-dir DIR`, if it was given.
@@ -77,44 +78,74 @@ impl NextCommands {
         (!cluster.faults.is_empty()).then(|| self.suggest_doctor(cluster.is_full) + &replace)
     }
 
-    /// Replaces the hint for `--from-member` if the cluster has quorum, but is not healthy.
-    pub(super) fn explain_refused_rescue(&self, failure: Failure) -> Failure {
-        let Some(MemberDataError::ClusterServing(cluster)) = failure.error.downcast_ref() else {
-            return failure;
+    /// Replaces the hint of a refusal with one that names the next command.
+    pub(super) fn explain(&self, failure: Failure) -> Failure {
+        let help = match failure.error.downcast_ref() {
+            Some(MemberDataError::ClusterServing(cluster)) => self.suggest_cure(cluster),
+            _ => failure.error.downcast_ref().and_then(|error| self.suggest_next(error)),
         };
-        let cure = self.suggest_cure(cluster);
-        Failure { help: cure.or(failure.help), ..failure }
+        Failure { help: help.or(failure.help), ..failure }
     }
 
-    /// Adds the next command to the hint of a refused replacement.
-    pub(super) fn explain_refused_replacement(&self, failure: Failure) -> Failure {
-        let usual = failure.help.clone().unwrap_or_default();
-        let help = match failure.error.downcast_ref() {
-            Some(ReplaceError::OtherOutlier { outliers, .. }) => {
+    fn suggest_next(&self, error: &RunError) -> Option<String> {
+        Some(match error {
+            RunError::Replace(error) => self.suggest_instead_of_replacing(error)?,
+            RunError::RollingBack { run } => format!("finish the rollback: {}", self.rollback(run)),
+            RunError::Unfinished { run, replaces } => {
+                let (resume, rollback) = (self.resume(replaces.as_deref()), self.rollback(run));
+                format!("resume it with `{resume}`, or roll it back with `{rollback}`")
+            }
+            RunError::RolledBack { followed: Some(run), .. } => {
+                format!("the earlier run {run} is in place: `{}` commits it", self.commit(run))
+            }
+            RunError::MembershipChanged { run } => {
+                format!("run `{}`, then start again", self.rollback(run))
+            }
+            RunError::SpecChanged(changed) => format!(
+                "nothing was changed; to resume, revert the cluster file; to use the changed \
+                 file, run `{}` and start again",
+                self.rollback(&changed.run)
+            ),
+            RunError::Elsewhere { run, how: RunElsewhere::TakenOver { .. } }
+                if self.file.is_some() =>
+            {
+                format!(
+                    "nothing was changed; finish the run on that machine, or adopt it again on \
+                     this one: {}",
+                    self.adopt(run)
+                )
+            }
+            _ => return None,
+        })
+    }
+
+    fn suggest_instead_of_replacing(&self, error: &ReplaceError) -> Option<String> {
+        let usual = help(error);
+        Some(match error {
+            ReplaceError::OtherOutlier { outliers, .. } => {
                 let commands: Vec<_> = outliers.iter().map(|name| self.replace(name)).collect();
                 format!("{usual}: {}", commands.join("; "))
             }
-            Some(ReplaceError::Alarms { alarms }) => {
+            ReplaceError::Alarms { alarms } => {
                 self.suggest_doctor(alarms.iter().any(|alarm| alarm == "NOSPACE"))
             }
-            Some(
-                ReplaceError::NoQuorum { .. }
-                | ReplaceError::TooFew { .. }
-                | ReplaceError::OthersLost { .. }
-                | ReplaceError::Differ { .. }
-                | ReplaceError::Learner { .. }
-                | ReplaceError::NotOutlier { .. }
-                | ReplaceError::NoMajority { .. }
-                | ReplaceError::Unconfirmed { .. },
-            ) => format!("{}\nhelp: otherwise, {usual}", self.suggest_doctor(false)),
-            _ => return failure,
-        };
-        Failure { help: Some(help), ..failure }
+            ReplaceError::NoQuorum { .. }
+            | ReplaceError::TooFew { .. }
+            | ReplaceError::OthersLost { .. }
+            | ReplaceError::Differ { .. }
+            | ReplaceError::Learner { .. }
+            | ReplaceError::NotOutlier { .. }
+            | ReplaceError::NoMajority { .. }
+            | ReplaceError::Unconfirmed { .. } => {
+                format!("{}\nhelp: otherwise, {usual}", self.suggest_doctor(false))
+            }
+            _ => return None,
+        })
     }
 
     /// The command that continues a run.
-    fn resume(&self, plan: &RecoveryPlan) -> String {
-        plan.replace.as_ref().map_or_else(|| self.run(), |replace| self.replace(&replace.member))
+    fn resume(&self, replaces: Option<&str>) -> String {
+        replaces.map_or_else(|| self.run(), |member| self.replace(member))
     }
 
     /// What can follow on a run, by how far it has come.
@@ -125,7 +156,7 @@ impl NextCommands {
                 format!("`{}` commits it; {rollback}", self.commit(&plan.run))
             }
             RunState::RollingBack => format!("its rollback is incomplete: {rollback}"),
-            _ => format!("`{}` resumes it; {rollback}", self.resume(plan)),
+            _ => format!("`{}` resumes it; {rollback}", self.resume(plan.replaced_member())),
         }
     }
 
@@ -134,52 +165,10 @@ impl NextCommands {
         format!("run the same command to resume; `{}` rolls the run back", self.rollback(&plan.run))
     }
 
-    /// Refuses another command until the rollback is complete.
-    pub(super) fn refuse_during_rollback(&self, plan: &RecoveryPlan) -> Failure {
-        Failure::new(
-            Exit::Refused,
-            format!("run {} is being rolled back", plan.run),
-            format!("finish the rollback: {}", self.rollback(&plan.run)),
-        )
-    }
-
-    /// Refuses another command until this run has ended.
-    pub(super) fn refuse_unfinished_run(&self, plan: &RecoveryPlan) -> Failure {
-        let what = match &plan.replace {
-            Some(replace) => format!("replaces {}", replace.member),
-            None => "recovers the whole cluster".to_owned(),
-        };
-        Failure::new(
-            Exit::Refused,
-            format!("run {}, which {what}, is unfinished", plan.run),
-            format!(
-                "resume it with `{}`, or roll it back with `{}`",
-                self.resume(plan),
-                self.rollback(&plan.run)
-            ),
-        )
-    }
-
-    /// Suggests taking the run back to this machine, if another one has it.
-    pub(super) fn suggest_adopting(&self, failure: Failure) -> Failure {
-        let Some(RunError::Elsewhere { run, how: RunElsewhere::TakenOver { .. } }) =
-            failure.error.downcast_ref()
-        else {
-            return failure;
-        };
-        let help = format!(
-            "nothing was changed; finish the run on that machine, or adopt it again on this one: {}",
-            self.adopt(run)
-        );
-        Failure { help: Some(help), ..failure }
-    }
-
     /// Describes hosts that another run holds, and what to do about it. `here` is how far that run is, if this machine has it.
     pub(super) fn describe_held_hosts(&self, held: &HeldHosts, here: Option<RunState>) -> String {
         let run = &held.claim.run;
         let rollback = self.rollback(run);
-        let resume =
-            || held.claim.replaced_member().map_or_else(|| self.run(), |name| self.replace(name));
         let what = match here {
             None => format!(
                 "on the machine where it was started, resume it with the same command or roll \
@@ -189,7 +178,7 @@ impl NextCommands {
             ),
             Some(RunState::Unfinished) => format!(
                 "it was started on this machine and is unfinished: `{}` resumes it, `{rollback}` rolls it back",
-                resume()
+                self.resume(held.claim.replaced_member())
             ),
             Some(RunState::RollingBack) => {
                 format!(
@@ -211,7 +200,7 @@ impl NextCommands {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use recover::RunClaim;
+    use hosts::facts::RunClaim;
 
     fn next() -> NextCommands {
         let state_dir = " --state-dir /s".to_owned();

@@ -8,18 +8,15 @@ use super::{
     next_commands::NextCommands,
     platform::{parse_platform, print_selected},
     preflight::check_plan,
-    progress_view::ProgressView,
 };
 use crate::{
     context::CommandContext,
     output,
     report::{Exit, Failure},
 };
+use hosts::platform::Platform;
 use jiff::Timestamp;
-use recover::{
-    ClusterSurvey, Fleet, RecoveryPlan, ServingCluster, platform::Platform, render_runbook,
-    render_shell_script,
-};
+use recover::{ClusterSurvey, ServingCluster, render_runbook, render_shell_script};
 
 /// Print the recovery plan, with every command for every host
 ///
@@ -36,7 +33,7 @@ use recover::{
 }))]
 pub(crate) struct PlanArgs {
     #[command(flatten)]
-    cluster: ClusterArgs,
+    pub(super) cluster: ClusterArgs,
 
     /// Print a shell script that needs only ssh and etcd's own tools
     #[arg(long)]
@@ -86,7 +83,7 @@ impl PlanArgs {
         }
     }
 
-    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
         if let Some(platform) = self.platform {
             return print_selected(context, platform, &self.discover, &self.backup);
         }
@@ -97,22 +94,17 @@ impl PlanArgs {
             self.as_shell,
         )?;
         let spec = self.cluster.load_spec()?;
-        let (program, agent) = self.program.read_program()?;
+        let agent = self.program.read_program()?;
         let source = self.backup.find_backup_if_needed(context, &spec)?;
         let asks = self.ask || self.backup.rescue.is_requested();
-        let view = ProgressView::new(&spec);
         let (mut survey, drills) = context.block_on(async {
             let access = source.as_ref().and_then(BackupSource::repository_access);
             let drills = access.map(KnownDrills::start_reading);
-            let fleet = self.patience.apply_before_run(Fleet::new(&spec, view.watcher())?);
-            let run = RecoveryPlan::new_run_id(Timestamp::now())?;
-            let program = asks.then_some(program.as_path());
-            let survey = ClusterSurvey::take(run, &spec, &fleet, &agent, program).await?;
+            let fleet = self.patience.connect(&spec)?;
+            let survey = ClusterSurvey::take(&spec, &fleet, &agent, asks).await?;
             Ok((survey, if let Some(drills) = drills { Some(drills.await) } else { None }))
         })?;
-        let next = NextCommands::for_cluster(&self.cluster);
-        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref());
-        let chosen = chosen.map_err(|failure| next.explain_refused_rescue(failure))?;
+        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
         if self.as_shell && chosen.rescue.is_some() {
             return Err(Failure::new(
                 Exit::Usage,

@@ -6,8 +6,8 @@ use crate::{
     output::{self, Format},
     report::{Exit, Failure},
 };
-use recover::{
-    discover::{DiscoverySources, Finding, HostReport},
+use hosts::{
+    discover::{DiscoverySources, Finding},
     platform::{ExportSource, Installation, Platform, Procedure, ProcedureInput, replace_advice},
 };
 
@@ -25,12 +25,12 @@ pub(super) fn print_selected(
 ) -> Result<(), Failure> {
     let chosen = discover.find_platform_backup(context, backup)?;
     let sources = discover.find_platform_hosts(context, platform, chosen.as_ref())?;
-    if let Some((found, host)) = find_platform(&sources).filter(|(found, _)| *found != platform) {
+    if let Some((found, host)) = sources.find_platform().filter(|(found, _)| *found != platform) {
         let message = format!("{host} runs {}, not {}", found.name(), platform.name());
         return Err(Failure::new(Exit::Usage, message, "omit --platform, or correct the hosts"));
     }
     // A newly installed host has the default datastore until it is restored.
-    for host in list_installations(&sources, platform) {
+    for host in sources.list_installations(platform) {
         if let Some((message, _)) = host.explain_other_datastore() {
             stderr_line!("warning: {message}");
         }
@@ -47,7 +47,7 @@ pub(super) fn print_if_discovered(
     backup: &BackupArgs,
     as_shell: bool,
 ) -> Result<(), Failure> {
-    let Some((platform, host)) = find_platform(sources) else { return Ok(()) };
+    let Some((platform, host)) = sources.find_platform() else { return Ok(()) };
     refuse_other_datastore(sources, platform)?;
     if as_shell {
         let help = "omit --as-shell to print its restore procedure, which is not a script";
@@ -62,14 +62,14 @@ pub(super) fn print_if_discovered(
 
 /// Fails if a host runs a platform, whose members `recover replace` cannot replace.
 pub(super) fn refuse_replacement(sources: &DiscoverySources) -> Result<(), Failure> {
-    let Some((platform, host)) = find_platform(sources) else { return Ok(()) };
+    let Some((platform, host)) = sources.find_platform() else { return Ok(()) };
     refuse_other_datastore(sources, platform)?;
     let hosts: Vec<_> = sources.hosts.iter().map(|report| &*report.host).collect();
     let help = format!(
         "to replace one member, {}; to restore the cluster, run `lifeboat recover plan --platform {} --discover {}`",
         replace_advice(platform),
         platform.id(),
-        recover::quote(&hosts.join(","))
+        hosts::quote(&hosts.join(","))
     );
     Err(refuse(platform, host, help))
 }
@@ -80,7 +80,7 @@ fn refuse(platform: Platform, host: &str, help: String) -> Failure {
 }
 
 fn refuse_other_datastore(sources: &DiscoverySources, platform: Platform) -> Result<(), Failure> {
-    let hosts = list_installations(sources, platform);
+    let hosts = sources.list_installations(platform);
     let uses_etcd = |host: &Installation| host.has_data && host.other_datastore.is_none();
     match hosts.iter().find_map(Installation::explain_other_datastore) {
         Some((message, advice)) if !hosts.iter().any(uses_etcd) => {
@@ -90,19 +90,6 @@ fn refuse_other_datastore(sources: &DiscoverySources, platform: Platform) -> Res
         }
         _ => Ok(()),
     }
-}
-
-fn find_platform(sources: &DiscoverySources) -> Option<(Platform, &str)> {
-    let mut findings = sources.hosts.iter().flat_map(|report| &report.findings);
-    findings.find_map(|finding| finding.platform().zip(finding.host()))
-}
-
-fn list_installations(sources: &DiscoverySources, platform: Platform) -> Vec<Installation> {
-    let describe = |report: &HostReport| {
-        let found = report.installations.iter().find(|found| found.platform == platform);
-        found.cloned().unwrap_or_else(|| Installation::new(platform, &report.host))
-    };
-    sources.hosts.iter().map(describe).collect()
 }
 
 fn print_procedure(
@@ -115,7 +102,7 @@ fn print_procedure(
     for finding in findings.filter(|finding| matches!(finding, Finding::Unreachable { .. })) {
         stderr_line!("warning: {finding}");
     }
-    let hosts = list_installations(sources, platform);
+    let hosts = sources.list_installations(platform);
     let input = ProcedureInput::for_hosts(hosts, source, sources.ssh.clone()).ok_or_else(|| {
         Failure::new(Exit::Usage, "the member list has no hosts", "list the hosts with --discover")
     })?;

@@ -4,9 +4,11 @@ use crate::{
     output::humanize_bytes,
     stderr::{LiveTable, clear_live_table, set_live_table},
 };
+use hosts::spec::ClusterSpec;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
-use recover::{RunEvent, RunWatcher, spec::ClusterSpec};
+use recover::{RunEvent, RunWatcher};
 use std::{
+    collections::BTreeMap,
     io::IsTerminal,
     sync::{Arc, Mutex},
     time::Duration,
@@ -15,107 +17,68 @@ use std::{
 /// How often the spinners move.
 const TICK: Duration = Duration::from_millis(120);
 
-/// Displays the events of a run on standard error.
-#[derive(Clone)]
-pub(super) struct ProgressView(Arc<ViewState>);
-
-struct ViewState {
-    table: Option<HostTable>,
-    /// The last quarter that was printed for each host.
-    printed: Mutex<Vec<(String, u64)>>,
+/// Displays the events of a run on standard error. A table replaces the previous one, and
+/// disappears with its watcher.
+pub(super) fn show_progress(spec: &ClusterSpec) -> RunWatcher {
+    clear_live_table();
+    if !std::io::stderr().is_terminal() || crate::quiet::is_quiet() {
+        let quarters = Mutex::default();
+        return Arc::new(move |event| print_line(&event, &quarters));
+    }
+    let table = Arc::new(HostTable::new(spec));
+    set_live_table(Arc::<HostTable>::downgrade(&table));
+    Arc::new(move |event| table.show_event(&event))
 }
 
-struct HostTable {
-    all: MultiProgress,
-    title: ProgressBar,
-    hosts: Vec<(String, ProgressBar)>,
-}
-
-impl ProgressView {
-    pub(super) fn new(spec: &ClusterSpec) -> Self {
-        clear_live_table();
-        let table = (std::io::stderr().is_terminal() && !crate::quiet::is_quiet())
-            .then(|| HostTable::new(spec));
-        let state = Arc::new(ViewState { table, printed: Mutex::default() });
-        let table: Arc<dyn LiveTable> = state.clone();
-        set_live_table(Arc::downgrade(&table));
-        Self(state)
-    }
-
-    pub(super) fn watcher(&self) -> RunWatcher {
-        let state = Arc::clone(&self.0);
-        Arc::new(move |event| match &state.table {
-            Some(table) => table.show_event(&event),
-            None => state.print_line(event),
-        })
-    }
-
-    /// Removes the table.
-    pub(super) fn clear(&self) {
-        self.0.clear();
-    }
-}
-
-impl LiveTable for ViewState {
-    fn print_above(&self, print: &mut dyn FnMut()) {
-        match &self.table {
-            Some(table) => table.all.suspend(print),
-            None => print(),
+/// `quarters` has the last quarter of a transfer that was printed for each host.
+fn print_line(event: &RunEvent, quarters: &Mutex<BTreeMap<String, u64>>) {
+    let line = match describe(event) {
+        (Some(label), text) => format!("  {label}: {text}"),
+        (None, text) => text,
+    };
+    match event {
+        RunEvent::Begun { .. } => {}
+        RunEvent::Sent { label, bytes, of } => {
+            let quarter = bytes.saturating_mul(4) / of.max(&1);
+            let mut quarters = quarters.lock().expect("no holder of the lock panics");
+            let printed = quarters.entry(label.clone()).or_default();
+            // Small files arrive before there is anything to report.
+            if quarter > *printed && *of > 1 << 20 {
+                *printed = quarter;
+                info_line!("{line}");
+            }
         }
-    }
-
-    fn clear(&self) {
-        if let Some(table) = &self.table {
-            table.clear();
+        RunEvent::Step { .. } | RunEvent::CatchingUp { .. } | RunEvent::Done { .. } => {
+            info_line!("{line}");
         }
+        _ => stderr_line!("{line}"),
     }
 }
 
-impl ViewState {
-    fn print_line(&self, event: RunEvent) {
-        match event {
-            RunEvent::Step { number, of, title } => info_line!("[{number}/{of}] {title}"),
-            RunEvent::Remark { text } => stderr_line!("{text}"),
-            RunEvent::CatchingUp { label, index, of } => {
-                info_line!("  {label}: at Raft index {index} of {of}");
-            }
-            RunEvent::Done { label, already: false } => info_line!("  {label}: done"),
-            RunEvent::Done { label, already: true } => info_line!("  {label}: already done"),
-            RunEvent::Waiting { label, why } => stderr_line!("  {label}: {why}"),
-            RunEvent::Again { label, why, left } => {
-                stderr_line!(
-                    "  {label}: {}; {}",
-                    without_label(&label, &why),
-                    describe_retry(left)
-                );
-            }
-            RunEvent::Failed { label } => stderr_line!("  {label}: FAILED"),
-            RunEvent::LeftAlone { label, why } => {
-                stderr_line!("  {label}: skipped: {}", without_label(&label, &why));
-            }
-            RunEvent::Sent { label, bytes, of } => {
-                let part = bytes.saturating_mul(4) / of.max(1);
-                let mut printed = self.printed.lock().expect("no holder of the lock panics");
-                let before = printed.iter_mut().find(|(known, _)| *known == label);
-                let is_new = match before {
-                    Some((_, before)) if *before >= part => false,
-                    Some((_, before)) => {
-                        *before = part;
-                        true
-                    }
-                    None => {
-                        printed.push((label.clone(), part));
-                        part > 0
-                    }
-                };
-                // Small files arrive before there is anything to report.
-                if is_new && of > 1 << 20 {
-                    info_line!("  {label}: {} of {}", humanize_bytes(bytes), humanize_bytes(of));
-                }
-            }
-            _ => {}
+/// The label of the host that an event concerns, and the event as text.
+fn describe(event: &RunEvent) -> (Option<&str>, String) {
+    let (label, text) = match event {
+        RunEvent::Step { number, of, title } => return (None, format!("[{number}/{of}] {title}")),
+        RunEvent::Remark { text } => return (None, text.clone()),
+        RunEvent::Begun { label } => (label, "…".to_owned()),
+        RunEvent::Sent { label, bytes, of } => {
+            (label, format!("{} of {}", humanize_bytes(*bytes), humanize_bytes(*of)))
         }
-    }
+        RunEvent::CatchingUp { label, index, of } => {
+            (label, format!("at Raft index {index} of {of}"))
+        }
+        RunEvent::Done { label, already: false } => (label, "done".to_owned()),
+        RunEvent::Done { label, already: true } => (label, "already done".to_owned()),
+        RunEvent::Waiting { label, why } => (label, why.clone()),
+        RunEvent::Again { label, why, left } => {
+            (label, format!("{}; {}", without_label(label, why), describe_retry(*left)))
+        }
+        RunEvent::Failed { label } => (label, "FAILED".to_owned()),
+        RunEvent::LeftAlone { label, why } => {
+            (label, format!("skipped: {}", without_label(label, why)))
+        }
+    };
+    (Some(label), text)
 }
 
 /// Removes the label of a host from an error that is printed after it.
@@ -130,6 +93,12 @@ fn describe_retry(left: Option<Duration>) -> String {
         // The next retry may be the last one.
         Some(left) => format!("retrying for up to {} s (--patience)", left.as_secs().max(1)),
     }
+}
+
+struct HostTable {
+    all: MultiProgress,
+    title: ProgressBar,
+    hosts: BTreeMap<String, ProgressBar>,
 }
 
 impl HostTable {
@@ -148,58 +117,36 @@ impl HostTable {
         Self { all, title, hosts }
     }
 
-    fn clear(&self) {
-        self.hosts.iter().for_each(|(_, bar)| bar.finish_and_clear());
-        self.title.finish_and_clear();
-    }
-
     fn show_event(&self, event: &RunEvent) {
-        match event {
-            RunEvent::Step { number, of, title } => {
-                self.title.set_message(format!("[{number}/{of}] {title}"));
-                self.hosts.iter().for_each(|(_, bar)| bar.set_message(""));
+        let (label, text) = describe(event);
+        match (event, label.and_then(|label| self.hosts.get(label))) {
+            (RunEvent::Step { .. }, _) => {
+                self.title.set_message(text);
+                self.hosts.values().for_each(|bar| bar.set_message(""));
             }
-            RunEvent::Begun { label } => self.update_host(label, |bar| {
-                bar.enable_steady_tick(TICK);
-                bar.set_message("…");
-            }),
-            RunEvent::Sent { label, bytes, of } => self.update_host(label, |bar| {
-                bar.set_message(format!("{} of {}", humanize_bytes(*bytes), humanize_bytes(*of)));
-            }),
-            RunEvent::Remark { text } => stderr_line!("{text}"),
-            RunEvent::CatchingUp { label, index, of } => self.update_host(label, |bar| {
-                bar.set_message(format!("at Raft index {index} of {of}"));
-            }),
-            RunEvent::Done { label, already } => self.update_host(label, |bar| {
-                bar.disable_steady_tick();
-                bar.set_message(if *already { "already done" } else { "done" });
-            }),
-            RunEvent::Waiting { label, why } => {
-                self.update_host(label, |bar| bar.set_message(why.clone()));
+            (_, None) => stderr_line!("{text}"),
+            (_, Some(bar)) => {
+                match event {
+                    RunEvent::Begun { .. } => bar.enable_steady_tick(TICK),
+                    RunEvent::Done { .. }
+                    | RunEvent::Failed { .. }
+                    | RunEvent::LeftAlone { .. } => bar.disable_steady_tick(),
+                    _ => {}
+                }
+                bar.set_message(text);
             }
-            RunEvent::Again { label, why, left } => self.update_host(label, |bar| {
-                bar.set_message(format!(
-                    "{}; {}",
-                    describe_retry(*left),
-                    without_label(label, why)
-                ));
-            }),
-            RunEvent::Failed { label } => self.update_host(label, |bar| {
-                bar.disable_steady_tick();
-                bar.set_message("FAILED");
-            }),
-            RunEvent::LeftAlone { label, why } => self.update_host(label, |bar| {
-                bar.disable_steady_tick();
-                bar.set_message(format!("skipped: {}", without_label(label, why)));
-            }),
-            _ => {}
         }
     }
+}
 
-    fn update_host(&self, label: &str, change: impl Fn(&ProgressBar)) {
-        if let Some((_, bar)) = self.hosts.iter().find(|(known, _)| known == label) {
-            change(bar);
-        }
+impl LiveTable for HostTable {
+    fn print_above(&self, print: &mut dyn FnMut()) {
+        self.all.suspend(print);
+    }
+
+    fn clear(&self) {
+        self.hosts.values().for_each(ProgressBar::finish_and_clear);
+        self.title.finish_and_clear();
     }
 }
 

@@ -1,20 +1,18 @@
 //! `--from-member`: the data that a member has left, in place of a backup.
 
-use super::{
-    confirm::unless_interrupted, next_commands::NextCommands, progress_view::ProgressView,
-};
+use super::{confirm::unless_interrupted, next_commands::NextCommands};
 use crate::{
-    context::CommandContext,
     interrupt::Interrupt,
     member_data::report_state,
     report::{Exit, Failure},
 };
 use data_dir::{BackupSupply, HistoryPoint};
+use hosts::spec::{ClusterSpec, WantedMember};
 use recover::{
-    ChosenBackup, ChosenSource, ClusterSurvey, Fleet, Journal, MemberDataError, RecoveryPlan,
-    RecoveryRun, RescueSource, RunError, WantedMember, most_recent_data, spec::ClusterSpec,
+    ChosenBackup, ChosenSource, ClusterSurvey, MemberDataError, RecoveryPlan, RecoveryRun,
+    RescueSource, RunError, most_recent_data,
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// Whether a member's data are taken, and how.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -99,7 +97,7 @@ impl RescueArgs {
     ) -> Result<(), Failure> {
         let Some(wanted) = &self.from_member else { return Ok(()) };
         let difference = match &plan.rescue {
-            Some(rescue) if wanted.is_met_by(rescue) => {
+            Some(rescue) if rescue.is_of(wanted) => {
                 if self.db_only && !rescue.db_only {
                     " with --db-only"
                 } else if self.salvage && !rescue.salvage {
@@ -162,27 +160,17 @@ pub(super) fn offer_member_data(failure: Failure) -> Failure {
 
 /// Fetches the data of the member to this machine.
 pub(super) fn fetch_member_data(
-    context: &CommandContext,
-    plan: &RecoveryPlan,
-    journal: &Journal,
+    run: &RecoveryRun<'_>,
     bases: Option<Arc<dyn BackupSupply>>,
-    patience: Duration,
     interrupt: &Interrupt,
 ) -> Result<(), Failure> {
-    let view = ProgressView::new(&plan.spec);
-    let fetched = unless_interrupted(context, interrupt, async {
-        let fleet = Fleet::new(&plan.spec, view.watcher())?.with_patience(patience);
-        let run = RecoveryRun { plan, journal, fleet: &fleet };
-        match run.rescue_member_data(bases, &report_state).await {
-            Err(error) if error.is_damaged_source() => {
-                run.give_up_rescue().await?;
-                Err(explain_damaged_data(plan, error))
-            }
-            fetched => Ok(fetched?),
-        }
+    let fetched = unless_interrupted(interrupt, async {
+        run.rescue_member_data(bases, &report_state).await.map_err(|error| match error {
+            RunError::SourceUnusable(error) => explain_damaged_data(run.plan, *error),
+            error => error.into(),
+        })
     });
-    view.clear();
-    let member = plan.rescue.as_ref().map(|rescue| rescue.member.as_str());
+    let member = run.plan.rescue.as_ref().map(|rescue| rescue.member.as_str());
     stderr_line!("{}", fetched?.describe(member.unwrap_or_default()));
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{NewClusterArgs, PlannedCluster};
 use crate::report::{Exit, Failure};
-use recover::quote;
+use hosts::quote;
 use source::{Drift, PinnedPoint};
 
 /// Flags that are left out of the printed command: the first two are replaced, and the others can

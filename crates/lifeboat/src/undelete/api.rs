@@ -88,7 +88,7 @@ fn refuse_old_state(at: &RestorePoint) -> Failure {
         format!(
             "to confirm this state, pass --at {}; to choose another, find its --at with `lifeboat \
              inspect versions`, or pass --at latest",
-            recover::quote(&at.to_string())
+            hosts::quote(&at.to_string())
         ),
     )
 }

@@ -1,7 +1,7 @@
 //! Kubernetes objects that do not decode.
 
 use crate::scene::{Scene, on_both};
-use recover::quote;
+use hosts::quote;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt};
 use testbed::{Etcd, fixtures::fixture, protobuf::nest};

@@ -111,7 +111,7 @@ fn discovery_does_not_see_the_scratch_etcd() {
          sh \"$1\" | grep -c '^@process'; cat /proc/[0-9]*/comm | grep etcd",
         site.wrap_etcd(HANG)
     );
-    let gather = std::fs::canonicalize("../recover/src/discover/gather.sh").unwrap();
+    let gather = std::fs::canonicalize("../hosts/src/discover/gather.sh").unwrap();
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--pid", "--net", "--fork", "--mount-proc", "bash", "-c"]);
     command.args([&script, env!("CARGO_BIN_EXE_lifeboat")]).arg(gather).env("LIFEBOAT_CONFIG", "");

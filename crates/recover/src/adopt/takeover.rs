@@ -1,13 +1,17 @@
 //! Finds the runs that can be taken over, and makes one of them a run of this machine.
 
+use super::AdoptError;
 use crate::{
-    claim::{RunClaim, RunElsewhere, RunOutcome, UnreachedHosts},
-    facts::HostFacts,
-    journal::{Journal, JournalLineKind, RunState, RunStore},
+    claim::{RunElsewhere, UnreachedHosts},
+    journal::{JournalLineKind, RunState, RunStore},
     plan::RecoveryPlan,
-    run::{Fleet, RecoveryRun, RunError, RunWatcher},
+    run::{Fleet, RecoveryRun, RunError},
 };
-use std::{collections::BTreeMap, fmt};
+use hosts::{
+    facts::{HostFacts, RunClaim, RunOutcome},
+    spec::ClusterSpec,
+};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// A run that has not been committed or rolled back yet, as the hosts know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,22 +62,55 @@ impl RunStore {
     pub async fn open_own_run(
         &self,
         run: &str,
-        watcher: RunWatcher,
-    ) -> Result<Option<(RecoveryPlan, Journal)>, RunError> {
+    ) -> Result<Option<(RecoveryPlan, RunState)>, RunError> {
         let Ok((mut plan, journal)) = self.open_run(run) else { return Ok(None) };
         plan.by = Some(self.current_holder()?);
-        let fleet = Fleet::new(&plan.spec, watcher)?;
+        let fleet = Fleet::new(&plan.spec, Arc::new(drop))?;
         let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
         match run.refuse_if_elsewhere().await {
             Err(RunError::Elsewhere { how: RunElsewhere::TakenOver { .. }, .. }) => Ok(None),
             Err(error) => Err(error),
-            Ok(()) => Ok(Some((plan, journal))),
+            Ok(()) => Ok(Some((plan, journal.run_state()?))),
         }
     }
 
-    /// Makes a run one of this machine, and claims the hosts of the fleet that are not left out. `plan` is the one that the hosts
-    /// have stored.
-    pub async fn take_over(&self, plan: RecoveryPlan, fleet: &Fleet) -> Result<RunState, RunError> {
+    /// Takes over one of the `adoptable` runs, with the plan that the hosts have stored and the
+    /// current cluster file.
+    pub async fn adopt(
+        &self,
+        run: &str,
+        adoptable: &[AdoptableRun<'_>],
+        spec: ClusterSpec,
+        fleet: &Fleet,
+    ) -> Result<(RecoveryPlan, RunState), AdoptError> {
+        let (run, absent) = (run.to_owned(), fleet.absent_labels());
+        let list = adoptable.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        if !adoptable.iter().any(|it| it.claim.run == run) {
+            return Err(AdoptError::NotFound { run, absent, list });
+        }
+        fleet.report_remark(list);
+        let Some(plan) = fleet.find_stored_plan(&run).await? else {
+            return Err(AdoptError::NoPlan { run, absent });
+        };
+        if plan.spec.cluster != spec.cluster {
+            return Err(AdoptError::OtherCluster {
+                run,
+                found: plan.spec.cluster,
+                wanted: spec.cluster,
+            });
+        }
+        let host = plan.hosts().into_iter().find(|host| !absent.contains(&host.label));
+        let copy = host.map_or("plan.yaml".to_owned(), |host| {
+            let file = host.state_dir.join(format!("recover/{run}/{}/plan.yaml", host.label));
+            format!("{}:{}", host.host, file.display())
+        });
+        let plan = plan.with_current_spec(spec).map_err(|it| AdoptError::SpecChanged(it, copy))?;
+        let state = self.take_over(plan.clone(), fleet).await?;
+        Ok((plan, state))
+    }
+
+    /// Stores the run on this machine, and claims the hosts of the fleet that are not left out.
+    async fn take_over(&self, plan: RecoveryPlan, fleet: &Fleet) -> Result<RunState, RunError> {
         let before = plan.by.clone();
         let note = match &before {
             Some(before) => format!("taken over from {before}"),
@@ -110,7 +147,7 @@ impl RunStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::claim::PlacedRun;
+    use hosts::facts::PlacedRun;
 
     #[test]
     fn a_run_is_adoptable_while_it_holds_hosts_or_can_still_be_rolled_back() {

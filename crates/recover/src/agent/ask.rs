@@ -1,12 +1,10 @@
 //! The half of the agent that runs on a host: it asks the member there, and looks at its data if it is not healthy.
 
 use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe};
-use crate::{
-    divergence::DataHash, find_old_data_floor, replace::find_added_member, rescue::DataDirContents,
-};
+use crate::{find_old_data_floor, replace::find_added_member, rescue::DataDirContents};
 use etcd_live::{
-    AlarmKind, ConnectOptions, Connection, Connector, Credentials, Endpoint, Identity, LiveError,
-    Refusal, TlsOptions, one_line,
+    AlarmKind, ConnectOptions, Connection, Connector, Credentials, DataHash, Endpoint, Identity,
+    LiveError, Refusal, TlsOptions, one_line,
 };
 use etcd_schema::MemberId;
 use std::time::{Duration, Instant};

@@ -108,7 +108,7 @@ impl AgentAnswer {
         }
     }
 
-    fn member_ids(&self) -> BTreeSet<MemberId> {
+    pub(crate) fn member_ids(&self) -> BTreeSet<MemberId> {
         self.members.iter().map(|(id, ..)| *id).collect()
     }
 

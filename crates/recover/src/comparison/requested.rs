@@ -62,8 +62,9 @@ pub(super) fn describe_member_point(plan: &RecoveryPlan, label: &str) -> Option<
 mod tests {
     use crate::{
         RecoveryPlan, RescueSource, render_summary, request::tests::plan_at,
-        rescue::tests::example_survivor, spec::BackupSource,
+        rescue::tests::example_survivor,
     };
+    use hosts::spec::BackupSource;
 
     /// A plan with a backup at revision 100, and two of three members at revision 150.
     fn plan(at: &str) -> RecoveryPlan {

@@ -1,9 +1,8 @@
 //! Finds the run that a command is about, and the one that it had followed.
 
 use super::{Journal, JournalError, RunState, RunStore};
-use crate::plan::RecoveryPlan;
+use crate::{plan::RecoveryPlan, text::indent_lines};
 use advice::{Advice, Explain, FailureKind, advise};
-use std::fmt;
 
 /// How many known runs are listed if the wanted one does not exist.
 const KNOWN_MAX: usize = 10;
@@ -24,7 +23,7 @@ pub enum FindRunError {
         /// The run or the cluster that was named.
         wanted: Option<String>,
         /// The newest runs that this machine has.
-        known: Vec<KnownRun>,
+        known: Vec<String>,
     },
     /// The runs cannot be read.
     #[error(transparent)]
@@ -52,25 +51,12 @@ impl Explain for FindRunError {
     }
 }
 
-/// A run that could have been meant.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KnownRun {
-    run: String,
-    cluster: String,
-}
-
-impl fmt::Display for KnownRun {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of cluster {}", self.run, self.cluster)
-    }
-}
-
-fn describe_unknown(wanted: Option<&str>, known: &[KnownRun]) -> String {
+fn describe_unknown(wanted: Option<&str>, known: &[String]) -> String {
     let wanted = wanted.map(|wanted| format!(" {wanted}")).unwrap_or_default();
     match known {
         [] => format!("found no run{wanted}: this machine has no recorded runs"),
         known => {
-            let lines: String = known.iter().map(|run| format!("\n  {run}")).collect();
+            let lines = indent_lines(known);
             format!("found no run or cluster{wanted}; runs on this machine, latest first:{lines}")
         }
     }
@@ -95,10 +81,11 @@ impl RunStore {
         match plans.iter().rev().find(is_meant) {
             Some(found) => Ok(self.open_run(&found.run)?),
             None => {
-                let known = plans.iter().rev().take(KNOWN_MAX).map(|plan| KnownRun {
-                    run: plan.run.clone(),
-                    cluster: plan.spec.cluster.to_string(),
-                });
+                let known = plans
+                    .iter()
+                    .rev()
+                    .take(KNOWN_MAX)
+                    .map(|plan| format!("{} of cluster {}", plan.run, plan.spec.cluster));
                 let wanted = wanted.map(str::to_owned);
                 Err(FindRunError::Unknown { wanted, known: known.collect() })
             }

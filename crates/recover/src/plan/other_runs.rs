@@ -1,7 +1,7 @@
 //! Finds other runs on the hosts of a plan: those that hold hosts, and those whose data are in place.
 
 use super::{PreflightFindings, RecoveryPlan};
-use crate::claim::{PlacedRun, RunClaim, RunOutcome};
+use hosts::facts::{PlacedRun, RunClaim, RunOutcome};
 
 /// Hosts that another run holds. This plan cannot begin before that run has released them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,18 +16,18 @@ pub struct HeldHosts {
 /// data are replaced.
 pub(super) fn find_other_runs(plan: &RecoveryPlan, findings: &mut PreflightFindings) {
     let hosts = plan.hosts();
-    let mut held: Vec<(&RunClaim, Vec<&str>)> = Vec::new();
     let mut placed: Vec<(&PlacedRun, Vec<&str>, Vec<String>)> = Vec::new();
     for host in &hosts {
         let (facts, label) = (plan.host_facts(host), host.label.as_str());
         let lock = facts.lock.as_ref().filter(|lock| lock.run != plan.run);
         if let Some(lock) = lock {
-            match held.iter_mut().find(|(known, _)| *known == lock) {
-                Some((_, labels)) => labels.push(label),
-                None => held.push((lock, vec![label])),
+            let hosts = vec![host.label.clone()];
+            match findings.held.iter_mut().find(|known| known.claim == *lock) {
+                Some(known) => known.hosts.extend(hosts),
+                None => findings.held.push(HeldHosts { hosts, claim: lock.clone() }),
             }
         }
-        let is_replaced = plan.replace.is_none() || plan.gets_new_data(host);
+        let is_replaced = plan.touches(host);
         let Some(other) = facts.placed.as_ref().filter(|other| {
             let run = &other.claim.run;
             let is_held = lock.is_some_and(|lock| lock.run == *run);
@@ -47,13 +47,6 @@ pub(super) fn find_other_runs(plan: &RecoveryPlan, findings: &mut PreflightFindi
             None => placed.push((other, vec![label], old.into_iter().collect())),
         }
     }
-    findings.held = held
-        .into_iter()
-        .map(|(claim, labels)| HeldHosts {
-            hosts: labels.into_iter().map(str::to_owned).collect(),
-            claim: claim.clone(),
-        })
-        .collect();
     for (other, labels, olds) in placed {
         let how = match other.ended {
             RunOutcome::Finished => "was never committed or rolled back",

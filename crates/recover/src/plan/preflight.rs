@@ -4,11 +4,11 @@ use super::{
     RecoveryPlan,
     other_runs::{HeldHosts, find_other_runs},
 };
-use crate::{
+use crate::replace::minor_version;
+use hosts::{
     discover::host_of_url,
     facts::{self, EtcdDirectory, HostFacts},
-    replace::minor_version,
-    shell::quote_path,
+    quote_path,
     spec::{ResolvedHost, Service},
 };
 use restore::TargetVersion;
@@ -119,7 +119,7 @@ impl RecoveryPlan {
                 facts.machine
             ));
         }
-        if self.replace.is_none() || self.gets_new_data(host) {
+        if self.touches(host) {
             check_rival_manifests(facts, &mut problem);
         }
         let is_left = self.replace.as_ref().is_some_and(|replace| replace.member != *label);
@@ -345,12 +345,8 @@ fn can_recover_without_root(host: &ResolvedHost, facts: &HostFacts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        claim::RunClaim,
-        facts::{EtcdDirectory, RivalManifest},
-        plan::tests::example_plan,
-        render_summary,
-    };
+    use crate::{plan::tests::example_plan, render_summary};
+    use hosts::facts::{EtcdDirectory, RivalManifest, RunClaim};
     use std::path::PathBuf;
 
     #[test]
@@ -386,7 +382,7 @@ mod tests {
     fn the_owner_of_the_data_needs_root_only_for_units_and_pods() {
         let is_refused = |runs_as_owner, service: &str, clients: &str| {
             let mut plan = example_plan();
-            plan.spec = crate::spec::ClusterSpec::parse(&format!(
+            plan.spec = hosts::spec::ClusterSpec::parse(&format!(
                 "cluster: prod\nssh: {{sudo: false}}\nclients: {clients}\n\
                  etcd: {{owner: 'etcd:etcd', service: {service}}}\n\
                  hosts: [{{host: h, member: {{name: m1, peer-urls: ['http://h:2380']}}}}]"
@@ -572,7 +568,7 @@ mod tests {
         let missing = "m2: no old data in /var/lib/my etcd";
         assert!(plan.run_preflight("x86_64").warnings.contains(&missing.to_owned()));
         plan.facts.get_mut("m2").unwrap().lock =
-            Some(crate::claim::RunClaim { run: "r0".to_owned(), ..Default::default() });
+            Some(hosts::facts::RunClaim { run: "r0".to_owned(), ..Default::default() });
         assert!(!plan.run_preflight("x86_64").warnings.contains(&missing.to_owned()));
         let text = crate::runbook::render_summary(&plan, plan.made);
         assert!(text.contains("run r0 has locked the host"), "{text}");

@@ -2,7 +2,8 @@
 //! active. The new member copies the leader's data, so all members that remain must agree.
 
 use super::ReplaceError;
-use crate::{agent::AgentAnswer, divergence::HashVote};
+use crate::agent::AgentAnswer;
+use etcd_live::HashVote;
 use etcd_schema::MemberId;
 
 /// A member of the cluster, with the hashes that were collected for the decision.
@@ -74,7 +75,7 @@ pub(crate) fn describe_hashes(answers: &[&(String, AgentAnswer)]) -> Vec<String>
             "{label}: HashKV {} at revision {}, compact revision {}",
             it.hash, it.revision, it.compact_revision
         ),
-        None => format!("{label}: no hash: {}", answer.error.as_deref().unwrap_or("no response")),
+        None => format!("{label}: no hash: {}", answer.failure()),
     };
     answers.iter().map(describe).collect()
 }

@@ -167,8 +167,8 @@ fn a_member_that_is_healthy_is_left_alone_unless_told_otherwise() {
     assert_eq!((replace.old, replace.through.len()), (Some(MemberId(3)), 2));
 }
 
-fn hash(hash: u32) -> crate::DataHash {
-    crate::DataHash { revision: units::Revision(9), compact_revision: units::Revision(2), hash }
+fn hash(hash: u32) -> etcd_live::DataHash {
+    etcd_live::DataHash { revision: units::Revision(9), compact_revision: units::Revision(2), hash }
 }
 
 /// Examines m3 in a cluster with these hashes. A member with the hash 0 is down.
@@ -204,10 +204,10 @@ fn only_the_outlier_is_replaced_and_only_if_the_rest_agree() {
 
 #[test]
 fn another_compact_revision_is_no_difference_but_a_missing_revision_is() {
-    let vote = |odd| crate::HashVote::count(&[hash(7), hash(7), odd], 3);
-    let compacted = crate::DataHash { compact_revision: units::Revision(5), ..hash(8) };
+    let vote = |odd| etcd_live::HashVote::count(&[hash(7), hash(7), odd], 3);
+    let compacted = etcd_live::DataHash { compact_revision: units::Revision(5), ..hash(8) };
     assert!(!vote(compacted).differ && !vote(compacted).is_outlier(&compacted));
-    let behind = crate::DataHash { revision: units::Revision(8), ..compacted };
+    let behind = etcd_live::DataHash { revision: units::Revision(8), ..compacted };
     assert!(vote(behind).differ && vote(behind).is_outlier(&behind));
 }
 

@@ -2,15 +2,12 @@
 //! other members can only meet here.
 
 use super::{RescueSource, RescuedSnapshot};
-use crate::{
-    run::{RecoveryRun, RunError, RunEvent, retry_patiently},
-    shell::quote_path,
-    ssh::HostError,
-};
+use crate::run::{RecoveryRun, RunError, RunEvent};
 use data_dir::{
     BackupSupply, OfflineError, SavedOffline, StateReport, StoppedMember, UseLog, save_offline,
 };
 use etcd_raftfiles::wal::SegmentName;
+use hosts::{quote_path, ssh::HostError};
 use kube_encryption::Keyring;
 use snapshot::Existing;
 use std::{
@@ -75,7 +72,7 @@ impl RecoveryRun<'_> {
         index: usize,
         copy: &StoppedMember,
     ) -> Result<(), HostError> {
-        let (remote, watcher) = (self.fleet.remote(index), &self.fleet.watcher);
+        let remote = self.fleet.remote(index);
         let dirs = self.plan.host_dirs(&self.fleet.hosts()[index]);
         let there =
             StoppedMember::new(dirs.data_dir(), dirs.wal.as_ref().map(|wal| wal.current.clone()));
@@ -84,7 +81,7 @@ impl RecoveryRun<'_> {
             quote_path(&there.database()),
             quote_path(&there.log_dir())
         );
-        let listed = retry_patiently(remote, watcher, || remote.run_script(&list)).await?;
+        let listed = self.fleet.run_script(remote, &list).await?;
         for (name, numbers) in listed.lines().filter_map(|line| line.split_once(' ')) {
             let [from, to] = match name.parse::<SegmentName>() {
                 Ok(_) => [&there, copy].map(|member| member.log_dir().join(name)),
@@ -97,11 +94,15 @@ impl RecoveryRun<'_> {
             let (of, modified) = numbers.ok_or_else(|| remote.unexpected_answer(&listed))?;
             let write_error = |source| HostError::Write { path: to.clone(), source };
             to.parent().map_or(Ok(()), fs::create_dir_all).map_err(write_error)?;
-            let on_bytes =
-                |bytes| watcher(RunEvent::Sent { label: remote.label().to_owned(), bytes, of });
+            let on_bytes = |bytes| {
+                (self.fleet.watcher)(RunEvent::Sent {
+                    label: remote.label().to_owned(),
+                    bytes,
+                    of,
+                });
+            };
             let command = format!("exec cat {}", quote_path(&from));
-            retry_patiently(remote, watcher, || remote.fetch_file(&command, &to, of, &on_bytes))
-                .await?;
+            self.fleet.retry(remote, || remote.fetch_file(&command, &to, of, &on_bytes)).await?;
             // Revisions are dated by the times of the files.
             let modified = UNIX_EPOCH + Duration::from_secs(modified.into());
             fs::File::open(&to)

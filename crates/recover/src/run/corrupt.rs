@@ -3,12 +3,12 @@
 use super::{Fleet, RecoveryRun, RunError, wait::ELECTED_SECONDS};
 use crate::{
     agent::{AgentAnswer, AgentQuestion, MembershipChange},
-    divergence::HashVote,
     plan::AgentProgram,
     replace::{MemberReplacement, describe_hashes},
-    spec::ResolvedHost,
     steps::RunStep,
 };
+use etcd_live::HashVote;
+use hosts::spec::ResolvedHost;
 use units::Revision;
 
 /// How often the hashes are collected. A compaction in between makes them incomparable.
@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 impl Fleet {
     /// Adds the members' hashes to their answers if there is a reason to suspect that `member`
     /// holds different data: the alarm is active, or it is to be replaced although it serves.
-    pub async fn hash_if_suspect(
+    pub(crate) async fn hash_if_suspect(
         &self,
         agent: &AgentProgram,
         member: &str,
@@ -49,17 +49,11 @@ impl Fleet {
             let compare_at = choose_revision(revisions, has_alarm);
             // A member blocks its writes while it hashes, so they take turns.
             for (label, answer) in &mut serving {
-                let question = |host: &ResolvedHost| {
-                    (host.label == *label).then(|| AgentQuestion {
-                        wait_seconds: ELECTED_SECONDS,
-                        compare_at,
-                        ..AgentQuestion::to_member_of(host)
-                    })
-                };
-                for (_, new) in self.ask_members(agent, question).await? {
-                    answer.revision = answer.revision.max(new.revision);
-                    (answer.data_hash, answer.error) = (new.data_hash, new.error);
-                }
+                let question =
+                    AgentQuestion { compare_at, ..AgentQuestion::waiting(ELECTED_SECONDS) };
+                let new = self.ask_member(agent, label, question).await?;
+                answer.revision = answer.revision.max(new.revision);
+                (answer.data_hash, answer.error) = (new.data_hash, new.error);
             }
             let hashes: Vec<_> = serving.iter().filter_map(|(_, it)| it.data_hash).collect();
             let vote = HashVote::count(&hashes, cluster.members.len());
@@ -90,12 +84,7 @@ impl RecoveryRun<'_> {
         replace: &MemberReplacement,
         step: &RunStep,
     ) -> Result<(), RunError> {
-        let question = |host: &ResolvedHost, wait_seconds| AgentQuestion {
-            wait_seconds,
-            ..AgentQuestion::to_member_of(host)
-        };
-        let cluster =
-            self.ask_healthy_member(replace, step, |host| question(host, ELECTED_SECONDS)).await?;
+        let cluster = self.ask_cluster(replace, step).await?;
         if !cluster.has_corrupt_alarm() {
             return Ok(());
         }
@@ -103,7 +92,7 @@ impl RecoveryRun<'_> {
         let remains = |label: &String| replace.through.contains(label);
         let to_all = |host: &ResolvedHost| {
             let wait_seconds = if remains(&host.label) { ELECTED_SECONDS } else { 0 };
-            replace.is_compared(&host.label).then(|| question(host, wait_seconds))
+            replace.is_compared(&host.label).then(|| AgentQuestion::waiting(wait_seconds))
         };
         let mut answers = self.fleet.ask_members(&self.plan.agent, to_all).await?;
         self.fleet.hash_serving_members(&self.plan.agent, &cluster, &mut answers).await?;

@@ -2,13 +2,15 @@
 
 use crate::{
     build::BuildError,
-    claim::{HELD, RunClaim, RunElsewhere},
+    claim::{HELD, RunElsewhere},
     journal::JournalError,
-    ssh::HostError,
+    replace::{DENIED, ReplaceError},
+    spec_changes::SpecChanged,
     text::indent_lines,
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_schema::ClusterId;
+use hosts::{facts::RunClaim, ssh::HostError};
 use std::io;
 
 /// Why a run stopped. Completed steps stay complete, and the next attempt continues after them.
@@ -40,9 +42,35 @@ pub enum RunError {
     /// The Kubernetes encryption configuration cannot be loaded.
     #[error(transparent)]
     EncryptionConfig(#[from] kube_encryption::ConfigError),
-    /// Hosts need data, but none were built.
-    #[error("the hosts need new data, but none was built")]
-    NothingBuilt,
+    /// The member's data cannot be restored, and the run was rolled back.
+    #[error(transparent)]
+    SourceUnusable(Box<Self>),
+    /// The member cannot be replaced.
+    #[error(transparent)]
+    Replace(#[from] ReplaceError),
+    /// The new cluster could not be verified.
+    #[error(
+        "the backup has authentication enabled, but no etcd user is configured; nothing was stopped"
+    )]
+    NoEtcdUser,
+    /// The run must end first.
+    #[error("run {run}, which {}, is unfinished", describe_purpose(replaces.as_deref()))]
+    Unfinished { run: String, replaces: Option<String> },
+    /// The rollback must end first.
+    #[error("run {run} is being rolled back")]
+    RollingBack { run: String },
+    /// The run cannot be rolled back.
+    #[error("run {run} {how}")]
+    Committed { run: String, how: String, replaces: Option<String> },
+    /// The run cannot be committed. `followed` is the earlier run whose data is in place.
+    #[error("run {run} {how}")]
+    RolledBack { run: String, how: String, followed: Option<String> },
+    /// The run cannot be resumed with this cluster file.
+    #[error(transparent)]
+    SpecChanged(#[from] SpecChanged),
+    /// The replacement cannot be resumed.
+    #[error("the cluster membership has changed since run {run} started")]
+    MembershipChanged { run: String },
     /// A later run has replaced the data of this one.
     #[error("{}: the current data is not from this run, although this run moved the old data aside: {}", hosts.join(", "), describe_later_runs(later))]
     Overtaken {
@@ -56,7 +84,7 @@ pub enum RunError {
     #[error("{}: another run has replaced the data since run {run} started: {}", hosts.join(", "), join_claims(later))]
     Stale { run: String, hosts: Vec<String>, later: Vec<RunClaim> },
     /// The run was continued or ended by another machine.
-    #[error("run {run} {}", describe_elsewhere(how))]
+    #[error("run {run} {how}")]
     Elsewhere { run: String, how: RunElsewhere },
     /// After a rollback, the new cluster still answers.
     #[error("{}: the NEW cluster, {cluster_id}, is still serving, although the old data is back in place", members.join(", "))]
@@ -83,14 +111,6 @@ impl RunError {
         let Self::Hosts { failures, .. } = self else { return false };
         failures.iter().any(|failure| matches!(failure, HostError::Damaged { .. }))
     }
-
-    /// Whether a host could not be reached.
-    pub fn is_unreachable(&self) -> bool {
-        let Self::Hosts { failures, .. } = self else { return false };
-        failures.iter().any(|failure| {
-            matches!(failure, HostError::Unreachable { .. } | HostError::Silent { .. })
-        })
-    }
 }
 
 impl Explain for RunError {
@@ -100,9 +120,21 @@ impl Explain for RunError {
             Self::MemberData(error) => error.kind(),
             Self::EncryptionConfig(error) => error.kind(),
             Self::Cluster { .. } => FailureKind::Damaged,
-            Self::Overtaken { .. } | Self::Elsewhere { .. } => FailureKind::Refused,
+            Self::SourceUnusable(error) => error.kind(),
+            Self::Replace(error) => error.kind(),
+            Self::Overtaken { .. }
+            | Self::Elsewhere { .. }
+            | Self::NoEtcdUser
+            | Self::Unfinished { .. }
+            | Self::RollingBack { .. }
+            | Self::Committed { .. }
+            | Self::RolledBack { .. }
+            | Self::SpecChanged(_)
+            | Self::MembershipChanged { .. } => FailureKind::Refused,
             _ if self.is_preempted() => FailureKind::Refused,
-            _ if self.is_unreachable() => FailureKind::ClusterUnreachable,
+            Self::Hosts { failures, .. } if failures.iter().any(HostError::is_unreachable) => {
+                FailureKind::ClusterUnreachable
+            }
             _ => FailureKind::Failed,
         }
     }
@@ -125,7 +157,25 @@ impl Explain for RunError {
             Self::Build(error) => error.advice(),
             Self::MemberData(error) => error.advice(),
             Self::EncryptionConfig(error) => error.advice(),
-            Self::NothingBuilt => advise!("run the same command again"),
+            Self::SourceUnusable(error) => error.advice(),
+            Self::Replace(error) => error.advice(),
+            Self::NoEtcdUser => advise!(DENIED),
+            Self::Unfinished { .. } => advise!("resume that run, or roll it back"),
+            Self::RollingBack { .. } => advise!("finish the rollback"),
+            Self::Committed { replaces: None, .. } => advise!(
+                "the old data is still on the hosts; to move it back manually, see docs/recover/steps.md"
+            ),
+            Self::Committed { replaces: Some(member), .. } => advise!(
+                "a removed member cannot rejoin an etcd cluster, so its old data is unusable; to \
+                 replace {} again, run `lifeboat recover replace`"
+            )
+            .about(member),
+            Self::RolledBack { .. } => {
+                advise!("there is nothing to commit: the old data is in place")
+            }
+            Self::SpecChanged(_) | Self::MembershipChanged { .. } => {
+                advise!("roll the run back, then start again")
+            }
             Self::Overtaken { is_final: true, .. } => advise!(
                 "nothing was changed, and no action is needed: the later run was committed, so \
                  this run is closed. Its old data is still on the hosts; to move it back \
@@ -159,15 +209,6 @@ impl Explain for RunError {
     }
 }
 
-fn describe_elsewhere(how: &RunElsewhere) -> String {
-    let (what, description) = match how {
-        RunElsewhere::TakenBack { description, .. } => ("was rolled back", description),
-        RunElsewhere::Committed { description } => ("was committed", description),
-        RunElsewhere::TakenOver { description } => ("was taken over", description),
-    };
-    format!("{what}, {description}")
-}
-
 fn describe_later_runs(later: &[RunClaim]) -> String {
     match later {
         [] => "it was replaced by a later run or manually".to_owned(),
@@ -185,4 +226,8 @@ fn join_claims(claims: &[RunClaim]) -> String {
 fn join_failures(failures: &[HostError]) -> String {
     let texts: Vec<_> = failures.iter().map(ToString::to_string).collect();
     if texts.len() == 1 { texts.concat() } else { indent_lines(&texts) }
+}
+
+fn describe_purpose(replaces: Option<&str>) -> String {
+    replaces.map_or("recovers the whole cluster".to_owned(), |member| format!("replaces {member}"))
 }

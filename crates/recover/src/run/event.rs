@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 /// What happens during a run, for whoever displays it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "`label` is always the label of a host, and `why` the reason")]
 pub enum RunEvent {
     /// A step of the run begins.

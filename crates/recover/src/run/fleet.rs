@@ -1,21 +1,22 @@
 //! The hosts of a cluster: connects to them, inspects them, and asks their members.
 
-use super::{
-    RunError, RunWatcher,
-    concurrent::{retry_unless, run_all},
-    retry_patiently, run_all_or_fail,
-};
+use super::{RunError, RunEvent, RunWatcher, run_all_or_fail};
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
+    plan::{AgentProgram, RecoveryPlan},
+};
+use futures::future::join_all;
+use hosts::{
     facts::{self, HostFacts},
-    plan::AgentProgram,
-    shell::{ScriptFrame, quote, quote_path},
+    quote, quote_path,
+    shell::ScriptFrame,
     spec::{ClusterSpec, ResolvedHost},
     ssh::{HostError, RemoteHost, SshConnections},
 };
+use jiff::Timestamp;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 /// The name of the first step, for errors.
@@ -28,8 +29,8 @@ pub struct Fleet {
     pub(crate) watcher: RunWatcher,
     /// The indexes of hosts that did not answer and are left out.
     pub(super) absent: BTreeSet<usize>,
-    /// Whether to wait even for hosts whose address looks mistaken. Otherwise, such a mistake is reported at once.
-    waits_for_anything: bool,
+    /// For how long an unreachable host is retried, if the user has set that.
+    pub(super) patience: Option<Duration>,
     /// Variables and their values for hosts that fetch the backup by themselves.
     variables: Vec<(String, String)>,
     _connections: SshConnections,
@@ -50,7 +51,7 @@ impl Fleet {
             remotes,
             watcher,
             absent: BTreeSet::new(),
-            waits_for_anything: false,
+            patience: None,
             variables: Vec::new(),
             _connections: connections,
         })
@@ -67,23 +68,10 @@ impl Fleet {
         Self { variables, ..self }
     }
 
-    /// Sets for how long a host that cannot be reached is tried again.
-    pub fn with_patience(mut self, patience: Duration) -> Self {
-        self.remotes.iter_mut().for_each(|remote| remote.set_retry_time(patience));
-        self
-    }
-
-    /// Waits also for hosts whose name is unknown or that refuse the connection, as they may still be booting.
-    pub fn retrying_likely_mistakes(self, waits_for_anything: bool) -> Self {
-        Self { waits_for_anything, ..self }
-    }
-
-    /// Leaves out hosts that did not answer, so that a run can be taken over without them.
-    pub fn without_hosts(mut self, labels: &[String]) -> Self {
-        let hosts = self.hosts.iter().enumerate();
-        let absent = hosts.filter(|(_, host)| labels.contains(&host.label));
-        self.absent = absent.map(|(number, _)| number).collect();
-        self
+    /// Sets for how long an unreachable host is retried. The first inspection then also waits for
+    /// an unknown name or a refused connection, because the host may still be booting.
+    pub fn with_patience(self, patience: Option<Duration>) -> Self {
+        Self { patience, ..self }
     }
 
     /// The hosts that are not left out.
@@ -98,7 +86,7 @@ impl Fleet {
     }
 
     /// The labels of the hosts that are left out.
-    pub(crate) fn absent_labels(&self) -> Vec<String> {
+    pub fn absent_labels(&self) -> Vec<String> {
         self.absent.iter().map(|number| self.hosts[*number].label.clone()).collect()
     }
 
@@ -117,90 +105,101 @@ impl Fleet {
     }
 
     /// Connects to every host and inspects it. A host that cannot be reached is tried again, unless its address looks mistaken.
-    pub async fn inspect_hosts(&self, run: &str) -> Result<BTreeMap<String, HostFacts>, RunError> {
-        let (found, failures) = self.inspect_each(run).await;
-        match failures.is_empty() {
-            true => Ok(found),
-            false => Err(RunError::Hosts { step: INSPECT.to_owned(), failures }),
-        }
-    }
-
-    /// The same, but hosts that cannot be reached are returned as errors. It fails only if no host can be reached.
-    pub async fn inspect_answering_hosts(
+    pub(crate) async fn inspect_hosts(
         &self,
         run: &str,
-    ) -> Result<(BTreeMap<String, HostFacts>, Vec<HostError>), RunError> {
-        let (found, failures) = self.inspect_each(run).await;
-        let is_away = |failure: &HostError| {
-            matches!(failure, HostError::Unreachable { .. } | HostError::Silent { .. })
-        };
-        match !found.is_empty() && failures.iter().all(is_away) {
-            true => Ok((found, failures)),
-            false => Err(RunError::Hosts { step: INSPECT.to_owned(), failures }),
-        }
+    ) -> Result<BTreeMap<String, HostFacts>, RunError> {
+        let parts = self.present_hosts().map(|(host, remote)| self.inspect_host(run, host, remote));
+        Ok(run_all_or_fail(INSPECT, parts).await?.into_iter().collect())
     }
 
-    async fn inspect_each(&self, run: &str) -> (BTreeMap<String, HostFacts>, Vec<HostError>) {
-        let parts = self.hosts.iter().zip(&self.remotes).map(|(host, remote)| {
-            let frame =
-                ScriptFrame { run, label: &host.label, state_dir: &host.state_dir, claim: None };
-            let (text, remote) =
-                (frame.read_only_script(&facts::inspection_script(host, &frame)), remote.clone());
-            let (watcher, anything) = (self.watcher.clone(), self.waits_for_anything);
-            async move {
-                let look = || async {
-                    let begun = unix_seconds();
-                    let answer = remote.run_script(&text).await?;
-                    Ok((facts::parse_answer(&answer, begun, unix_seconds()), answer))
-                };
-                let is_hopeless = |error: &HostError| !anything && error.looks_permanent();
-                let (facts, answer) = retry_unless(&remote, &watcher, is_hopeless, look).await?;
-                match facts.machine.is_empty() {
-                    true => Err(remote.unexpected_answer(&answer)),
-                    false => Ok((remote.label().to_owned(), facts)),
+    /// The same, but hosts that cannot be reached are left out from now on, so that a run can be
+    /// taken over without them. Fails if no host can be reached.
+    pub async fn inspect_answering_hosts(
+        &mut self,
+    ) -> Result<BTreeMap<String, HostFacts>, RunError> {
+        let run = RecoveryPlan::new_run_id(Timestamp::now());
+        let parts =
+            self.present_hosts().map(|(host, remote)| self.inspect_host(&run, host, remote));
+        let results = join_all(parts).await;
+        let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
+        for (number, result) in results.into_iter().enumerate() {
+            match result {
+                Ok((label, facts)) => drop(found.insert(label, facts)),
+                Err(failure) => {
+                    self.absent.insert(number);
+                    failures.push(failure);
                 }
             }
-        });
-        let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
-        for part in run_all(parts.collect()).await {
-            match part {
-                Ok((label, facts)) => drop(found.insert(label, facts)),
-                Err(failure) => failures.push(failure),
-            }
         }
-        (found, failures)
+        if found.is_empty() || !failures.iter().all(HostError::is_unreachable) {
+            return Err(RunError::Hosts { step: INSPECT.to_owned(), failures });
+        }
+        failures.iter().for_each(|failure| self.report_remark(format!("warning: {failure}")));
+        Ok(found)
+    }
+
+    async fn inspect_host(
+        &self,
+        run: &str,
+        host: &ResolvedHost,
+        remote: &RemoteHost,
+    ) -> Result<(String, HostFacts), HostError> {
+        let frame = ScriptFrame::new(run, host);
+        let text = frame.read_only_script(&facts::inspection_script(host, &frame));
+        let unix_seconds = || Timestamp::now().as_duration().as_secs_f64();
+        let look = || async {
+            let begun = unix_seconds();
+            let answer = remote.run_script(&text).await?;
+            let facts = facts::parse_answer(&answer, begun, unix_seconds());
+            if facts.machine.is_empty() {
+                return Err(remote.unexpected_answer(&answer));
+            }
+            Ok((host.label.clone(), facts))
+        };
+        let may_pass = |error: &HostError| {
+            error.is_temporary() && (self.patience.is_some() || !error.looks_permanent())
+        };
+        self.retry_if(remote, may_pass, look).await
     }
 
     /// Asks the members on the hosts for which `question` returns a question.
-    pub async fn ask_members(
+    pub(crate) async fn ask_members(
         &self,
         agent: &AgentProgram,
         question: impl Fn(&ResolvedHost) -> Option<AgentQuestion>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let parts = self.hosts.iter().zip(&self.remotes).filter_map(|(host, remote)| {
-            let question = serde_json::to_string(&question(host)?).expect("a question is JSON");
-            let (program, remote) = (quote_path(&agent.path_on(host)), remote.clone());
+            let question = question(host)?.for_host(host);
             // The question is quoted as one word, so the shell interprets nothing in it.
             let text = format!(
-                "set -eu\nmain() {{\nprintf %s {} | {program} recover agent\n}}\nmain\n",
-                quote(&question)
+                "set -eu\nmain() {{\nprintf %s {} | {} recover agent\n}}\nmain\n",
+                quote(&serde_json::to_string(&question).expect("a question is JSON")),
+                quote_path(&agent.path_on(host))
             );
-            let watcher = self.watcher.clone();
             Some(async move {
-                let answer =
-                    retry_patiently(&remote, &watcher, || remote.run_script(&text)).await?;
+                let answer = self.run_script(remote, &text).await?;
                 match serde_json::from_str(&answer) {
-                    Ok(answer) => Ok((remote.label().to_owned(), answer)),
+                    Ok(answer) => Ok((host.label.clone(), answer)),
                     Err(_) => Err(remote.unexpected_answer(&answer)),
                 }
             })
         });
-        run_all_or_fail("query the etcd members", parts.collect()).await
+        run_all_or_fail("query the etcd members", parts).await
     }
-}
 
-fn unix_seconds() -> f64 {
-    SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .map_or(0.0, |since| since.as_secs_f64())
+    /// Asks the member on one host.
+    pub(crate) async fn ask_member(
+        &self,
+        agent: &AgentProgram,
+        label: &str,
+        question: AgentQuestion,
+    ) -> Result<AgentAnswer, RunError> {
+        let to_one = |host: &ResolvedHost| (host.label == label).then(|| question.clone());
+        Ok(self.ask_members(agent, to_one).await?.pop().unwrap_or_default().1)
+    }
+
+    pub(crate) fn report_remark(&self, text: String) {
+        (self.watcher)(RunEvent::Remark { text });
+    }
 }

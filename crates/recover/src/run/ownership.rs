@@ -1,14 +1,18 @@
 //! Claims the hosts for a run, stores its plan there, and releases them when it ends.
 
-use super::{RecoveryRun, RunError, retry_patiently, run_all_or_fail};
+use super::{RecoveryRun, RunError, run_all_or_fail};
 use crate::{
-    claim::{self, RunElsewhere, RunOutcome, RunOwnership},
-    journal::JournalLineKind,
-    shell::{CLAIM_STEP, quote, quote_path, sync_file},
-    spec::ResolvedHost,
+    claim::{self, RunElsewhere, RunOwnership},
+    journal::JournalLineKind::{Committed, RolledBack},
     steps::{RunStep, list_steps},
 };
-use tokio::task::JoinSet;
+use futures::future::join_all;
+use hosts::{
+    facts::RunOutcome,
+    quote, quote_path,
+    shell::{CLAIM_STEP, sync_file, wrap_in_main},
+    spec::ResolvedHost,
+};
 
 impl RecoveryRun<'_> {
     /// Notes on the hosts how the run has ended, and releases them for other runs.
@@ -46,33 +50,24 @@ impl RecoveryRun<'_> {
     /// Refuses a run that another machine has continued or ended. Only the hosts know of that; what has ended there is recorded in
     /// the journal here too.
     pub async fn refuse_if_elsewhere(&self) -> Result<(), RunError> {
-        let mut asking = JoinSet::new();
-        for part in self.claim_step().hosts {
-            let frame = self.plan.script_frame(&self.fleet.hosts[part.host]);
-            let text = claim::query_ownership(self.plan, &self.fleet.hosts[part.host]);
-            let (text, remote) =
-                (frame.read_only_script(&text), self.fleet.remotes[part.host].clone());
-            let label = self.fleet.hosts[part.host].label.clone();
-            asking.spawn(async move { Some((label, remote.run_script(&text).await.ok()?)) });
-        }
-        // The next step reports hosts that do not answer.
-        let answers = asking.join_all().await.into_iter().flatten();
-        let standing = |(label, answer): (String, String)| {
-            self.plan.correct_ownership(&label, RunOwnership::parse(&answer))
-        };
-        let standings: Vec<_> = answers.map(standing).collect();
+        let asking = self.fleet.present_hosts().map(async |(host, remote)| {
+            let query = claim::query_ownership(self.plan, host);
+            let text = self.plan.script_frame(host).read_only_script(&query);
+            // The next step reports hosts that do not answer.
+            let answer = remote.run_script(&text).await.ok()?;
+            Some(self.plan.correct_ownership(&host.label, RunOwnership::parse(&answer)))
+        });
+        let standings: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
         let seat = self.plan.by.as_ref().map_or("", |by| by.seat.as_str());
         let Some(how) = RunElsewhere::detect(seat, &standings) else { return Ok(()) };
-        let (what, description) = match &how {
-            RunElsewhere::TakenBack { description, .. } => {
-                (JournalLineKind::RolledBack, description)
-            }
-            RunElsewhere::Committed { description } => (JournalLineKind::Committed, description),
-            RunElsewhere::TakenOver { .. } => {
-                return Err(RunError::Elsewhere { run: self.plan.run.clone(), how });
-            }
+        let ending = match &how {
+            RunElsewhere::TakenBack { description, .. } => Some((RolledBack, description)),
+            RunElsewhere::Committed { description } => Some((Committed, description)),
+            RunElsewhere::TakenOver { .. } => None,
         };
-        self.journal.write_line(what, None, None, Some(description))?;
+        if let Some((what, description)) = ending {
+            self.journal.write_line(what, None, None, Some(description))?;
+        }
         Err(RunError::Elsewhere { run: self.plan.run.clone(), how })
     }
 
@@ -138,16 +133,8 @@ impl RecoveryRun<'_> {
     ) -> Result<(), RunError> {
         let parts = step.hosts.iter().map(|part| {
             let text = text(&self.fleet.hosts[part.host]);
-            let remote = self.fleet.remotes[part.host].clone();
-            let watcher = self.fleet.watcher.clone();
-            async move { retry_patiently(&remote, &watcher, || remote.run_script(&text)).await }
+            async move { self.fleet.run_script(self.fleet.remote(part.host), &text).await }
         });
-        run_all_or_fail(title, parts.collect()).await?;
-        Ok(())
+        run_all_or_fail(title, parts).await.map(drop)
     }
-}
-
-/// Wraps commands in a function that is called on the last line, so that nothing runs before the whole script has arrived.
-fn wrap_in_main(commands: &str) -> String {
-    format!("set -eu\nmain() {{\n{commands}\n}}\nmain </dev/null\n")
 }

@@ -1,19 +1,17 @@
 //! The parts of a replacement in which the cluster itself is asked and changed.
 
-use super::{Fleet, RecoveryRun, RunError, RunEvent, retry_patiently, wait::ELECTED_SECONDS};
+use super::{RecoveryRun, RunError, RunEvent, verify::probe_question, wait::ELECTED_SECONDS};
 use crate::{
     agent::{
         AgentAnswer, AgentQuestion, ExpectedHash, MembershipChange, WriteProbe, find_cluster_faults,
     },
     build::BuiltData,
-    journal::{JournalLine, JournalLineKind},
-    plan::AgentProgram,
+    journal::JournalLineKind,
     replace::{LEFT_ALONE, MemberReplacement, write_joining_log},
-    shell::quote_path,
-    spec::ResolvedHost,
     steps::{MemberChange, RunStep, StepKind},
 };
 use etcd_schema::MemberId;
+use hosts::{quote_path, spec::ResolvedHost};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,60 +25,13 @@ const LOOK: Duration = Duration::from_millis(500);
 /// How often the members are compared. Their hashes may differ, or be missing, because the history was compacted in between.
 const HASHINGS_MAX: u32 = 3;
 
-impl MemberReplacement {
-    /// Asks the members that seem to be lost once more, from the host of a healthy one, as the cluster's file may not list all hosts.
-    pub async fn recheck_lost_members(
-        &mut self,
-        fleet: &Fleet,
-        agent: &AgentProgram,
-    ) -> Result<(), RunError> {
-        for (name, urls) in self.lost_too.clone() {
-            let id = self.others.get(&name).copied();
-            if self.is_healthy_at(&urls, id, fleet, agent).await? {
-                self.lost_too.remove(&name);
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether the lost member still runs at its old address, as it may after a move to a new host.
-    pub async fn is_still_running(
-        &self,
-        fleet: &Fleet,
-        agent: &AgentProgram,
-    ) -> Result<bool, RunError> {
-        Ok(!self.old_urls.is_empty()
-            && self.is_healthy_at(&self.old_urls, self.old, fleet, agent).await?)
-    }
-
-    /// Asks for a member at these URLs, from the host of a healthy one.
-    async fn is_healthy_at(
-        &self,
-        urls: &[String],
-        id: Option<MemberId>,
-        fleet: &Fleet,
-        agent: &AgentProgram,
-    ) -> Result<bool, RunError> {
-        let question = |host: &ResolvedHost| {
-            (Some(&host.label) == self.through.first()).then(|| AgentQuestion {
-                endpoints: urls.to_vec(),
-                ..AgentQuestion::to_member_of(host)
-            })
-        };
-        let answers = fleet.ask_members(agent, question).await?;
-        // A member that has started a cluster of its own may have the same member ID as before.
-        let is_ours =
-            |it: &AgentAnswer| (Some(it.member_id), it.cluster_id) == (id, self.cluster_id);
-        Ok(answers.iter().any(|(_, answer)| answer.healthy && is_ours(answer)))
-    }
-}
-
 impl RecoveryRun<'_> {
     /// Carries out all steps that replace a member and are not done yet. Returns the last answers of the members.
     pub async fn replace_member(
         &self,
         replace: &MemberReplacement,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
+        self.fleet.push_agent(&self.plan.agent).await?;
         let mut found = Vec::new();
         self.walk_steps(async |step| {
             match step.kind {
@@ -123,12 +74,8 @@ impl RecoveryRun<'_> {
         replace: &MemberReplacement,
         step: &RunStep,
     ) -> Result<(), RunError> {
-        let lines = self.journal.lines()?;
         // If no member was added, the cluster does not have to be asked.
-        let begun = |line: &JournalLine| {
-            line.what == JournalLineKind::Begin && line.step.as_deref() == Some("add-member")
-        };
-        if !lines.iter().any(begun) {
+        if !self.journal.has_begun("add-member")? {
             return Ok(());
         }
         let take_back = replace.new_member_removal(self.replaced_host(replace));
@@ -141,8 +88,7 @@ impl RecoveryRun<'_> {
     pub(super) async fn find_unreachable_replaced_host(&self) -> Result<Option<usize>, RunError> {
         let Some(replace) = &self.plan.replace else { return Ok(None) };
         let number = self.replaced_host_number(replace);
-        let (remote, watcher) = (self.fleet.remote(number), &self.fleet.watcher);
-        match retry_patiently(remote, watcher, || remote.run_script("true\n")).await {
+        match self.fleet.run_script(self.fleet.remote(number), "true\n").await {
             Err(error) if error.is_temporary() => {
                 let (label, why) = (replace.member.clone(), error.to_string());
                 self.journal.write_line(
@@ -151,7 +97,7 @@ impl RecoveryRun<'_> {
                     Some(&label),
                     Some(&why),
                 )?;
-                watcher(RunEvent::LeftAlone { label, why });
+                (self.fleet.watcher)(RunEvent::LeftAlone { label, why });
                 Ok(Some(number))
             }
             _ => Ok(None),
@@ -175,11 +121,8 @@ impl RecoveryRun<'_> {
         change: MembershipChange,
     ) -> Result<AgentAnswer, RunError> {
         self.check_claim_through(replace, step).await?;
-        let question = |host: &ResolvedHost| AgentQuestion {
-            wait_seconds: CHANGE_SECONDS,
-            change: Some(change.clone()),
-            ..AgentQuestion::to_member_of(host)
-        };
+        let question =
+            AgentQuestion { change: Some(change), ..AgentQuestion::waiting(CHANGE_SECONDS) };
         self.ask_healthy_member(replace, step, question).await
     }
 
@@ -204,24 +147,17 @@ impl RecoveryRun<'_> {
     }
 
     /// Asks the members that were healthy when the run was planned, one after the other, until one gives a good answer.
-    pub(super) async fn ask_healthy_member(
+    async fn ask_healthy_member(
         &self,
         replace: &MemberReplacement,
         step: &RunStep,
-        question: impl Fn(&ResolvedHost) -> AgentQuestion,
+        question: AgentQuestion,
     ) -> Result<AgentAnswer, RunError> {
         let mut why = Vec::new();
         for through in &replace.through {
-            let to_one = |host: &ResolvedHost| (host.label == *through).then(|| question(host));
-            match self.fleet.ask_members(&self.plan.agent, to_one).await {
-                Ok(answers) => match answers.into_iter().next() {
-                    Some((_, answer)) if answer.healthy => return Ok(answer),
-                    Some((_, answer)) => {
-                        let error = answer.error.unwrap_or_else(|| "no response".to_owned());
-                        why.push(format!("{through}: {error}"));
-                    }
-                    None => {}
-                },
+            match self.fleet.ask_member(&self.plan.agent, through, question.clone()).await {
+                Ok(answer) if answer.healthy => return Ok(answer),
+                Ok(answer) => why.push(format!("{through}: {}", answer.failure())),
                 Err(error) => why.push(error.to_string()),
             }
         }
@@ -234,11 +170,7 @@ impl RecoveryRun<'_> {
         replace: &MemberReplacement,
         step: &RunStep,
     ) -> Result<MemberId, RunError> {
-        let question = |host: &ResolvedHost| AgentQuestion {
-            wait_seconds: ELECTED_SECONDS,
-            ..AgentQuestion::to_member_of(host)
-        };
-        let answer = self.ask_healthy_member(replace, step, question).await?;
+        let answer = self.ask_cluster(replace, step).await?;
         replace.find_new_member(self.replaced_host(replace), &answer).ok_or_else(|| {
             RunError::Member {
                 step: step.title.clone(),
@@ -258,26 +190,21 @@ impl RecoveryRun<'_> {
         id: MemberId,
     ) -> Result<(), RunError> {
         if replace.learner {
-            let promote = |host: &ResolvedHost| AgentQuestion {
-                change: Some(MembershipChange::Promote { id }),
-                ..AgentQuestion::to_member_of(host)
-            };
+            let change = Some(MembershipChange::Promote { id });
+            let promote = AgentQuestion { change, ..AgentQuestion::default() };
             return self.ask_healthy_member(replace, step, promote).await.map(drop);
         }
         // A member that was added with a vote needs no promotion. It has caught up when it serves by itself.
-        let ask = |host: &ResolvedHost| {
-            (host.label == replace.member).then(|| AgentQuestion::to_member_of(host))
-        };
-        let answer = self.fleet.ask_members(&self.plan.agent, ask).await?.into_iter().next();
-        match answer {
-            Some((_, AgentAnswer { healthy: true, .. })) => Ok(()),
-            answer => {
-                let error = answer.and_then(|(_, answer)| answer.error);
-                let why = error.unwrap_or_else(|| "no response".to_owned());
-                let why = vec![format!("{}: {why}", replace.member)];
-                Err(RunError::Member { step: step.title.clone(), why })
-            }
+        let answer = self.ask_new_member(replace).await?;
+        if answer.healthy {
+            return Ok(());
         }
+        let why = vec![format!("{}: {}", replace.member, answer.failure())];
+        Err(RunError::Member { step: step.title.clone(), why })
+    }
+
+    async fn ask_new_member(&self, replace: &MemberReplacement) -> Result<AgentAnswer, RunError> {
+        self.fleet.ask_member(&self.plan.agent, &replace.member, AgentQuestion::default()).await
     }
 
     /// Retries until the new member has caught up and has its vote.
@@ -291,18 +218,8 @@ impl RecoveryRun<'_> {
         (self.fleet.watcher)(RunEvent::Begun { label: label.clone() });
         let (mut at, mut moved) = ((0, 0), Instant::now());
         loop {
-            let why = match self.try_to_promote(replace, step, id).await {
-                Ok(()) => {
-                    (self.fleet.watcher)(RunEvent::Done { label: label.clone(), already: false });
-                    self.journal.write_line(
-                        JournalLineKind::Done,
-                        Some(&step.id),
-                        Some(&label),
-                        None,
-                    )?;
-                    return Ok(());
-                }
-                Err(error) => error,
+            let Err(why) = self.try_to_promote(replace, step, id).await else {
+                return self.note_done_host(step, &label);
             };
             let now = self.measure_progress(replace).await?;
             if now != at {
@@ -311,7 +228,7 @@ impl RecoveryRun<'_> {
                 let event = match index {
                     0 => RunEvent::Sent { label: label.clone(), bytes, of: self.plan.backup.bytes },
                     _ => {
-                        let of = self.read_leader_index(replace, step).await?.max(index);
+                        let of = self.ask_cluster(replace, step).await?.raft_index.max(index);
                         RunEvent::CatchingUp { label: label.clone(), index, of }
                     }
                 };
@@ -328,11 +245,7 @@ impl RecoveryRun<'_> {
     /// Measures how far the new member is: the bytes in its data directory, and its newest log entry. While it receives a whole
     /// database, it answers no questions, and only the bytes show progress.
     async fn measure_progress(&self, replace: &MemberReplacement) -> Result<(u64, u64), RunError> {
-        let ask = |host: &ResolvedHost| {
-            (host.label == replace.member).then(|| AgentQuestion::to_member_of(host))
-        };
-        let learner = self.fleet.ask_members(&self.plan.agent, ask).await?;
-        let index = learner.first().map_or(0, |(_, answer)| answer.raft_index);
+        let index = self.ask_new_member(replace).await?.raft_index;
         // Old data may lie beside this folder, so only `member` is measured.
         let member = quote_path(&self.replaced_host(replace).data_dir.join("member"));
         let size = format!("du -sk {member}/. 2>/dev/null | sed 's/[^0-9].*//'\n");
@@ -341,16 +254,13 @@ impl RecoveryRun<'_> {
         Ok((kib.saturating_mul(1024), index))
     }
 
-    async fn read_leader_index(
+    /// Reads the cluster's state from a healthy member.
+    pub(super) async fn ask_cluster(
         &self,
         replace: &MemberReplacement,
         step: &RunStep,
-    ) -> Result<u64, RunError> {
-        let question = |host: &ResolvedHost| AgentQuestion {
-            wait_seconds: ELECTED_SECONDS,
-            ..AgentQuestion::to_member_of(host)
-        };
-        Ok(self.ask_healthy_member(replace, step, question).await?.raft_index)
+    ) -> Result<AgentAnswer, RunError> {
+        self.ask_healthy_member(replace, step, AgentQuestion::waiting(ELECTED_SECONDS)).await
     }
 
     /// Checks that the new member and all healthy ones agree: the same membership without learners, and the same history up to a
@@ -365,17 +275,14 @@ impl RecoveryRun<'_> {
         member_ids.insert(replace.member.clone(), id);
         let planned =
             BuiltData { cluster_id: replace.cluster_id, member_ids, ..BuiltData::default() };
-        for part in &step.hosts {
-            (self.fleet.watcher)(RunEvent::Begun {
-                label: self.fleet.hosts[part.host].label.clone(),
-            });
-        }
+        self.report_begun(step);
         let (key, value) = self.plan.probe_entry();
+        let probe = |probe| self.ask_healthy_member(replace, step, probe_question(probe));
         let mut hashings = 0;
         let (answers, mut faults) = loop {
             hashings += 1;
             let put = WriteProbe::Put { key: key.clone(), value: value.clone() };
-            let written = self.probe_cluster(replace, step, put).await?;
+            let written = probe(put).await?;
             let revision = written.probed.unwrap_or(written.revision);
             // A member blocks its writes while it hashes, and this cluster has clients.
             let mut answers = Vec::new();
@@ -394,28 +301,14 @@ impl RecoveryRun<'_> {
                 break (answers, faults);
             }
         };
-        let removed = self.probe_cluster(replace, step, WriteProbe::Remove { key }).await?;
+        let removed = probe(WriteProbe::Remove { key }).await?;
         if faults.is_empty() && removed.probed.is_none() {
             faults.push("the test key could not be deleted".to_owned());
         }
         if !faults.is_empty() {
             return Err(RunError::Cluster { faults });
         }
-        self.note_done_hosts(step, &answers)?;
+        answers.iter().try_for_each(|(label, _)| self.note_done_host(step, label))?;
         Ok(answers)
-    }
-
-    async fn probe_cluster(
-        &self,
-        replace: &MemberReplacement,
-        step: &RunStep,
-        probe: WriteProbe,
-    ) -> Result<AgentAnswer, RunError> {
-        let question = |host: &ResolvedHost| AgentQuestion {
-            wait_seconds: ELECTED_SECONDS,
-            probe: Some(probe.clone()),
-            ..AgentQuestion::to_member_of(host)
-        };
-        self.ask_healthy_member(replace, step, question).await
     }
 }

@@ -4,14 +4,13 @@ use super::{HostStatus, RecoveryRun, RunError, RunEvent, run_all_or_fail};
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
     build::{BuiltData, new_cluster_id},
-    claim::RunOutcome,
     journal::JournalLineKind,
     rescue::{HOLD, TAKE},
-    shell::CLAIM_STEP,
-    spec::ResolvedHost,
     steps::{MemberChange, RunStep, SEND, StepKind, list_steps},
+    survey::healthy_members,
 };
 use etcd_schema::ClusterId;
+use hosts::{facts::RunOutcome, shell::CLAIM_STEP, spec::ResolvedHost};
 use tokio::time::{Duration, Instant};
 
 /// How long the old cluster may take to serve again, if most of its members run.
@@ -38,8 +37,7 @@ pub struct RollbackOutcome {
 impl RollbackOutcome {
     /// The labels of the members that serve.
     pub fn serving_members(&self) -> Vec<&str> {
-        let healthy = self.answers.iter().filter(|(_, answer)| answer.healthy);
-        healthy.map(|(label, _)| label.as_str()).collect()
+        healthy_members(&self.answers)
     }
 }
 
@@ -63,7 +61,7 @@ impl RecoveryRun<'_> {
         // Of two runs that began at the same time, each may have claimed some of the hosts, and neither can continue.
         if undoing.is_empty() {
             self.release_hosts_of(lock, RunOutcome::TakenBack).await?;
-            self.journal.write_line(JournalLineKind::RolledBack, None, None, None)?;
+            self.journal.drop_run()?;
             return Ok(self.inspect_old_cluster(gone).await);
         }
         let of = undoing.len() + 3;
@@ -82,7 +80,7 @@ impl RecoveryRun<'_> {
         self.refuse_if_new_cluster_serves(&outcome)?;
         show_step(of, &self.undo_title(lock));
         self.undo_step(lock).await?;
-        self.journal.write_line(JournalLineKind::RolledBack, None, None, None)?;
+        self.journal.drop_run()?;
         Ok(outcome)
     }
 
@@ -104,14 +102,8 @@ impl RecoveryRun<'_> {
         };
         // Clients that were only restarted go on running.
         let has_undo = has_undo && !step.id.starts_with("restart-");
-        let lines = self.journal.lines()?;
-        let begun = |id: &str| {
-            lines
-                .iter()
-                .any(|line| line.what == JournalLineKind::Begin && line.step.as_deref() == Some(id))
-        };
         // While files are being sent, the host itself has not recorded that the step began.
-        Ok(has_undo && (step.id == SEND || begun(begun_by)))
+        Ok(has_undo && (step.id == SEND || self.journal.has_begun(begun_by)?))
     }
 
     /// Tells an operator what undoing the step does.
@@ -128,7 +120,10 @@ impl RecoveryRun<'_> {
             "set-aside" => "Move any old data back into place".to_owned(),
             "swap-in" => "Move the new data aside".to_owned(),
             "start-etcd" => "Stop the new members".to_owned(),
-            "promote" => format!("Remove the new {} from the cluster", self.replaced_member()),
+            "promote" => format!(
+                "Remove the new {} from the cluster",
+                self.plan.replaced_member().unwrap_or("member")
+            ),
             HOLD => format!("Restart etcd on {}", label()),
             TAKE => format!("Remove the snapshot on {}", label()),
             _ => match step.title.strip_prefix("Start ") {
@@ -136,10 +131,6 @@ impl RecoveryRun<'_> {
                 None => format!("Undo: {}", step.title),
             },
         }
-    }
-
-    fn replaced_member(&self) -> &str {
-        self.plan.replace.as_ref().map_or("member", |replace| replace.member.as_str())
     }
 
     pub(crate) async fn undo_step(&self, step: &RunStep) -> Result<(), RunError> {
@@ -161,7 +152,7 @@ impl RecoveryRun<'_> {
             );
             self.run_host_script(part.host, text)
         });
-        run_all_or_fail(&self.undo_title(step), parts.collect()).await?;
+        run_all_or_fail(&self.undo_title(step), parts).await?;
         Ok(())
     }
 
@@ -219,10 +210,8 @@ impl RecoveryRun<'_> {
             let is_other = self.plan.replace.as_ref().is_some_and(|replace| {
                 replace.others.contains_key(&host.label) && gone != Some(host.label.as_str())
             });
-            (is_other || self.plan.replace.is_none() && runs(host)).then(|| AgentQuestion {
-                wait_seconds: ASKED_SECONDS.min(patience.as_secs()),
-                ..AgentQuestion::to_member_of(host)
-            })
+            (is_other || self.plan.replace.is_none() && runs(host))
+                .then(|| AgentQuestion::waiting(ASKED_SECONDS.min(patience.as_secs())))
         };
         self.fleet.ask_members(&self.plan.agent, question).await
     }

@@ -1,9 +1,16 @@
 //! Sends files to a host until they arrive undamaged, and only those that are missing there.
 
-use super::{RunEvent, RunWatcher, retry_patiently};
+use super::{Fleet, RecoveryRun, RunEvent};
 use crate::{
-    build::MemberFile,
-    shell::{ALREADY_DONE, quote},
+    build::{BuiltData, MemberFile},
+    plan::RecoveryPlan,
+    replace::joining_log_file,
+    steps::{HostCommands, make_parent_dirs},
+};
+use hosts::{
+    quote, quote_path,
+    shell::ALREADY_DONE,
+    spec::ResolvedHost,
     ssh::{HostError, RemoteHost},
 };
 use std::{fs, path::Path};
@@ -57,17 +64,16 @@ pub(super) fn test_sha256(path: &str, sha256: &str) -> String {
 
 /// Sends a file until it has arrived undamaged.
 pub(super) async fn send_file(
+    fleet: &Fleet,
     remote: &RemoteHost,
     receive: &str,
     path: &Path,
     sha256: &str,
     on_bytes: &(dyn Fn(u64) + Send + Sync),
-    watcher: &RunWatcher,
 ) -> Result<(), HostError> {
     let mut sends = 0;
     loop {
-        let stdout =
-            retry_patiently(remote, watcher, || remote.send_file(receive, path, on_bytes)).await?;
+        let stdout = fleet.retry(remote, || remote.send_file(receive, path, on_bytes)).await?;
         let arrived = stdout.lines().last().unwrap_or_default().trim().to_owned();
         if arrived == sha256 {
             return Ok(());
@@ -79,16 +85,8 @@ pub(super) async fn send_file(
         if sends == SENDS_MAX {
             return Err(error);
         }
-        watcher(RunEvent::Again { label, why: error.to_string(), left: None });
+        (fleet.watcher)(RunEvent::Again { label, why: error.to_string(), left: None });
     }
-}
-
-/// Shell commands that run on a host before it is sent files.
-pub(super) struct SendPreparation {
-    /// Fails unless this process still holds the host.
-    pub(super) claim: String,
-    /// Creates the parent directories.
-    pub(super) parents: String,
 }
 
 /// The same as [`receive_command`], but a late process discards the file if the step is done.
@@ -114,11 +112,12 @@ fn write_inline(file: &MemberFile) -> Option<String> {
 /// A script that prints `there NUMBER` for each file that need not be sent. It contains the small
 /// files, because each ssh session costs several round trips and processes.
 fn prepare_script(
+    plan: &RecoveryPlan,
+    host: &ResolvedHost,
     check: &str,
-    prepare: &SendPreparation,
     files: &[(MemberFile, String)],
 ) -> String {
-    let SendPreparation { claim, parents } = prepare;
+    let (claim, parents) = (plan.script_frame(host).check_claim(), make_parent_dirs(plan, host));
     let mut text = format!(
         "{claim}check() {{\n{check}\n}}\nif check; then echo {ALREADY_DONE}; exit; fi\n{parents}\n"
     );
@@ -139,30 +138,52 @@ fn prepare_script(
     format!("main() {{\n{text}}}\nmain </dev/null\n")
 }
 
-/// Sends the files that the host does not have yet. `program` is the path of `lifeboat` on the host.
-pub(super) async fn send_missing_files(
-    remote: &RemoteHost,
-    program: &str,
-    check: &str,
-    prepare: &SendPreparation,
-    files: Vec<(MemberFile, String)>,
-    watcher: &RunWatcher,
-) -> Result<(), HostError> {
-    let look = prepare_script(check, prepare, &files);
-    let there = retry_patiently(remote, watcher, || remote.run_script(&look)).await?;
-    if there.contains(ALREADY_DONE) {
-        return Ok(());
-    }
-    for (number, (file, to)) in files.iter().enumerate() {
-        if there.lines().any(|line| line == format!("there {number}")) {
-            continue;
+impl RecoveryRun<'_> {
+    /// Sends the files that the host does not have yet.
+    pub(super) async fn send_missing_files(
+        &self,
+        part: &HostCommands,
+        built: &BuiltData,
+    ) -> Result<(), HostError> {
+        let (fleet, check) = (self.fleet, &part.check);
+        let (host, remote) = (&fleet.hosts[part.host], fleet.remote(part.host));
+        let program = quote_path(&self.plan.agent.path_on(host));
+        let files = self.files_to_send(host, built);
+        let look = prepare_script(self.plan, host, check, &files);
+        let there = fleet.run_script(remote, &look).await?;
+        if there.contains(ALREADY_DONE) {
+            return Ok(());
         }
-        let of = fs::metadata(&file.path).map_or(0, |found| found.len());
-        let label = remote.label().to_owned();
-        let on_bytes = |bytes| watcher(RunEvent::Sent { label: label.clone(), bytes, of });
-        let take = if file.packed { unpack_command(program) } else { AS_IT_IS.to_owned() };
-        let receive = receive_member_file(&take, file, to, check);
-        send_file(remote, &receive, &file.path, &file.sha256, &on_bytes, watcher).await?;
+        for (number, (file, to)) in files.iter().enumerate() {
+            if there.lines().any(|line| line == format!("there {number}")) {
+                continue;
+            }
+            let of = fs::metadata(&file.path).map_or(0, |found| found.len());
+            let label = remote.label().to_owned();
+            let on_bytes =
+                |bytes| (fleet.watcher)(RunEvent::Sent { label: label.clone(), bytes, of });
+            let take = if file.packed { unpack_command(&program) } else { AS_IT_IS.to_owned() };
+            let receive = receive_member_file(&take, file, to, check);
+            send_file(fleet, remote, &receive, &file.path, &file.sha256, &on_bytes).await?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// The files that a host is sent, each with its path there.
+    fn files_to_send(&self, host: &ResolvedHost, built: &BuiltData) -> Vec<(MemberFile, String)> {
+        let dirs = self.plan.host_dirs(host);
+        let name = host.member.as_ref().map(|member| member.name.as_str()).unwrap_or_default();
+        let folder = self.journal.build_dir();
+        let files = match self.plan.replace {
+            Some(_) => vec![joining_log_file(&folder)],
+            None => built.member_files(&folder, name),
+        };
+        let files = files.into_iter();
+        let path_on_host = |file: &MemberFile| {
+            let folder =
+                if file.folder == "wal" { dirs.new_wal_dir() } else { dirs.new_snap_dir() };
+            quote_path(&folder.join(&file.name))
+        };
+        files.map(|file| (file.clone(), path_on_host(&file))).collect()
+    }
 }

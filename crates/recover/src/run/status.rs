@@ -1,20 +1,18 @@
 //! Finds out how far a run is on each host, and whether another run has followed it.
 
 use super::{RecoveryRun, RunError};
-use crate::{
-    agent::AgentQuestion,
-    claim::{self, PlacedRun, RunClaim, RunOutcome},
-    journal::JournalLineKind,
-    plan::RecoveryPlan,
+use crate::{journal::JournalLineKind, plan::RecoveryPlan, steps::actions::render_condition};
+use futures::future::join_all;
+use hosts::{
+    facts::{PlacedRun, RunClaim, RunOutcome, query_placed_run},
+    quote, quote_path,
     service::ServiceScript,
-    shell::{quote, quote_path, render_condition},
     spec::{ResolvedHost, Service},
     ssh::HostError,
 };
-use tokio::task::JoinSet;
 
 /// What is on a host in the middle of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct HostStatus {
     /// The data in place (`old`, `new` or `none`), and what lies beside them.
     pub data: String,
@@ -25,6 +23,7 @@ pub struct HostStatus {
     /// The last line of the journal on the host.
     pub last: String,
     /// The run whose data are in place, if a run has put them there.
+    #[serde(skip)]
     pub placed: Option<PlacedRun>,
 }
 
@@ -113,7 +112,7 @@ fn status_script(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
              fi\n"
         );
     let data_dir = quote_path(dirs.data_dir());
-    text += &claim::query_placed_run(&host.state_dir, &data_dir);
+    text += &query_placed_run(&host.state_dir, &data_dir);
     frame.read_only_script(&text)
 }
 
@@ -173,48 +172,13 @@ impl RecoveryRun<'_> {
         })
     }
 
-    /// Asks which members serve during a replacement. During a recovery, nobody is asked.
-    pub async fn ask_who_serves(&self) -> Vec<(String, String)> {
-        let mut served = Vec::new();
-        let hosts = self.fleet.hosts.iter();
-        for host in hosts.filter(|host| self.plan.replace.is_some() && host.member.is_some()) {
-            let question = |other: &ResolvedHost| {
-                (other.label == host.label).then(|| AgentQuestion::to_member_of(other))
-            };
-            // If one member cannot be asked, the others are reported all the same.
-            let serves = match self.fleet.ask_members(&self.plan.agent, question).await {
-                Ok(answers) => match answers.first() {
-                    Some((_, answer)) if answer.healthy => "serves".to_owned(),
-                    Some((_, answer)) => {
-                        let why = answer.error.as_deref().unwrap_or("no answer");
-                        format!("does not serve: {why}")
-                    }
-                    None => "was not asked".to_owned(),
-                },
-                Err(error) => format!("cannot be asked: {error}"),
-            };
-            served.push((host.label.clone(), serves));
-        }
-        served
-    }
-
     /// Finds out how far each host is, from the files on it.
     pub async fn inspect_status(&self) -> Vec<(String, Result<HostStatus, HostError>)> {
-        let mut asking = JoinSet::new();
-        let hosts = self.fleet.hosts.iter().enumerate();
-        // A replacement changes one host only.
-        let touched =
-            hosts.filter(|(_, host)| self.plan.replace.is_none() || self.plan.gets_new_data(host));
-        for (number, host) in touched {
-            let text = status_script(self.plan, host);
-            let remote = self.fleet.remotes[number].clone();
-            asking.spawn(async move {
-                let found = remote.run_script(&text).await.map(|answer| HostStatus::parse(&answer));
-                (number, remote.label().to_owned(), found)
-            });
-        }
-        let mut found = asking.join_all().await;
-        found.sort_by_key(|(number, ..)| *number);
-        found.into_iter().map(|(_, label, found)| (label, found)).collect()
+        let touched = self.fleet.present_hosts().filter(|(host, _)| self.plan.touches(host));
+        let asking = touched.map(async |(host, remote)| {
+            let answer = remote.run_script(&status_script(self.plan, host)).await;
+            (host.label.clone(), answer.map(|answer| HostStatus::parse(&answer)))
+        });
+        join_all(asking).await
     }
 }

@@ -5,9 +5,9 @@ use crate::{
     agent::{AgentAnswer, AgentQuestion, ExpectedHash, WriteProbe, find_cluster_faults},
     build::{BuiltData, DataHashes},
     journal::JournalLineKind,
-    spec::ResolvedHost,
-    steps::{HostCommands, RunStep},
+    steps::RunStep,
 };
+use hosts::spec::ResolvedHost;
 
 impl RecoveryRun<'_> {
     /// Waits until all members are healthy, compares them with what was built, and checks that a key can be written, read and
@@ -18,11 +18,7 @@ impl RecoveryRun<'_> {
         built: &BuiltData,
         hashes: DataHashes,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        for part in &step.hosts {
-            (self.fleet.watcher)(RunEvent::Begun {
-                label: self.fleet.hosts[part.host].label.clone(),
-            });
-        }
+        self.report_begun(step);
         // Data that were equal once are not compared again, as clients may have had the history compacted since.
         let mut expected = match self.was_step_done(step)? {
             true => None,
@@ -30,16 +26,22 @@ impl RecoveryRun<'_> {
         };
         let revision = expected.map(|expected| expected.revision);
         let mut answers = self.hash_when_healthy(step, revision).await?;
+        let first = &self.fleet.hosts[step.hosts[0].host].label;
+        let probe = |probe| self.fleet.ask_member(&self.plan.agent, first, probe_question(probe));
         let (key, value) = self.plan.probe_entry();
-        let written =
-            self.probe_first_member(step, WriteProbe::Put { key: key.clone(), value }).await?;
+        let written = probe(WriteProbe::Put { key: key.clone(), value }).await?;
         if answers.iter().any(|(_, answer)| answer.hash_above_compacted) {
             let revision = built.revision.saturating_add(1);
             expected = Some(ExpectedHash { revision, hash_kv: hashes.hash_kv_probed });
-            answers = self.hash_members(Some(revision)).await?;
+            let hash = AgentQuestion {
+                hash_at: Some(revision),
+                ..AgentQuestion::waiting(ELECTED_SECONDS)
+            };
+            let to_members = |host: &ResolvedHost| host.member.as_ref().map(|_| hash.clone());
+            answers = self.fleet.ask_members(&self.plan.agent, to_members).await?;
         }
         let mut faults = find_cluster_faults(built, expected, &answers);
-        let removed = self.probe_first_member(step, WriteProbe::Remove { key }).await?;
+        let removed = probe(WriteProbe::Remove { key }).await?;
         for (what, probed) in [("write", &written), ("removal", &removed)] {
             if faults.is_empty() && probed.probed.is_none() {
                 let why = probed.error.as_deref().unwrap_or("the result could not be read back");
@@ -53,49 +55,31 @@ impl RecoveryRun<'_> {
                 .extend(found.map(|found| found + ": roll the run back and correct etcd.data-dir"));
             return Err(RunError::Cluster { faults });
         }
-        self.note_done_hosts(step, &answers)?;
+        answers.iter().try_for_each(|(label, _)| self.note_done_host(step, label))?;
         Ok(answers)
     }
 
-    /// Reports and records that a step is done on all hosts that answered.
-    pub(super) fn note_done_hosts(
-        &self,
-        step: &RunStep,
-        answers: &[(String, AgentAnswer)],
-    ) -> Result<(), RunError> {
-        for (label, _) in answers {
-            (self.fleet.watcher)(RunEvent::Done { label: label.clone(), already: false });
-            self.journal.write_line(JournalLineKind::Done, Some(&step.id), Some(label), None)?;
+    /// Reports that all hosts of a step have started it.
+    pub(super) fn report_begun(&self, step: &RunStep) {
+        for part in &step.hosts {
+            let label = self.fleet.hosts[part.host].label.clone();
+            (self.fleet.watcher)(RunEvent::Begun { label });
         }
-        Ok(())
+    }
+
+    /// Reports and records that a step is done on a host.
+    pub(super) fn note_done_host(&self, step: &RunStep, label: &str) -> Result<(), RunError> {
+        (self.fleet.watcher)(RunEvent::Done { label: label.to_owned(), already: false });
+        Ok(self.journal.write_line(JournalLineKind::Done, Some(&step.id), Some(label), None)?)
     }
 
     /// Whether the journal says that a step was done on all hosts.
     fn was_step_done(&self, step: &RunStep) -> Result<bool, RunError> {
         let lines = self.journal.lines()?;
-        let of_step = lines.iter().filter(|line| line.step.as_ref() == Some(&step.id));
-        Ok(of_step
-            .into_iter()
-            .any(|line| line.what == JournalLineKind::Done && line.host.is_none()))
+        Ok(lines.iter().any(|line| line.is(JournalLineKind::Done, &step.id) && line.host.is_none()))
     }
+}
 
-    /// Writes or removes the probe's key through the first member of the step.
-    async fn probe_first_member(
-        &self,
-        step: &RunStep,
-        probe: WriteProbe,
-    ) -> Result<AgentAnswer, RunError> {
-        let first =
-            step.hosts.first().map(|part: &HostCommands| &self.fleet.hosts[part.host].label);
-        let question = |host: &ResolvedHost| {
-            let wait_seconds = ELECTED_SECONDS;
-            (Some(&host.label) == first).then(|| AgentQuestion {
-                wait_seconds,
-                probe: Some(probe.clone()),
-                ..AgentQuestion::to_member_of(host)
-            })
-        };
-        let answers = self.fleet.ask_members(&self.plan.agent, question).await?;
-        Ok(answers.into_iter().next().map(|(_, answer)| answer).unwrap_or_default())
-    }
+pub(super) fn probe_question(probe: WriteProbe) -> AgentQuestion {
+    AgentQuestion { probe: Some(probe), ..AgentQuestion::waiting(ELECTED_SECONDS) }
 }

@@ -3,13 +3,16 @@
 use super::{RecoveryRun, RunError, RunEvent};
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
+    steps::RunStep,
+};
+use futures::future::join_all;
+use hosts::{
     facts,
     service::{POD_SECONDS, ServiceScript},
     spec::{ResolvedHost, Service},
-    steps::RunStep,
 };
 use std::time::Duration;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::time::Instant;
 use units::Revision;
 
 /// How long members may take to find each other.
@@ -39,12 +42,9 @@ impl RecoveryRun<'_> {
             };
             let question = |host: &ResolvedHost| {
                 let is_asked = asked.iter().any(|asked| asked.label == host.label);
-                let wait_seconds = WORD_SECONDS;
-                (is_asked && !is_healthy(&host.label)).then(|| AgentQuestion {
-                    wait_seconds,
-                    hash_at: revision,
-                    ..AgentQuestion::to_member_of(host)
-                })
+                let hash =
+                    AgentQuestion { hash_at: revision, ..AgentQuestion::waiting(WORD_SECONDS) };
+                (is_asked && !is_healthy(&host.label)).then_some(hash)
             };
             for (label, answer) in self.fleet.ask_members(&self.plan.agent, question).await? {
                 match answers.iter_mut().find(|(known, _)| *known == label) {
@@ -58,7 +58,7 @@ impl RecoveryRun<'_> {
                 || begun.elapsed() >= patience
                 || !self.find_other_data_dirs(waited_for).await.is_empty()
             {
-                return Ok(self.sort_by_host(answers));
+                return Ok(answers);
             }
             for (label, answer) in waits {
                 let label = label.clone();
@@ -68,31 +68,13 @@ impl RecoveryRun<'_> {
         }
     }
 
-    /// Asks all members of a healthy cluster for their hashes, once.
-    pub(super) async fn hash_members(
-        &self,
-        revision: Option<Revision>,
-    ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        let question = |host: &ResolvedHost| {
-            host.member.as_ref()?;
-            let wait_seconds = ELECTED_SECONDS;
-            Some(AgentQuestion {
-                wait_seconds,
-                hash_at: revision,
-                ..AgentQuestion::to_member_of(host)
-            })
-        };
-        self.fleet.ask_members(&self.plan.agent, question).await
-    }
-
     /// Finds members whose etcd uses another data directory than the run has filled. It would be pointless to wait for them.
     pub(super) async fn find_other_data_dirs(
         &self,
         is_asked: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        let mut asking = JoinSet::new();
-        let hosts = self.fleet.hosts.iter().zip(&self.fleet.remotes);
-        for (host, remote) in hosts.filter(|(host, _)| is_asked(&host.label)) {
+        let hosts = self.fleet.present_hosts().filter(|(host, _)| is_asked(&host.label));
+        let asking = hosts.map(async |(host, remote)| {
             let frame = self.plan.script_frame(host);
             let run_dir = frame.run_dir();
             let facts = self.plan.host_facts(host);
@@ -102,24 +84,12 @@ impl RecoveryRun<'_> {
                 "if {running}; then\n{}fi",
                 facts::find_open_data_dir(host)
             ));
-            let (host, remote) = (host.clone(), remote.clone());
-            asking.spawn(async move {
-                // Whoever needs this host reports that it does not answer.
-                let answer = remote.run_script(&text).await.ok()?;
-                let other = facts::parse_answer(&answer, 0.0, 0.0).data_elsewhere?;
-                Some(format!("{}: {}", host.label, facts::describe_other_data_dir(&other, &host)))
-            });
-        }
-        let mut found: Vec<_> = asking.join_all().await.into_iter().flatten().collect();
-        found.sort();
-        found
-    }
-
-    fn sort_by_host(&self, mut answers: Vec<(String, AgentAnswer)>) -> Vec<(String, AgentAnswer)> {
-        let host_index =
-            |label: &str| self.fleet.hosts().iter().position(|host| host.label == label);
-        answers.sort_by_key(|(label, _)| host_index(label));
-        answers
+            // Whoever needs this host reports that it does not answer.
+            let answer = remote.run_script(&text).await.ok()?;
+            let other = facts::parse_answer(&answer, 0.0, 0.0).data_elsewhere?;
+            Some(format!("{}: {}", host.label, facts::describe_other_data_dir(&other, host)))
+        });
+        join_all(asking).await.into_iter().flatten().collect()
     }
 }
 

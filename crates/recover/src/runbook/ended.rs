@@ -1,12 +1,10 @@
 //! Describes the result of a run or a rollback.
 
 use super::replace;
-use crate::{
-    journal::JournalLine,
-    plan::RecoveryPlan,
-    run::RollbackOutcome,
+use crate::{journal::JournalLine, plan::RecoveryPlan, run::RollbackOutcome};
+use hosts::{
+    quote_path,
     service::ServiceScript,
-    shell::quote_path,
     spec::{ResolvedHost, Service},
 };
 use std::fmt::Write as _;
@@ -44,9 +42,7 @@ fn describe_kept_manifests(plan: &RecoveryPlan, lines: &[JournalLine]) -> String
     let mut text = String::new();
     let was_stopped = lines.iter().any(|line| line.step.as_deref() == Some("stop-etcd"));
     let hosts = plan.hosts();
-    let without_data = |host: &&ResolvedHost| {
-        !plan.has_old_data(host) && (plan.replace.is_none() || plan.gets_new_data(host))
-    };
+    let without_data = |host: &&ResolvedHost| !plan.has_old_data(host) && plan.touches(host);
     for host in hosts.iter().filter(without_data).filter(|_| was_stopped) {
         let Service::StaticPod(manifest) = &host.service else { continue };
         let run_dir = plan.script_frame(host).run_dir();
@@ -116,7 +112,7 @@ pub fn warn_not_serving(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Optio
         text += &format!("\n  cannot query the cluster: {why}");
     }
     for (label, answer) in silent {
-        let why = answer.error.as_deref().unwrap_or("no response");
+        let why = answer.failure();
         text += &format!("\n  {label}: {why}");
     }
     for (label, status) in outcome.hosts.iter().filter(|(_, status)| !status.is_etcd_running()) {
@@ -132,9 +128,7 @@ pub fn warn_not_serving(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Optio
 pub fn list_old_data(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
     let hosts = plan.hosts();
-    let had = |host: &&ResolvedHost| {
-        plan.has_old_data(host) && (plan.replace.is_none() || plan.gets_new_data(host))
-    };
+    let had = |host: &&ResolvedHost| plan.has_old_data(host) && plan.touches(host);
     for host in hosts.iter().filter(had) {
         for dir in plan.host_dirs(host).swapped_dirs() {
             let _ = writeln!(text, "{}: old data: {}", host.label, quote_path(&dir.old));

@@ -6,9 +6,9 @@ use crate::{
     plan::RecoveryPlan,
     replace::{LEFT_ALONE, MemberReplacement},
     run::RollbackOutcome,
-    ssh::ssh_command_line,
     steps::list_steps,
 };
+use hosts::ssh::ssh_command_line;
 use std::fmt::Write as _;
 
 pub(super) fn render_replacement_summary(
@@ -64,9 +64,7 @@ pub(super) fn describe_replacement_rollback(
     let had_data =
         plan.hosts().iter().any(|host| plan.gets_new_data(host) && plan.has_old_data(host));
     let (member, others) = (&replace.member, replace.others.len());
-    let was = |what: JournalLineKind, step: &str| {
-        lines.iter().any(|line| line.what == what && line.step.as_deref() == Some(step))
-    };
+    let was = |what: JournalLineKind, step: &str| lines.iter().any(|line| line.is(what, step));
     let left_alone = was(JournalLineKind::Failed, LEFT_ALONE);
     let data = match left_alone || !had_data {
         true => "",

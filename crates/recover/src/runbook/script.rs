@@ -2,12 +2,16 @@
 
 use super::render_summary;
 use crate::{
-    claim::{self, RunOutcome},
+    claim,
     plan::RecoveryPlan,
-    shell::{EXTEND_PATH, quote},
+    steps::{HostCommands, RunStep, StepKind, list_steps},
+};
+use hosts::{
+    facts::RunOutcome,
+    quote,
+    shell::{EXTEND_PATH, wrap_in_main},
     spec::ResolvedHost,
     ssh::{ssh_command_line, with_root_rights},
-    steps::{HostCommands, RunStep, StepKind, list_steps},
 };
 use jiff::Timestamp;
 use std::fmt::Write as _;
@@ -43,50 +47,32 @@ pub fn render_shell_script(plan: &RecoveryPlan, now: Timestamp) -> String {
     for step in list_steps(plan) {
         let _ = writeln!(text, "\nstep {}", quote(&step.title));
         if step.kind == StepKind::Send {
-            write_host_commands(&mut text, plan, &hosts, &step, copy_snapshot);
+            text += &run_on_each(&step, |part| copy_snapshot(plan, &hosts[part.host]));
         }
-        write_host_commands(&mut text, plan, &hosts, &step, ssh_step);
+        text += &run_on_each(&step, |part| ssh_step(plan, &hosts[part.host], &step, part));
     }
     let first = &list_steps(plan)[0];
     let _ = writeln!(text, "\nstep {}", quote("Unlock the hosts"));
-    write_host_commands(&mut text, plan, &hosts, first, |plan, host, _, _| {
+    text += &run_on_each(first, |part| {
+        let host = &hosts[part.host];
         let end = claim::end_and_release(plan, host, RunOutcome::Finished);
-        ssh_script(host, &format!("set -eu\nmain() {{\n{end}\n}}\nmain </dev/null\n"))
+        ssh_script(host, &wrap_in_main(&end))
     });
     text += "\necho 'the cluster is recovered'\n";
     text
 }
 
 /// Writes one command for each host of a step. They run at the same time.
-fn write_host_commands(
-    text: &mut String,
-    plan: &RecoveryPlan,
-    hosts: &[ResolvedHost],
-    step: &RunStep,
-    command: impl Fn(&RecoveryPlan, &ResolvedHost, &RunStep, &HostCommands) -> String,
-) {
-    *text += "pids=\n";
-    for part in &step.hosts {
-        *text += &command(plan, &hosts[part.host], step, part);
-        *text += "pids=\"$pids $!\"\n";
-    }
-    *text += "finish\n";
+fn run_on_each(step: &RunStep, command: impl Fn(&HostCommands) -> String) -> String {
+    let commands = step.hosts.iter().map(|part| command(part) + "pids=\"$pids $!\"\n");
+    format!("pids=\n{}finish\n", commands.collect::<String>())
 }
 
-fn copy_snapshot(
-    plan: &RecoveryPlan,
-    host: &ResolvedHost,
-    _: &RunStep,
-    _: &HostCommands,
-) -> String {
+fn copy_snapshot(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     let run_dir = plan.script_frame(host).run_dir();
     let sudo = host.ssh.sudo.unwrap_or(true);
     let inner = quote(&format!("umask 077; mkdir -p {run_dir} && cat >{run_dir}/snapshot.db"));
-    let line = with_root_rights(
-        &format!("exec sh -c {inner}"),
-        &format!("exec sudo -n sh -c {inner}"),
-        sudo,
-    );
+    let line = with_root_rights(&format!("sh -c {inner}"), sudo);
     format!("{} {} <\"$snapshot\" &\n", ssh_command_line(host), quote(&line))
 }
 
@@ -99,9 +85,7 @@ fn ssh_step(
     let frame = plan.script_frame(host);
     let by_hand = part.by_hand.as_deref().unwrap_or(&part.run);
     let text = match step.kind {
-        StepKind::Verify | StepKind::Member(_) => {
-            format!("set -eu\nmain() {{\n{by_hand}\n}}\nmain </dev/null\n")
-        }
+        StepKind::Verify | StepKind::Member(_) => wrap_in_main(by_hand),
         StepKind::Script | StepKind::Send | StepKind::Fetch => {
             frame.step_script(&step.id, &part.check, by_hand)
         }
@@ -110,7 +94,7 @@ fn ssh_step(
 }
 
 fn ssh_script(host: &ResolvedHost, script: &str) -> String {
-    let line = with_root_rights("exec sh -s", "exec sudo -n sh -s", host.ssh.sudo.unwrap_or(true));
+    let line = with_root_rights("sh -s", host.ssh.sudo.unwrap_or(true));
     format!(
         "{} {} <<'LIFEBOAT' &\n{EXTEND_PATH}{script}LIFEBOAT\n",
         ssh_command_line(host),

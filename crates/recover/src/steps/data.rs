@@ -5,12 +5,9 @@ use super::{
     disks::{report_missing_disk, test_mounted},
     quoted_parent, test_exists,
 };
-use crate::{
-    facts::EtcdDirectory,
-    plan::PullSettings,
-    shell::{quote, quote_path},
-};
+use crate::plan::PullSettings;
 use data_swap::SwapScope;
+use hosts::{facts::EtcdDirectory, quote, quote_path};
 use std::path::{Path, PathBuf};
 
 impl StepBuilder<'_> {

@@ -1,7 +1,7 @@
 //! Checks that the disks of a host's directories are mounted, as one may be missing after a reboot.
 
 use super::{HostCommands, StepBuilder};
-use crate::shell::quote;
+use hosts::quote;
 use std::{collections::BTreeSet, path::Path};
 
 impl StepBuilder<'_> {

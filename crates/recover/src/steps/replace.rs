@@ -1,26 +1,18 @@
 //! The steps that replace one member.
 
 use super::{
-    HostCommands, MemberChange, RunStep, SEND, StepBuilder, StepKind, new_step, start_client_steps,
+    HostCommands, MemberChange, RunStep, SEND, StepBuilder, StepKind, new_step, script_step,
+    start_client_steps,
 };
-use crate::{
-    plan::RecoveryPlan,
-    replace::MemberReplacement,
-    service::unit_name,
-    shell::{CLAIM_STEP, quote, quote_path},
-    spec::Service,
-};
+use crate::{plan::RecoveryPlan, replace::MemberReplacement};
+use hosts::{quote, quote_path, service::unit_name, shell::CLAIM_STEP, spec::Service};
 
 pub(super) fn list_replacement_steps(
     plan: &RecoveryPlan,
     replace: &MemberReplacement,
 ) -> Vec<RunStep> {
     let hosts = plan.hosts();
-    let builders: Vec<_> = hosts
-        .iter()
-        .enumerate()
-        .map(|(number, host)| StepBuilder::new(number, plan, host))
-        .collect();
+    let builders = StepBuilder::for_hosts(plan, &hosts);
     let named = |label: &str| builders.iter().find(|builder| builder.host.label == label);
     let lost = named(&replace.member).expect("the plan was made for a host of its file");
     let asked = replace.through.first().and_then(|label| named(label)).unwrap_or(lost);
@@ -38,10 +30,9 @@ pub(super) fn list_replacement_steps(
     let urls = lost.host.member.as_ref().map(|member| member.peer_urls.join(","));
     let as_learner = if replace.learner { " --learner" } else { "" };
 
-    let mut steps = vec![new_step(
+    let mut steps = vec![script_step(
         CLAIM_STEP,
         "Lock the hosts for this run",
-        StepKind::Script,
         builders.iter().map(StepBuilder::claim_host),
     )];
     if lost.clients_to_stop().next().is_some() {

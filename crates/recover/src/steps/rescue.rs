@@ -1,10 +1,8 @@
 //! The steps that make a snapshot of a member's own data, before these are set aside.
 
 use super::{HostCommands, RunStep, StepBuilder, StepKind, new_step, test_absent};
-use crate::{
-    rescue,
-    shell::{quote, quote_path},
-};
+use crate::rescue;
+use hosts::{quote, quote_path};
 
 impl StepBuilder<'_> {
     /// The steps that make a snapshot of this host's data and fetch it.

@@ -1,10 +1,11 @@
 //! Commands that stop and start etcd and its clients.
 
 use super::{HostCommands, RunStep, StepBuilder, StepKind, new_step};
-use crate::{
+use hosts::{
+    quote, quote_path,
     service::ServiceScript,
-    shell::{quote, quote_path, sync_file, wait_until},
-    spec::ClientService,
+    shell::{sync_file, wait_until},
+    spec::{ClientService, Service},
 };
 
 /// How long a process may keep the database open after it was told to stop.
@@ -23,31 +24,23 @@ impl StepBuilder<'_> {
         self.known_clients().filter(|client| !client.restart)
     }
 
-    fn client_shell<'s>(&'s self, client: &'s ClientService) -> ServiceScript<'s> {
-        ServiceScript::with_pods(
-            &client.service,
-            &self.run_dir,
-            &self.plan.host_facts(self.host).pods,
-        )
+    fn shell<'s>(&'s self, service: &'s Service) -> ServiceScript<'s> {
+        ServiceScript::with_pods(service, &self.run_dir, &self.plan.host_facts(self.host).pods)
     }
 
     pub(super) fn etcd_shell(&self) -> ServiceScript<'_> {
-        ServiceScript::with_pods(
-            &self.host.service,
-            &self.run_dir,
-            &self.plan.host_facts(self.host).pods,
-        )
+        self.shell(&self.host.service)
     }
 
     pub(super) fn stop_clients(&self) -> HostCommands {
         let stopped: Vec<_> = self
             .clients_to_stop()
-            .map(|client| self.client_shell(client).test_is_stopped())
+            .map(|client| self.shell(&client.service).test_is_stopped())
             .collect();
         let check = format!("{} || {{ {}; }}", self.test_started(), stopped.join(" && "));
         let each = |text: &dyn Fn(ServiceScript<'_>) -> String| {
             let texts: Vec<_> =
-                self.clients_to_stop().map(|client| text(self.client_shell(client))).collect();
+                self.clients_to_stop().map(|client| text(self.shell(&client.service))).collect();
             texts.join("\n")
         };
         self.new_commands(check, each(&|shell| shell.stop()), each(&|shell| shell.start()))
@@ -119,7 +112,7 @@ impl StepBuilder<'_> {
     }
 
     fn start_client(&self, client: &ClientService, id: &str) -> HostCommands {
-        let shell = self.client_shell(client);
+        let shell = self.shell(&client.service);
         // A restarted client looks the same as before, so a file notes that the step is done.
         let done = format!("{}/{}", self.run_dir, quote(&format!("{id}.done")));
         let mut run = match client.restart {

@@ -1,8 +1,9 @@
 //! The steps that swap directories. `data_swap` says what is renamed; these steps add that no etcd runs meanwhile.
 
+use super::actions::{render_actions, render_condition};
 use super::{HostCommands, StepBuilder, test_exists};
-use crate::shell::{quote_path, render_actions, render_condition};
 use data_swap::SwappedDir;
+use hosts::quote_path;
 
 impl StepBuilder<'_> {
     /// Shell expression: exit 0 if the new data are in place.

@@ -1,14 +1,19 @@
 //! Runs the commands for real, with the `sh` of this machine and in folders with spaces in their names.
 
+use super::actions::render_actions;
 use super::*;
-use crate::{
+use crate::plan::{PullSettings, tests::example_plan};
+use data_swap::SwappedDir;
+use hosts::{
     facts::{EtcdDirectory, HostFacts},
-    plan::{PullSettings, tests::example_plan},
-    shell::{ALREADY_DONE, DONE, render_actions},
+    shell::{ALREADY_DONE, DONE},
     spec::ClusterSpec,
 };
-use data_swap::SwappedDir;
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// A host that is a folder on this machine.
 struct Scene {
@@ -146,11 +151,11 @@ impl Scene {
 
     /// Creates the files that `lifeboat` sends over ssh.
     fn receive(&self) {
-        let to = new_data_dirs(&self.plan, &self.plan.hosts()[0]);
-        fs::create_dir_all(&to.snap).unwrap();
-        fs::create_dir_all(&to.wal).unwrap();
-        fs::write(to.snap.join("db"), "new").unwrap();
-        fs::write(to.wal.join("0.wal"), "new").unwrap();
+        let to = self.plan.host_dirs(&self.plan.hosts()[0]);
+        fs::create_dir_all(to.new_snap_dir()).unwrap();
+        fs::create_dir_all(to.new_wal_dir()).unwrap();
+        fs::write(to.new_snap_dir().join("db"), "new").unwrap();
+        fs::write(to.new_wal_dir().join("0.wal"), "new").unwrap();
     }
 
     fn root(&self) -> std::path::PathBuf {

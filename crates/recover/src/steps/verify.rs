@@ -1,7 +1,7 @@
 //! Commands with which a person checks the members. A run asks them itself.
 
 use super::{HostCommands, StepBuilder};
-use crate::shell::{quote, quote_path, wait_until};
+use hosts::{quote, quote_path, shell::wait_until};
 
 /// How long the printed script waits for the members to become healthy.
 const HEALTHY_SECONDS: u32 = 120;

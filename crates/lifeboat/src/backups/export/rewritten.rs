@@ -12,7 +12,7 @@ use crate::{
 };
 use backup::scratch::Scratch;
 use export::{DistributionFiles, ExportContent, FileTree};
-use recover::platform::Platform;
+use hosts::platform::Platform;
 use source::{RequestedBump, ResolvedPoint};
 use std::path::Path;
 use units::Revision;

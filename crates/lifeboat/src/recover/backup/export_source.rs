@@ -2,7 +2,7 @@
 
 use super::{BackupArgs, BackupLocation, BackupSource};
 use crate::{backups::place, context::CommandContext, report::Failure};
-use recover::{
+use hosts::{
     platform::ExportSource,
     quote,
     spec::{ClusterName, ClusterSpec},

@@ -8,7 +8,8 @@ use crate::{
     source_args::PointArg,
 };
 use history::RestorePoint;
-use recover::{PointMatch, RecoveryPlan, RecoveryRequest, RequestedPoint, spec::ClusterSpec};
+use hosts::spec::ClusterSpec;
+use recover::{PointMatch, RecoveryPlan, RecoveryRequest, RequestedPoint};
 
 impl PointArg {
     /// Returns the point as a plan stores it, or `None` for `latest`.

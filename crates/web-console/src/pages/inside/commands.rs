@@ -115,7 +115,7 @@ impl Undelete<'_> {
             } };
         }
         let separator = if self.key.starts_with(b"-") { "-- " } else { "" };
-        let key = format!("{separator}{}", recover::quote_bytes(self.key));
+        let key = format!("{separator}{}", hosts::quote_bytes(self.key));
         let get = self.command(scope, &["inspect", "get", "--at", at]);
         html! {
             @if exists && !self.is_plain {

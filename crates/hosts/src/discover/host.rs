@@ -1,0 +1,275 @@
+//! Reports which etcd a host runs, how, and what uses it, from the host's inventory.
+//!
+//! ```text
+//!   units ─────────────┐                                    ┌─ the one to recover ─▶ name, URLs, directories, certificates
+//!   static pods ───────┼─▶ etcds, compared with processes ──┤
+//!   docker containers ─┘                                    └─ the others are named
+//! ```
+//!
+//! What would be started counts more than what runs, as a recovery starts it anew. Where the two differ, a finding says so.
+
+mod certificates;
+mod choice;
+mod clients;
+mod containers;
+mod description;
+mod files;
+mod platforms;
+mod pods;
+mod processes;
+mod units;
+
+use super::finding::Finding;
+use super::gather::HostInventory;
+use crate::platform::{Installation, Platform};
+use crate::spec::{ClientCertificates, ClientService, Service};
+use etcd_launch::{ConfigFileError, EtcdConfig, Launch, etcd_version_of_image};
+use files::InventoryFiles;
+use std::{collections::BTreeMap, path::PathBuf};
+
+/// Settings whose value the user must find out if only the running system could tell it.
+const NEEDED_SETTINGS: [&str; 7] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-advertise-peer-urls",
+    "advertise-client-urls",
+    "initial-cluster",
+    "cert-file",
+];
+
+/// Settings that name a certificate or a key.
+pub const TLS_SETTINGS: [&str; 10] = [
+    "cert-file",
+    "key-file",
+    "client-cert-file",
+    "client-key-file",
+    "trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-client-cert-file",
+    "peer-client-key-file",
+    "peer-trusted-ca-file",
+];
+
+/// What was found out about a host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostReport {
+    /// The host as the user gave it.
+    pub host: String,
+    /// The name that it gives itself.
+    pub hostname: String,
+    /// The etcd that is to be recovered.
+    pub etcd: Option<HostEtcd>,
+    /// The host's other etcds, if it is not certain which one is meant.
+    pub others: Vec<HostEtcd>,
+    /// The host's other etcds, if it is certain.
+    pub ignored: Vec<HostEtcd>,
+    /// The distributions that are installed, whether or not they run etcd.
+    pub installations: Vec<Installation>,
+    /// The services that use etcd, in the order in which they are stopped and started.
+    pub clients: Vec<ClientService>,
+    /// What the user must know.
+    pub findings: Vec<Finding>,
+    /// What the next visit must ask for, such as `file /etc/etcd.yml`.
+    pub requests: Vec<String>,
+}
+
+/// An etcd of a host. Paths are those of the host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostEtcd {
+    /// The unit, manifest or process that it was found by: `etcd.service`, `/etc/kubernetes/manifests/etcd.yaml`.
+    pub title: String,
+    /// How it is started and stopped; none if only a process was found.
+    pub service: Option<Service>,
+    /// All its settings.
+    pub config: EtcdConfig,
+    /// Its data directory; none if the host has it in no directory.
+    pub data_dir: Option<PathBuf>,
+    /// The directory of its log, if that is not in the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// `USER:GROUP` of the service. It matters only where there are no data yet that have an owner.
+    pub owner: Option<String>,
+    /// `USER:GROUP` of its unit, with or without data, unless the unit only starts a container.
+    pub unit_user: Option<String>,
+    /// The certificates for a client on the host, if etcd has TLS.
+    pub certificates: Option<ClientCertificates>,
+    /// Whether those are the server's own, as no others were found.
+    pub uses_server_certificate: bool,
+    /// The server's own certificate.
+    pub server_certificate: Option<PathBuf>,
+    /// Its certificates and keys, by the names of their flags.
+    pub tls_files: BTreeMap<String, PathBuf>,
+    /// The certificates, keys, config file and environment files that it starts with.
+    pub files: Vec<PathBuf>,
+    /// Its version, `3.5.12`.
+    pub version: Option<String>,
+    /// Whether an unknown program starts it, which may change its settings.
+    pub wrapped: bool,
+    /// Whether it runs.
+    pub running: bool,
+    /// Whether it starts when the host boots.
+    pub enabled: bool,
+    /// Whether it was started since the host has booted, or something keeps it running.
+    pub was_started: bool,
+}
+
+/// Reports on a host that was visited. `host` is its name as the user gave it.
+pub fn examine_host(host: &str, inventory: &HostInventory) -> HostReport {
+    let mut report = HostReport {
+        host: host.to_owned(),
+        hostname: inventory.system.get("hostname").unwrap_or_default().to_owned(),
+        ..HostReport::default()
+    };
+    let platforms = inventory.system.get_all("platform").filter_map(Platform::by_name);
+    platforms.for_each(|platform| report.report_platform(platform));
+    let files = InventoryFiles::new(inventory);
+    let units = units::scan_units(inventory, &files, &mut report);
+    let mut etcds = units.etcds;
+    etcds.extend(pods::find_pod_etcds(inventory, &files, &mut report));
+    etcds.extend(containers::find_docker_etcds(inventory, &files, &mut report));
+    processes::match_processes(&files, inventory, &units.platforms, &mut etcds, &mut report);
+    for etcd in &etcds {
+        let dir = etcd.data_dir.as_ref().map(|dir| dir.display().to_string());
+        if let Some(dir) = dir.filter(|dir| !inventory.directories.contains_key(dir)) {
+            files.request::<()>("directory", &dir);
+        }
+    }
+    report.choose_etcd(etcds, inventory);
+    match report.etcd.take() {
+        Some(etcd) => {
+            report.report_unknown_settings(&etcd);
+            let owner = etcd.owner.clone().filter(|_| !etcd.has_data(inventory));
+            report.etcd = Some(HostEtcd { owner, ..etcd });
+        }
+        None => {
+            units.platforms.iter().for_each(|(_, platform)| report.report_platform(*platform));
+            if report.findings.iter().all(|finding| !finding.is_refusal()) {
+                report.report_missing("etcd", &units::explain_absence(&units.other_programs));
+            }
+        }
+    }
+    platforms::add_other_installations(inventory, &files, &mut report);
+    report.clients = clients::find_clients(inventory);
+    report.requests = files.into_requests();
+    report
+}
+
+impl HostReport {
+    /// All etcds of the host, the chosen one first.
+    pub fn all_etcds(&self) -> impl Iterator<Item = &HostEtcd> {
+        self.etcd.iter().chain(&self.others).chain(&self.ignored)
+    }
+
+    /// Adds a distribution of Kubernetes that runs etcd itself. Several signs may point to the same one.
+    fn report_platform(&mut self, platform: Platform) {
+        let finding = Finding::RunByPlatform { host: self.host.clone(), platform };
+        if !self.findings.contains(&finding) {
+            self.findings.push(finding);
+        }
+    }
+
+    fn report_unreadable(&mut self, error: &ConfigFileError) {
+        let why = etcd_live::one_line(error);
+        self.findings.push(Finding::Unreadable { host: self.host.clone(), why });
+    }
+
+    fn report_missing(&mut self, what: &'static str, hint: &str) {
+        let host = Some(self.host.clone());
+        self.findings.push(Finding::NotFound { host, what, hint: hint.to_owned() });
+    }
+
+    /// Names what the user must still find out about the etcd that was chosen.
+    fn report_unknown_settings(&mut self, etcd: &HostEtcd) {
+        if etcd.service.is_none() {
+            let hint = format!("{} was started manually: set service.command", etcd.title);
+            self.report_missing("etcd service", &hint);
+        }
+        for setting in NEEDED_SETTINGS {
+            let Some((written, origin)) = etcd.config.unknown_setting(setting) else { continue };
+            let hint = format!("cannot resolve {written} in {origin}");
+            self.report_missing(setting, &hint);
+        }
+        if let (None, Some(dir)) = (&etcd.data_dir, etcd.config.data_dir()) {
+            self.report_missing("data-dir", &format!("{dir} is not mounted from a host directory"));
+        }
+        let has_tls = etcd.config.client_urls().iter().any(|url| url.starts_with("https:"));
+        match &etcd.certificates {
+            None if has_tls => self.report_missing("certificates", "etcd uses TLS"),
+            Some(ClientCertificates { ca: None, .. }) => {
+                self.report_missing("certificates.ca", "the CA that signed etcd's certificate");
+            }
+            _ => {}
+        }
+        if etcd.uses_server_certificate {
+            self.findings.push(Finding::ServerCertificate { host: self.host.clone() });
+        }
+    }
+}
+
+impl HostEtcd {
+    /// An etcd that is started so. How it is stopped and started is for the caller to add.
+    fn from_launch(
+        title: &str,
+        launch: &Launch,
+        files: &InventoryFiles<'_>,
+        inventory: &HostInventory,
+    ) -> Result<Self, ConfigFileError> {
+        let config = launch.read_etcd_config(title, files)?;
+        let on_host = |path: &str| launch.path_on_host(path);
+        let (certificates, uses_server_certificate) =
+            certificates::find_client_certificates(inventory, &config, &launch.variables, &on_host);
+        let version = match &launch.image {
+            Some(image) => etcd_version_of_image(image),
+            None => {
+                let program = launch.command.first();
+                program.and_then(|program| inventory.etcd_version(program, &launch.mounts))
+            }
+        };
+        let tls_files = TLS_SETTINGS.iter().filter_map(|flag| config.get(flag));
+        let config_file = config.file().into_iter();
+        let env_files = launch.variables.iter().map(|variable| PathBuf::from(&variable.source));
+        let mut files: Vec<_> = tls_files.chain(config_file).filter_map(on_host).collect();
+        files.extend(env_files.filter(|source| source.is_absolute()));
+        let locate = |flag: &&str| Some(((*flag).to_owned(), on_host(config.get(flag)?)?));
+        Ok(Self {
+            title: title.to_owned(),
+            tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
+            files,
+            data_dir: config.data_dir().as_deref().and_then(on_host),
+            wal_dir: config.wal_dir().and_then(on_host),
+            server_certificate: config.client_tls().cert.as_deref().and_then(on_host),
+            certificates,
+            uses_server_certificate,
+            version: version.map(str::to_owned),
+            config,
+            ..Self::default()
+        })
+    }
+
+    /// Takes what is unknown from the same etcd as it runs.
+    fn fill_unknown_from(&mut self, running: &Self) {
+        let is_unknown = |flag| self.config.unknown_setting(flag).is_some();
+        if is_unknown("data-dir") || is_unknown("name") {
+            self.data_dir = self.data_dir.take().or_else(|| running.data_dir.clone());
+        }
+        if is_unknown("wal-dir") {
+            self.wal_dir.clone_from(&running.wal_dir);
+        }
+        self.config.fill_unknown_from(&running.config);
+        self.version = self.version.take().or_else(|| running.version.clone());
+    }
+
+    fn has_data(&self, inventory: &HostInventory) -> bool {
+        let dir = self.data_dir.as_ref().map(|dir| dir.display().to_string());
+        let directory = dir.and_then(|dir| inventory.directories.get(&dir));
+        directory.is_some_and(|directory| directory.get("member").is_some())
+    }
+}
+
+#[cfg(test)]
+mod forms;
+#[cfg(test)]
+mod procedures;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,127 @@
+//! Starts and stops static pods: kubelet runs a pod as long as its manifest is in a certain folder.
+//!
+//! ```text
+//!   stopped   the manifest is moved away ─▶ kubelet stops the containers, or else we do
+//!   started   the manifest is moved back ─▶ kubelet is restarted, and starts the pod at once
+//! ```
+//!
+//! A kubelet that has reached no API server since it was started, as after a power cut, stops no pod whose manifest is gone: it
+//! cannot tell yet which pods it is to run. When the manifest is back, it takes the new pod for the old one, and waits with it for
+//! minutes. One that is restarted then knows nothing of the old pod, nor that this one has failed before.
+
+use super::ServiceScript;
+use crate::shell::{UPTIME, quote, quote_path, wait_while_doing};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// How many seconds kubelet may take to begin stopping a pod. It sees at once that a manifest is gone.
+const KUBELET_SECONDS: u32 = 10;
+/// How many seconds a pod must have been stopped. One whose container fails again and again does not run most of the time, and kubelet may
+/// just be about to start it once more.
+const SETTLED_SECONDS: u32 = 5;
+/// How many seconds a container may take to end before it is killed. kubelet has the same default.
+const GRACE_SECONDS: u32 = 30;
+/// How many bytes of a process's name the kernel keeps.
+const COMM_BYTES: usize = 15;
+/// The namespace of Kubernetes' own pods.
+const KUBE_SYSTEM: &str = "kube-system";
+
+/// The names by which the containers of a pod are found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct PodContainers {
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The names of its containers.
+    pub names: Vec<String>,
+}
+
+impl PodContainers {
+    /// The usual names, for a manifest that was not read: one container, named as the file.
+    pub(crate) fn from_file_name(file: String) -> Self {
+        Self { namespace: KUBE_SYSTEM.to_owned(), names: vec![file] }
+    }
+
+    /// Shell command: prints the ids of the running containers.
+    fn list_ids(&self) -> String {
+        format!(
+            "crictl ps -q --name {} --label {}",
+            quote(&format!("^({})$", self.names.join("|"))),
+            quote(&format!("io.kubernetes.pod.namespace={}", self.namespace))
+        )
+    }
+
+    /// The names of their processes, by which they are found where there is no crictl.
+    pub(crate) fn process_names(&self) -> Vec<String> {
+        self.names.iter().map(|name| name.chars().take(COMM_BYTES).collect()).collect()
+    }
+
+    /// Shell expression: exit 0 while one of the containers runs.
+    pub(super) fn test_is_running(&self) -> String {
+        format!(
+            "{{ if ids=$({} 2>/dev/null); then [ -n \"$ids\" ]; else pgrep -x {} >/dev/null; fi; }}",
+            self.list_ids(),
+            quote(&self.process_names().join("|"))
+        )
+    }
+}
+
+impl ServiceScript<'_> {
+    /// Moves the manifest away, and waits until the pod has stopped.
+    pub(super) fn stop_pod(&self, manifest: &Path, seconds: u32) -> String {
+        let containers = self.pod_containers();
+        // If kubelet did not stop the first pod in time, it will not stop the others either.
+        let stop = format!(
+            "if [ $waited -ge ${{kubelet_has:-{KUBELET_SECONDS}}} ] && {}; then kubelet_has=0; crictl stop --timeout {GRACE_SECONDS} $({}) >/dev/null 2>&1 || true; fi",
+            containers.test_is_running(),
+            containers.list_ids()
+        );
+        format!(
+            "mkdir -p {}/manifests\n\
+             touch {}\n\
+             if [ -e {manifest} ]; then mv {manifest} {}; fi\n\
+             sync\n\
+             {}",
+            self.run_dir,
+            self.kubelet_restart_marker(),
+            self.kept_manifest_path(),
+            wait_while_doing(
+                &format!(
+                    "[ $(({UPTIME}-begun)) -ge {SETTLED_SECONDS} ] && ! {}",
+                    containers.test_is_running()
+                ),
+                seconds,
+                &format!("{} to stop", self.service.name()),
+                &stop
+            ),
+            manifest = quote_path(manifest),
+        )
+    }
+
+    /// Moves the manifest back, and restarts kubelet, which then starts the pod at once.
+    pub(super) fn start_pod(&self, manifest: &Path) -> String {
+        // kubelet ignores names that begin with a dot, so it never reads half a manifest.
+        let hidden = manifest.with_file_name(format!(".{}.lifeboat", self.service.name()));
+        format!(
+            "kept={kept}\n\
+             if [ ! -e \"$kept\" ]; then kept=$({before}); fi\n\
+             if [ ! -e {manifest} ] && [ -n \"$kept\" ]; then cp -p \"$kept\" {hidden}; mv {hidden} {manifest}; sync; rm \"$kept\"; fi\n\
+             if [ -e {due} ]; then systemctl restart kubelet || true; rm {due}; fi",
+            kept = self.kept_manifest_path(),
+            before = self.print_kept_manifest(),
+            hidden = quote_path(&hidden),
+            manifest = quote_path(manifest),
+            due = self.kubelet_restart_marker(),
+        )
+    }
+
+    /// The file that exists from the first stopped pod until kubelet is restarted.
+    pub(super) fn kubelet_restart_marker(&self) -> String {
+        format!("{}/restart-kubelet", self.run_dir)
+    }
+
+    pub(super) fn pod_containers(&self) -> PodContainers {
+        let by_custom = || PodContainers::from_file_name(self.service.name());
+        self.containers.cloned().unwrap_or_else(by_custom)
+    }
+}

@@ -1,0 +1,133 @@
+//! Tests what the daemon will do with a config file.
+
+use crate::{sandbox::Service, service::UNIT};
+use jiff::Timestamp;
+use settings::{
+    ClusterSettings, Obstacle, ProbeScope, RequiredFiles, Settings, SettingsError, SettingsSummary,
+    connect_to_cluster, spool_folder,
+};
+use std::{collections::BTreeSet, ffi::OsStr, path::Path, time::Duration};
+use tokio::time::timeout;
+
+/// How long a cluster may take to report its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The result of testing a valid config file.
+#[derive(serde::Serialize)]
+pub struct ConfigCheck {
+    /// The settings. Its notes include the failed tests.
+    #[serde(flatten)]
+    pub summary: SettingsSummary,
+    /// Whether a failed test prevents backups.
+    pub backups_would_fail: bool,
+    /// The user that the tests ran as.
+    pub tested_as: String,
+    /// Whether they ran in the service's sandbox.
+    pub tested_in_service: bool,
+    /// Whether etcd and remote stores were skipped.
+    pub offline: bool,
+}
+
+impl ConfigCheck {
+    /// Validates the file, and runs the tests as the service if that uses the file. If the sandbox
+    /// cannot be started, `on_no_sandbox` gets the reason, and the tests run in this process.
+    pub async fn run(
+        file: &Path,
+        scope: ProbeScope,
+        on_no_sandbox: impl Fn(String),
+    ) -> Result<Self, SettingsError> {
+        let config = Settings::load_with(file, RequiredFiles::All)?;
+        let offline = scope == ProbeScope::Offline;
+        let in_service = Service::using(file).and_then(|service| {
+            let obstacles = probe_as(&service, file, offline).map_err(on_no_sandbox).ok()?;
+            Some((obstacles, service.user().to_owned()))
+        });
+        let tested_in_service = in_service.is_some();
+        let (obstacles, tested_as) = match in_service {
+            Some(tested) => tested,
+            None => (probe(&config, scope).await, current_user()),
+        };
+        let backups_would_fail = obstacles.iter().any(|obstacle| obstacle.stops_backups);
+        let mut summary = config.summarize(Timestamp::now());
+        summary.notes.extend(obstacles.into_iter().map(|obstacle| obstacle.message));
+        Ok(Self { summary, backups_would_fail, tested_as, tested_in_service, offline })
+    }
+}
+
+async fn probe(config: &Settings, scope: ProbeScope) -> Vec<Obstacle> {
+    let mut obstacles = config.probe(scope).await;
+    obstacles.extend(probe_drills(config, scope).await);
+    obstacles
+}
+
+/// Has the service's own binary call [`probe_inside_service`].
+fn probe_as(service: &Service, file: &Path, offline: bool) -> Result<Vec<Obstacle>, String> {
+    let file = std::path::absolute(file).map_err(|error| error.to_string())?;
+    let mut arguments = ["config", "check", "--in-service"].map(OsStr::new).to_vec();
+    arguments.extend(offline.then_some(OsStr::new("--offline")));
+    arguments.push(file.as_os_str());
+    serde_json::from_slice(&service.run(&arguments)?).map_err(|error| error.to_string())
+}
+
+/// Runs the tests inside the service's sandbox, where an unreadable file is one more obstacle.
+pub async fn probe_inside_service(
+    file: &Path,
+    scope: ProbeScope,
+) -> Result<Vec<Obstacle>, SettingsError> {
+    let fatal = |message| Obstacle { message, stops_backups: true };
+    let mut yaml = match userfile::read_text(file) {
+        Ok(yaml) => yaml.to_string(),
+        Err(error) => return Ok(vec![fatal(format!("the service cannot read it: {error}"))]),
+    };
+    // systemd gives the transient unit its own copy of the service's credentials.
+    if let Ok(directory) = std::env::var("CREDENTIALS_DIRECTORY") {
+        yaml = yaml.replace(&format!("/run/credentials/{UNIT}"), &directory);
+    }
+    let config = Settings::parse(&yaml)?;
+    let problems = config.find_problems(RequiredFiles::Daemon);
+    if !problems.is_empty() {
+        return Ok(problems.iter().map(|problem| fatal(problem.to_string())).collect());
+    }
+    let mut obstacles = probe(&config, scope).await;
+    let is_optional = |at: &str| at.starts_with("hooks") || at.contains(".drill.");
+    let optional = config.check().into_iter().filter(|problem| is_optional(&problem.at));
+    obstacles.extend(
+        optional.map(|problem| Obstacle { message: problem.to_string(), stops_backups: false }),
+    );
+    Ok(obstacles)
+}
+
+/// Looks for the etcd binaries of scheduled drills, once for each `etcd` setting and version.
+async fn probe_drills(config: &Settings, scope: ProbeScope) -> Vec<Obstacle> {
+    let start = |cluster: &ClusterSettings| {
+        let etcd = cluster.drill.as_ref()?.etcd.clone();
+        let connection = connect_to_cluster(cluster).ok().filter(|_| scope == ProbeScope::Online);
+        let version = tokio::spawn(async move {
+            let (connector, endpoints) = connection?;
+            let choice = timeout(VERSION_TIMEOUT, etcd_live::choose(&connector, &endpoints)).await;
+            Some(choice.ok()?.ok()?.candidates.first()?.status.version.clone())
+        });
+        Some((cluster.name.clone(), etcd, version))
+    };
+    let queries: Vec<_> = config.clusters.iter().filter_map(start).collect();
+    let (mut obstacles, mut tested) = (Vec::new(), BTreeSet::new());
+    for (cluster, etcd, version) in queries {
+        let (version, spool) = (version.await.ok().flatten(), spool_folder(Some(config)));
+        if tested.insert((etcd.clone(), version.clone()))
+            && let Err(error) = drill::check_etcd(etcd, version.as_deref(), spool).await
+        {
+            let cure = "set `etcd` to a binary of the cluster's version";
+            let message = format!("clusters.{cluster}.drill: {error}; {cure}");
+            obstacles.push(Obstacle { message, stops_backups: false });
+        }
+    }
+    obstacles
+}
+
+/// The name of the effective user, or its ID if it is not a local account.
+fn current_user() -> String {
+    let id = rustix::process::geteuid().as_raw().to_string();
+    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(id.as_str()));
+    account.and_then(|line| line.split(':').next()).map_or(id, str::to_owned)
+}
