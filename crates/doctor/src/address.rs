@@ -199,3 +199,6 @@ fn report_stale_urls(
     );
     Some(finding.evidence(evidence).cure(cure))
 }
+
+#[cfg(test)]
+mod tests;

@@ -209,3 +209,6 @@ fn find_renewal(path: &Path) -> Option<String> {
     }
     directory.join("etcd/ca.key").exists().then_some(command)
 }
+
+#[cfg(test)]
+mod tests;

@@ -362,3 +362,6 @@ pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step 
         seen.recover_command("run", &format!("--from-member {}", quote(name))),
     )
 }
+
+#[cfg(test)]
+mod tests;

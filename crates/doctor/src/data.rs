@@ -248,3 +248,6 @@ fn report_stored_alarms(seen: &Observations, findings: &mut Vec<Finding>) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -32,6 +32,8 @@ mod objects;
 mod process;
 mod remote;
 mod request;
+#[cfg(test)]
+mod tests;
 
 pub use backups::BackupFacts;
 pub use data::diagnose_directory;

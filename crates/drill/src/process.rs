@@ -215,3 +215,6 @@ fn go_architecture() -> &'static str {
         same => same,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -185,3 +185,6 @@ fn priority(version: &str) -> Option<(u8, u32, u32)> {
     };
     Some((stage, major.parse().ok()?, minor.parse().ok()?))
 }
+
+#[cfg(test)]
+mod tests;

@@ -75,3 +75,6 @@ fn file_stem(id: &ObjectId) -> String {
     let safe = |c: char| if c.is_ascii_alphanumeric() || matches!(c, '-' | '.') { c } else { '_' };
     name.chars().map(safe).take(MAX_NAME_BYTES).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -85,3 +85,6 @@ fn has_chosen_node(pod: &Value) -> bool {
     let entries = list(&pod["metadata"]["managedFields"]);
     entries.iter().any(|entry| entry["fieldsV1"]["f:spec"]["f:nodeName"].is_object())
 }
+
+#[cfg(test)]
+mod tests;

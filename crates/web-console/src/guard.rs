@@ -233,3 +233,6 @@ fn read_header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
+
+#[cfg(test)]
+mod tests;

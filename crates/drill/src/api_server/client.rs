@@ -175,3 +175,6 @@ fn explain_failed_list(stored: &StoredResource, status: StatusCode, body: &[u8])
     };
     error.with_private_detail(format!("{NAME}: {said:.500}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -377,3 +377,6 @@ fn hide_secret_values(it: &Object, mut message: String) -> String {
     }
     message
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+use crate::{
+    facts::Observations,
+    live::{
+        FaultKind::{Denied, Hangs, Kine, Proxy, Refused, Silent, Stalled, Tls},
+        ListedMember,
+    },
+    tests::{PLAN_FROM_M3, REBUILD_FROM_M1, REPLACE_M3, listed},
+};
+use advice::FailureKind::{ClusterUnreachable, Damaged, Failed};
+use etcd_schema::{ClusterId, MemberId};
+use serde_json::json;
+use units::Revision;
+
+fn raise_alarm(seen: &mut Observations, alarm: &str) {
+    seen.states_mut().for_each(|state| state.alarms.push(format!("memberID:1 alarm:{alarm}")));
+}
+
+#[test]
+fn one_failed_member_is_reported_by_how_it_fails() {
+    for (fault, findings, commands, state) in [
+        (Refused, "member_down m3", &[REPLACE_M3][..], "no_response"),
+        (Silent, "member_down m3", &[], "no_response"),
+        (Hangs, "member_down m3", &[], "no_response"),
+        (Stalled, "member_down m3", &[], "not_serving"),
+        (Tls, "access_denied m3", &[], "no_response"),
+        (Denied, "login_required", &[], "access_denied"),
+        (Proxy, "unknown_endpoint m3", &[], "not_a_member"),
+        (Kine, "unknown_endpoint m3", &[], "not_a_member"),
+    ] {
+        let mut seen = Observations::healthy(3);
+        seen.fail(2, fault);
+        let diagnosis = seen.assert_findings(findings, commands);
+        let states: Vec<_> = diagnosis.members.iter().map(|member| member.state).collect();
+        assert_eq!(states, ["leader", "follower", state], "{fault:?}");
+        assert_eq!((diagnosis.has_quorum, diagnosis.failure()), (Some(true), Some(Failed)));
+    }
+}
+
+#[test]
+fn a_backup_is_the_cure_for_quorum_loss_only_without_a_survivor() {
+    let two_down = "no_quorum, member_down m2, member_down m3";
+    let all_down = "no_quorum, member_down m1, member_down m2, member_down m3";
+    let newest = "lifeboat recover run c.yaml --from-member newest";
+    let backup = "lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE";
+    for (faults, findings, commands, has_quorum, failure) in [
+        ([Stalled, Refused, Silent], two_down, &[REBUILD_FROM_M1][..], Some(false), Failed),
+        ([Stalled; 3], "no_quorum", &[newest], Some(false), Failed),
+        ([Hangs; 3], all_down, &[backup], Some(false), ClusterUnreachable),
+        // Members that reject doctor may well have quorum.
+        ([Tls; 3], "access_denied", &[], None, Failed),
+        ([Denied; 3], "login_required", &[], None, Failed),
+    ] {
+        let mut seen = Observations::healthy(3);
+        for (index, fault) in faults.into_iter().enumerate() {
+            seen.fail(index, fault);
+        }
+        let diagnosis = seen.assert_findings(findings, commands);
+        assert_eq!((diagnosis.has_quorum, diagnosis.failure()), (has_quorum, Some(failure)));
+    }
+}
+
+#[test]
+fn a_member_that_was_not_queried_is_judged_by_the_links_of_its_peers() {
+    for (links, findings, commands, unchecked) in [
+        (Some(vec![]), "member_down m3", &[REPLACE_M3][..], 0),
+        (Some(vec![MemberId(3)]), "", &[], 1),
+        (None, "", &[], 1),
+    ] {
+        let mut seen = Observations::healthy(3);
+        seen.members.pop();
+        seen.states_mut().for_each(|state| state.linked_peers.clone_from(&links));
+        assert_eq!(seen.assert_findings(findings, commands).unchecked.len(), unchecked);
+    }
+}
+
+#[test]
+fn a_member_that_never_started_is_removed_if_there_is_quorum() {
+    let remove = format!("etcdctl --endpoints m1 member remove {}", MemberId(9));
+    for (size, fault, command) in [(3, None, &*remove), (1, Some(Stalled), REBUILD_FROM_M1)] {
+        let mut seen = Observations::healthy(size);
+        let added = ListedMember { name: String::new(), client_urls: Vec::new(), ..listed(9) };
+        seen.states_mut().for_each(|state| state.members.push(added.clone()));
+        if let Some(fault) = fault {
+            seen.fail(0, fault);
+        }
+        seen.assert_findings("member_never_started", &[command]);
+    }
+}
+
+#[test]
+fn a_member_of_another_cluster_is_not_replaced_if_it_has_the_higher_revision() {
+    for (revision, command) in [(1, REPLACE_M3), (100, REPLACE_M3), (101, PLAN_FROM_M3)] {
+        let mut seen = Observations::healthy(3);
+        let state = seen.states_mut().last().unwrap();
+        state.cluster_id = ClusterId(2);
+        state.revision = Revision(revision);
+        state.members = vec![listed(3)];
+        seen.assert_findings("other_cluster m3", &[command]);
+    }
+}
+
+#[test]
+fn the_majority_of_hashes_decides_which_member_is_corrupt() {
+    let disarm = "etcdctl --endpoints m1 alarm disarm";
+    let choose = "lifeboat recover run c.yaml --from-member MEMBER";
+    // A member without a hash is down.
+    for (hashes, has_alarm, findings, commands) in [
+        ([Some(7), Some(7), Some(7)], false, "", &[][..]),
+        ([Some(7), Some(7), Some(8)], false, "data_differs m3", &[REPLACE_M3]),
+        ([Some(7), Some(7), Some(8)], true, "data_differs m3", &[REPLACE_M3]),
+        ([Some(7), Some(7), None], true, "data_differs m3", &[REPLACE_M3]),
+        ([Some(7), Some(7), Some(7)], true, "data_differs", &[disarm]),
+        ([Some(7), Some(8), Some(9)], false, "data_differs", &[choose]),
+        ([Some(7), Some(8), None], true, "data_differs, member_down m3", &["lifeboat doctor"]),
+    ] {
+        let mut seen = Observations::healthy(3);
+        for (index, hash) in hashes.into_iter().enumerate() {
+            let Some(hash) = hash else {
+                seen.fail(index, Refused);
+                continue;
+            };
+            let hash = json!({"revision": 100, "compact_revision": 0, "hash": hash});
+            seen.live_mut(index).hash = serde_json::from_value(hash).unwrap();
+        }
+        if has_alarm {
+            raise_alarm(&mut seen, "CORRUPT");
+        }
+        let failure = seen.assert_findings(findings, commands).failure();
+        assert_eq!(failure, (!findings.is_empty()).then_some(Damaged));
+    }
+}
+
+#[test]
+fn a_full_database_is_defragmented_only_while_all_members_serve() {
+    let mut seen = Observations::healthy(3);
+    raise_alarm(&mut seen, "NOSPACE");
+    seen.assert_findings("database_full", &["lifeboat doctor --fix"]);
+    assert!(seen.can_defragment());
+
+    seen.fail(2, Stalled);
+    seen.assert_findings("database_full, member_down m3", &["lifeboat doctor --fix"])
+        .assert_mentions(&["all members must serve"]);
+    assert!(!seen.can_defragment());
+}
