@@ -50,6 +50,22 @@ fn paste(command: &str, (name, value): (&str, &str)) {
 
 #[test]
 fn a_deleted_secret_is_found_and_the_copied_command_restores_it() {
+    restore_a_secret(|_, console, objects, hidden| {
+        for path in list_pages(objects) {
+            let html = console.page(&path);
+            assert!(!hidden.iter().any(|text| html.contains(text)), "{html}");
+        }
+    });
+}
+
+#[test]
+#[ignore = "exhaustive: runs in ./test release"]
+fn the_pages_of_a_kubernetes_cluster_fit_a_phone() {
+    restore_a_secret(assert_fits_a_phone);
+}
+
+/// `check_pages` gets the queries of the Secret's pages, and the text that no page may contain.
+fn restore_a_secret(check_pages: fn(&Browser, &Console, &[&str], &[String])) {
     if rerun_isolated() {
         return;
     }
@@ -97,17 +113,22 @@ fn a_deleted_secret_is_found_and_the_copied_command_restores_it() {
 
     paste(&browser.copy(), ("KUBECONFIG", plane.kubeconfig().to_str().unwrap()));
     assert_eq!(kubectl("-nshop get secret payments -ojson").json()["data"]["password"], encoded[1]);
-    assert_fits_a_phone(&browser, &console, &[&browser.text("location.search"), &diff], &hidden);
+    check_pages(&browser, &console, &[&browser.text("location.search"), &diff], &hidden);
 }
 
-/// Opens every page at a width of 390 pixels, and the object page with each of these queries.
+/// The paths of all pages, including the object page with each of these queries.
+fn list_pages(objects: &[&str]) -> Vec<String> {
+    let pages = ["", "/point?against=mark:before", "/objects", "/drills"].map(String::from);
+    let pages = pages.into_iter().chain(objects.iter().map(|query| format!("/object{query}")));
+    pages.map(|page| format!("{PROD}{page}")).chain(["/".to_owned()]).collect()
+}
+
+/// Opens every page at a width of 390 pixels.
 fn assert_fits_a_phone(browser: &Browser, console: &Console, objects: &[&str], hidden: &[String]) {
     let screen = json!({"width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": false});
     let request = json!({"cmd": "Emulation.setDeviceMetricsOverride", "params": screen});
     browser.post("/goog/cdp/execute", &request);
-    let pages = ["", "/point?against=mark:before", "/objects", "/drills"].map(String::from);
-    let pages = pages.into_iter().chain(objects.iter().map(|query| format!("/object{query}")));
-    for path in pages.map(|page| format!("{PROD}{page}")).chain(["/".to_owned()]) {
+    for path in list_pages(objects) {
         browser.open(&format!("{}{path}", console.origin));
         inspect(browser, hidden);
         let widths = "[innerWidth, document.documentElement.scrollWidth - document.documentElement.clientWidth]";

@@ -19,7 +19,7 @@ pub(crate) fn rerun_isolated() -> bool {
     }
     // kube-apiserver does not start without a default route and an address to advertise.
     let script = r#"ip link set lo up && ip address add 192.0.2.1 dev lo &&
-        ip route add default dev lo && exec "$0" --exact "$1""#;
+        ip route add default dev lo && exec "$0" --include-ignored --exact "$1""#;
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child", "sh", "-c"]);
     command.arg(script).arg(env::current_exe().unwrap());

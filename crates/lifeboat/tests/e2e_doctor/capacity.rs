@@ -1,29 +1,27 @@
 //! A full database, the warnings that precede it, and `--fix`.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use testbed::{Etcd, until};
 
 const QUOTA: &str = "--quota-backend-bytes=4000000";
 
-/// Writes 100 kB at a time until `is_done`, or until etcd refuses. `key` may use the counter `$n`.
-pub(crate) fn fill(scene: &Scene, key: &str, is_done: impl Fn() -> bool) {
-    let mut keys = 0..;
+static VALUE: [u8; 100_000] = [b'x'; 100_000];
+
+/// Writes until the quota is reached. `key` gets the number of the write.
+pub(crate) fn fill(scene: &Scene, key: impl Fn(usize) -> String) {
+    let mut keys = (0..).map(key);
     let put = || {
-        let put = format!(
-            "n={}; seq 20000 | etcdctl {} put {key}",
-            keys.next().unwrap(),
-            scene.endpoints()
-        );
-        (scene.shell(&put).stderr.contains("space exceeded") || is_done()).then_some(())
+        let error = keys.by_ref().take(5).find_map(|key| scene.try_put(0, &key, &VALUE).err())?;
+        etcd_live::one_line(&error).contains("space exceeded").then_some(())
     };
     until("a full database", put, || scene.log(0));
 }
 
 #[test]
 fn a_full_database_is_backed_up_compacted_and_defragmented() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::start(version, 3, &[QUOTA]);
-        fill(&scene, "key", || false);
+        fill(&scene, |_| "key".into());
         // One release is fixed over SSH, and the other through an endpoint.
         let target = if version == Etcd::V3_5 {
             "c.yaml".to_owned()
@@ -42,7 +40,7 @@ fn a_full_database_is_backed_up_compacted_and_defragmented() {
         scene.cure(&finding);
         scene.assert_cured();
         let value = scene.client().etcdctl(["get", "key", "--print-value-only"]).stdout;
-        assert!(value.contains("\n20000\n"));
+        assert!(value.trim_end().as_bytes() == VALUE);
         scene.shell("lifeboat verify --repo ./repo --cluster c").ok();
     });
 }
@@ -50,7 +48,7 @@ fn a_full_database_is_backed_up_compacted_and_defragmented() {
 #[test]
 fn nothing_is_fixed_if_the_backup_fails_and_live_keys_need_a_larger_quota() {
     let mut scene = Scene::start(Etcd::V3_7, 1, &[QUOTA]);
-    fill(&scene, "key$n", || false);
+    fill(&scene, |number| format!("key{number}"));
     scene.stop(0);
     scene.members[0].flags.push("--quota-backend-bytes=1000000".to_owned());
     scene.launch(0);
@@ -78,10 +76,15 @@ fn a_nearly_full_database_and_a_missing_backup_are_warnings() {
     scene.diagnose(arguments, "no_recent_backup");
 
     let db = scene.data_dir(0).join("member/snap/db");
-    fill(&scene, "key", || {
+    // Just over 80% of the quota. Small values leave few free pages, which count too.
+    for _ in 0..200 {
+        scene.try_put(0, "key", &VALUE[..32_500]).unwrap();
+    }
+    let is_committed = || {
         let status = scene.client().etcdctl(["endpoint", "status", "-w", "json"]).json();
-        status[0]["Status"]["dbSize"].as_u64().unwrap() > 6_500_000
-    });
+        (status[0]["Status"]["dbSize"].as_u64().unwrap() > 6_500_000).then_some(())
+    };
+    until("the new size", is_committed, || scene.log(0));
     scene.cure(&scene.diagnose(arguments, "quota_nearly_reached"));
     let report = scene.shell(&format!("lifeboat doctor {arguments} -w json")).ok().json();
     assert_eq!(report["findings"], serde_json::json!([]));
@@ -91,7 +94,7 @@ fn a_nearly_full_database_and_a_missing_backup_are_warnings() {
 #[test]
 fn a_user_without_the_root_role_compacts_nothing() {
     let scene = Scene::start(Etcd::V3_5, 1, &[QUOTA]);
-    fill(&scene, "key", || false);
+    fill(&scene, |_| "key".into());
     for line in [
         "user add root:rootword",
         "user add app:appword",

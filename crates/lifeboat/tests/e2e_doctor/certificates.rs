@@ -1,6 +1,6 @@
 //! Certificates that have expired or do not match.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf};
@@ -86,7 +86,7 @@ fn days_from_now(days: i64) -> String {
 
 #[test]
 fn an_expired_peer_certificate_is_named_and_renewed() {
-    on_both(|version| {
+    on_releases(|version| {
         let it = Secured::lay_out(version, 3);
         let scene = &it.scene;
         scene.start_all();
@@ -120,8 +120,9 @@ fn an_expired_peer_certificate_is_named_and_renewed() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn each_mismatch_is_blamed_on_its_file() {
-    on_both(|version| {
+    on_releases(|version| {
         let it = Secured::lay_out(version, 3);
         it.scene.start_all();
         let elsewhere = "subjectAltName=IP:192.0.2.1,DNS:*.test";

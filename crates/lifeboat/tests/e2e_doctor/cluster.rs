@@ -1,17 +1,18 @@
 //! Faults of the membership and the quorum.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use std::{
     io::{BufRead, BufReader},
     process::Stdio,
     sync::atomic::{AtomicBool, Ordering},
     thread,
+    time::Duration,
 };
 use testbed::{Etcd, Port, until};
 
 #[test]
 fn a_member_of_another_cluster_is_replaced() {
-    on_both(|version| {
+    on_releases(|version| {
         let mut scene = Scene::start(version, 3, &[]);
         scene.kill(2);
         std::fs::remove_dir_all(scene.data_dir(2)).unwrap();
@@ -38,7 +39,7 @@ fn a_member_of_another_cluster_is_replaced() {
 
 #[test]
 fn a_lost_quorum_is_restored_from_the_survivor() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::start(version, 3, &[]);
         scene.client().put("kept", "yes");
         scene.wait_for_write(0);
@@ -60,8 +61,9 @@ fn a_lost_quorum_is_restored_from_the_survivor() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_member_that_never_started_is_removed() {
-    on_both(|version| {
+    on_releases(|version| {
         let peer = Port::take();
         let add = |scene: &Scene| {
             let url = format!("--peer-urls=http://127.0.0.1:{}", peer.number);
@@ -105,8 +107,10 @@ fn healthy_clusters_have_no_finding_under_load_or_in_a_rolling_restart() {
         let is_done = AtomicBool::new(false);
         let reports = thread::scope(|threads| {
             threads.spawn(|| {
-                for number in (0..2000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-                    scene.client().try_etcdctl(["put", &format!("k{}", number % 50), "v"]);
+                for number in (0..10_000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                    // Writes through the stopped member fail. The pause limits the CPU load.
+                    let _ = scene.try_put(number % 3, &format!("k{}", number % 50), b"v");
+                    thread::sleep(Duration::from_millis(30));
                 }
             });
             let mut reports = vec![scene.shell(&doctor).stdout];
@@ -185,7 +189,9 @@ fn bad_arguments_are_rejected_without_repeating_a_password() {
 #[test]
 fn a_cluster_that_started_empty_is_restored_from_its_backup() {
     let scene = Scene::start(Etcd::V3_7, 1, &[]);
-    scene.client().write_sample();
+    for _ in 0..20 {
+        scene.try_put(0, "key", b"value").unwrap();
+    }
     scene.client().put("kept", "yes");
     let endpoints = scene.endpoints();
     scene

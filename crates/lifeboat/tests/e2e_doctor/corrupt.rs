@@ -1,7 +1,7 @@
 //! Members that hold different data, what `recover` reports about a faulty cluster, and doctor's
 //! use of SSH.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{RECOVER_FLAGS, Scene, on_releases};
 use std::fs;
 use testbed::{Etcd, Run, until};
 
@@ -45,7 +45,7 @@ fn assert_m3_is_replaced(scene: &Scene) {
 /// Runs a command that must be refused with these words, without calling anything healthy.
 #[track_caller]
 fn assert_refused(scene: &Scene, arguments: &str, words: &[&str]) {
-    let run = scene.shell(&format!("lifeboat recover {arguments} --yes")).code_is(5);
+    let run = scene.shell(&format!("lifeboat recover {arguments} {RECOVER_FLAGS}")).code_is(5);
     let run = run.stderr_has(words);
     assert!(!run.stderr.contains("is healthy"), "{run}");
 }
@@ -55,7 +55,7 @@ const DOCTOR: &str = "`lifeboat doctor c.yaml`";
 
 #[test]
 fn a_silent_outlier_is_replaced_and_the_majority_is_not() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::start(version, 3, &[]);
         corrupt(&scene, 2);
         assert_refused(&scene, "replace c.yaml m1 --even-though-healthy", &NAMES_M3);
@@ -65,7 +65,7 @@ fn a_silent_outlier_is_replaced_and_the_majority_is_not() {
 
 #[test]
 fn a_running_outlier_is_replaced_and_the_alarm_is_disarmed() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start_with_alarm(version);
         assert_refused(&scene, "replace c.yaml m2", &NAMES_M3);
         assert_refused(&scene, "run c.yaml --from-member m1", &["alarm CORRUPT", DOCTOR]);
@@ -81,7 +81,7 @@ fn a_stopped_outlier_is_replaced_by_a_run_that_is_resumed() {
     // The run stops after the alarm is disarmed, when the new member fails to start.
     let service = scene.path("m3.service").display().to_string();
     scene.shell(&format!("sed -i '1a [ \"$1\" != start ] || exit 1' {service}")).ok();
-    scene.shell("lifeboat recover replace c.yaml m3 --yes").code_is(1);
+    scene.shell(&format!("lifeboat recover replace c.yaml m3 {RECOVER_FLAGS}")).code_is(1);
     scene.shell(&format!("sed -i 2d {service}")).ok();
     scene.cure(&finding);
     scene.assert_cured();
@@ -104,7 +104,7 @@ fn recover_does_not_call_a_member_of_another_cluster_healthy() {
     scene.shell(&format!("etcdctl --endpoints {} snapshot save s.db", scene.client_url(0))).ok();
     let words = ["m3 belongs to a different cluster", DOCTOR, "recover replace c.yaml m3"];
     assert_refused(&scene, "run c.yaml --backup s.db", &words);
-    scene.shell("lifeboat recover replace c.yaml m3 --dry-run").ok();
+    scene.shell("lifeboat recover replace c.yaml m3 --dry-run --agent bin/agent").ok();
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_failed_join_is_undone_from_the_only_member() {
     scene.client().etcdctl(["put", "key", "the-right-value"]);
     scene.client().etcdctl(["member", "add", "m2", &url]);
     assert_refused(&scene, "replace c.yaml m1", &["no quorum", DOCTOR]);
-    scene.shell("lifeboat recover run c.yaml --from-member m1 --yes").ok();
+    scene.shell(&format!("lifeboat recover run c.yaml --from-member m1 {RECOVER_FLAGS}")).ok();
     scene.assert_accepts_writes();
     assert_eq!(read_key(&scene, 0), "the-right-value");
 }

@@ -1,6 +1,6 @@
 //! Faults of the data.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 use testbed::{Etcd, until};
@@ -84,7 +84,7 @@ fn install(scene: &mut Scene, version: Etcd) -> &'static str {
 
 #[test]
 fn an_emptied_member_is_replaced() {
-    on_both(|version| {
+    on_releases(|version| {
         let mut scene = start(version, 3, &[]);
         let empty = |scene: &Scene| {
             scene.kill(2);
@@ -117,8 +117,9 @@ fn an_emptied_member_is_replaced() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_cluster_with_an_emptied_majority_is_rebuilt_from_the_survivor() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start(version, 3, &[]);
         for index in [1, 2] {
             scene.kill(index);
@@ -133,8 +134,9 @@ fn a_cluster_with_an_emptied_majority_is_rebuilt_from_the_survivor() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_removed_member_is_replaced() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start(version, 3, &[]);
         scene.stop(2);
         scene.wait_for_write(0);
@@ -145,8 +147,9 @@ fn a_removed_member_is_replaced() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_stopped_member_of_another_cluster_is_replaced() {
-    on_both(|version| {
+    on_releases(|version| {
         let (scene, other) = (start(version, 3, &[]), Scene::start(version, 1, &[]));
         other.stop(0);
         scene.kill(2);
@@ -161,7 +164,7 @@ fn a_stopped_member_of_another_cluster_is_replaced() {
 
 #[test]
 fn a_damaged_database_is_repaired() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start(version, 1, &[]);
         scene.stop(0);
         let intact = scene.shell("lifeboat doctor m1 -w json").ok().json();
@@ -176,8 +179,9 @@ fn a_damaged_database_is_repaired() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_member_that_has_lost_wal_entries_is_replaced() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start(version, 3, &[]);
         scene.stop(2);
         let offset = find_in_wal(&scene, 2, b"kept");
@@ -211,6 +215,7 @@ fn data_of_a_later_version_is_restored_for_the_binary() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn v2_data_is_reported_before_and_after_an_upgrade() {
     let mut scene = start(Etcd::V3_5, 1, &["--enable-v2"]);
     scene.shell(&format!("ETCDCTL_API=2 etcdctl {} set /old 1", scene.endpoints())).ok();
@@ -225,6 +230,7 @@ fn v2_data_is_reported_before_and_after_an_upgrade() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_learner_whose_promotion_was_not_stored_blocks_the_upgrade() {
     let mut scene = Scene::lay_out(Etcd::V3_5, 2, &[]);
     let alone = format!("--initial-cluster=m1={}", scene.peer_url(0));
@@ -257,7 +263,7 @@ fn a_learner_whose_promotion_was_not_stored_blocks_the_upgrade() {
 
 #[test]
 fn a_directory_shows_an_alarm_and_a_member_that_never_started() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = start(version, 1, &["--quota-backend-bytes=500000"]);
         let value = "x".repeat(100_000);
         let fill = || {

@@ -1,6 +1,6 @@
 //! Faults of a member's files, disk and address.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use std::{
     net::TcpStream,
     path::PathBuf,
@@ -26,7 +26,7 @@ impl Drop for Mount {
 
 #[test]
 fn a_wrong_owner_or_mode_is_fixed_without_touching_other_files() {
-    on_both(|version| {
+    on_releases(|version| {
         let mut scene = Scene::lay_out(version, 1, &[]);
         scene.members[0].wrapper = "setpriv --reuid=12345 --regid=12345 --clear-groups".into();
         scene.etcd_settings = "owner: '12345:12345',".into();
@@ -59,7 +59,7 @@ fn a_wrong_owner_or_mode_is_fixed_without_touching_other_files() {
 
 #[test]
 fn the_process_that_holds_a_lock_is_named() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::start(version, 1, &[]);
         let (client, peer) = (Port::take(), Port::take());
         let (client, peer) = (client.number, peer.number);
@@ -92,7 +92,7 @@ fn the_process_that_holds_a_lock_is_named() {
 
 #[test]
 fn a_full_disk_is_cured_by_deleting_unused_files() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::lay_out(version, 1, &[]);
         scene.shell("mkdir m1 && mount -t tmpfs -o size=220m,mode=700 small m1").ok();
         let _mount = Mount(scene.data_dir(0));
@@ -125,8 +125,9 @@ fn a_full_disk_is_cured_by_deleting_unused_files() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_changed_peer_address_is_cured_by_updating_the_member_list() {
-    on_both(|version| {
+    on_releases(|version| {
         let mut scene = Scene::start(version, 3, &[]);
         // Another name of the same address does no harm.
         let alias = format!(

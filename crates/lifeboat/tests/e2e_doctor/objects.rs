@@ -1,6 +1,6 @@
 //! Kubernetes objects that do not decode.
 
-use crate::scene::{Scene, on_both};
+use crate::scene::{Scene, on_releases};
 use hosts::quote;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt};
@@ -14,6 +14,9 @@ fn object(kind: &str, name: &str) -> Vec<u8> {
 }
 
 fn put(scene: &Scene, key: &str, value: &[u8], flags: &str) {
+    if flags.is_empty() {
+        return scene.try_put(0, key, value).unwrap();
+    }
     fs::write(scene.path("value"), value).unwrap();
     let endpoints = scene.endpoints();
     scene
@@ -34,7 +37,7 @@ fn diagnose(scene: &Scene) -> Value {
 
 #[test]
 fn the_last_good_version_is_put_back_byte_for_byte() {
-    on_both(|version| {
+    on_releases(|version| {
         let scene = Scene::start(version, 1, &[]);
         let (role, event) = ("/k8s/a/clusterroles/it's $(a) role", "/k8s/a/events/default/e");
         let widget = "/k8s/a/example.com/widgets/default/w";
@@ -148,7 +151,7 @@ fn a_fix_keeps_the_last_good_version_and_encrypted_objects_are_listed_as_uncheck
     put(&scene, key, &object("ConfigMap", "app"), "");
     let good = get(&scene, key)["value"].clone();
     put(&scene, key, b"broken", "");
-    crate::capacity::fill(&scene, "filler", || false);
+    crate::capacity::fill(&scene, |_| "filler".into());
 
     // Whether the space that is left to free is enough depends on the layout of the pages.
     let fix = scene.shell("lifeboat doctor c.yaml --command-timeout 120s --fix --yes");

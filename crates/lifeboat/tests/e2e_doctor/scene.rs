@@ -1,18 +1,20 @@
 //! A cluster whose hosts are all this machine. Scripts start and stop its members, and its `ssh`
 //! runs the command here.
 
+use etcd_live::{ConnectOptions, Connector, LiveError, Transaction};
 use serde_json::Value;
 use std::{
     fs,
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::Command,
+    sync::atomic::{AtomicBool, Ordering},
 };
 use tempfile::TempDir;
 use testbed::{Client, Etcd, Port, Run, Tool, until};
 
-/// The releases on which each fault is reproduced.
-pub(crate) const RELEASES: [Etcd; 2] = [Etcd::V3_5, Etcd::V3_7];
+/// Flags for `recover`. With a script as the agent, the large test binary is not copied to the hosts.
+pub(crate) const RECOVER_FLAGS: &str = "--yes --agent bin/agent";
 
 const SSH: &str = r#"#!/bin/sh
 for word; do [ "$word" != -O ] || exit 0; done
@@ -20,6 +22,8 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do shift; done
 shift 2
 exec sh -c "$*"
 "#;
+
+const AGENT: &str = concat!("#!/bin/sh\nexec '", env!("CARGO_BIN_EXE_lifeboat"), "' \"$@\"\n");
 
 /// `$0.command` has the command line of etcd.
 const SERVICE: &str = r#"#!/bin/sh
@@ -67,6 +71,7 @@ impl Scene {
         let bin = directory.path().join("bin");
         fs::create_dir(&bin).unwrap();
         write_script(&bin.join("ssh"), SSH);
+        write_script(&bin.join("agent"), AGENT);
         symlink(env!("CARGO_BIN_EXE_lifeboat"), bin.join("lifeboat")).unwrap();
         symlink(version.etcdctl(), bin.join("etcdctl")).unwrap();
         let member = |number| Member {
@@ -194,6 +199,23 @@ impl Scene {
         String::from_utf8_lossy(&log).into_owned()
     }
 
+    /// Writes a key through a member without TLS. This is much cheaper than running etcdctl.
+    pub(crate) fn try_put(&self, index: usize, key: &str, value: &[u8]) -> Result<(), LiveError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let connector = Connector::new(ConnectOptions::unattended())?;
+            let etcd = connector.connect(&self.client_url(index).parse().unwrap()).await?;
+            loop {
+                let old = etcd.read_key(key.as_bytes()).await?;
+                let mut put = Transaction::default();
+                put.swap(key.as_bytes(), old.map_or(0, |old| old.mod_revision), value.to_vec(), 0);
+                if etcd.commit(put).await?.is_some() {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
     /// Waits until a write through this member succeeds.
     #[track_caller]
     pub(crate) fn wait_for_write(&self, index: usize) {
@@ -246,8 +268,14 @@ impl Scene {
         let commands: Vec<_> = commands.filter_map(|step| step["command"].as_str()).collect();
         assert!(!commands.is_empty(), "{finding}");
         for (at, command) in commands.iter().enumerate() {
-            let prompts = command.starts_with("lifeboat recover") || command.ends_with("--fix");
-            let run = self.shell(&format!("{command}{}", if prompts { " --yes" } else { "" }));
+            let flags = if command.starts_with("lifeboat recover") {
+                RECOVER_FLAGS
+            } else if command.ends_with("--fix") {
+                "--yes"
+            } else {
+                ""
+            };
+            let run = self.shell(&format!("{command} {flags}"));
             if command.ends_with("--fix") && at + 1 < commands.len() {
                 // It ends with another examination, which finds that etcd is yet to be started.
                 assert!(run.stdout.contains("Fixed: "), "{}{}", run.stdout, run.stderr);
@@ -281,12 +309,14 @@ fn write_script(path: &Path, text: &str) {
     Run::of(Command::new("sh").args(["-c", script]).arg(path).arg(text)).ok();
 }
 
-/// Runs the test on etcd 3.5 and 3.7 at once.
-pub(crate) fn on_both(test: impl Fn(Etcd) + Sync) {
-    std::thread::scope(|scope| {
-        for version in RELEASES {
-            let test = &test;
-            scope.spawn(move || test(version));
+/// Runs the test on etcd 3.7, and in `./test release` also on 3.5.
+pub(crate) fn on_releases(test: impl Fn(Etcd) + Sync) {
+    let has_run = AtomicBool::new(false);
+    Etcd::for_each_release(|version| {
+        if matches!(version, Etcd::V3_5 | Etcd::V3_7) {
+            test(version);
+            has_run.store(true, Ordering::Relaxed);
         }
     });
+    assert!(has_run.into_inner(), "the test needs etcd 3.5 or 3.7");
 }

@@ -5,6 +5,7 @@ use testbed::{ControlPlane, Run};
 use crate::shop::{Shop, items};
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_namespace_and_a_crd_are_undeleted() {
     delete_and_undelete(&mut Shop::create(ControlPlane::start()));
 }

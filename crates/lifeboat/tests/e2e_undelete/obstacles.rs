@@ -142,6 +142,7 @@ fn undelete_from_another_cluster(shop: &Shop) {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn kubectl_creates_the_manifests_without_harm() {
     let mut shop = Shop::create(ControlPlane::start());
     // Strings that YAML 1.1 reads as something else unless they are quoted.

@@ -28,17 +28,31 @@ spec:
 ";
 
 #[test]
-fn the_state_before_the_latest_deletion_is_chosen_with_encryption_at_rest() {
-    let (plane, directory) = (ControlPlane::start_encrypted(), tempfile::tempdir().unwrap());
-    let lifeboat = |line: &str| {
+fn the_point_is_chosen_from_real_deletions_with_encryption_at_rest() {
+    let mut plane = ControlPlane::start_encrypted();
+    the_state_before_the_latest_deletion_is_chosen(&plane);
+    plane.stop_controllers();
+    an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again(&plane);
+    replace_needs_at_for_the_state_before_a_deletion_that_was_undone(&plane);
+}
+
+/// Returns a function that runs lifeboat on a new repository.
+fn with_new_repository(plane: &ControlPlane) -> impl Fn(&str) -> Run {
+    let directory = tempfile::tempdir().unwrap();
+    move |line| {
         let mut command =
             Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
         command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
         if !line.starts_with("backup") {
             command.arg("--encryption-config").arg(plane.encryption_config().unwrap());
         }
-        Run::of(command.args(["--repo", "repo", "--cluster", "test"])).ok()
-    };
+        Run::of(command.args(["--repo", "repo", "--cluster", "test"]))
+    }
+}
+
+fn the_state_before_the_latest_deletion_is_chosen(plane: &ControlPlane) {
+    let run = with_new_repository(plane);
+    let lifeboat = |line: &str| run(line).ok();
     // Backs up, and returns the objects of the latest deletion, which `undelete` must choose.
     let check_latest = || {
         lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
@@ -75,40 +89,27 @@ fn the_state_before_the_latest_deletion_is_chosen_with_encryption_at_rest() {
     assert_eq!(check_latest(), expected);
 }
 
-#[test]
-fn an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again() {
-    let (plane, directory) = (ControlPlane::start(), tempfile::tempdir().unwrap());
-    let lifeboat = |line: &str| {
-        let mut command =
-            Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
-        command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
-        Run::of(command.args(["--repo", "repo", "--cluster", "test"])).ok()
-    };
+fn an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again(plane: &ControlPlane) {
+    let run = with_new_repository(plane);
+    let lifeboat = |line: &str| run(line).ok();
     let kubectl = |line: &str| plane.kubectl(&line.split(' ').collect::<Vec<_>>()).ok();
-    kubectl("create namespace shop");
-    kubectl("create configmap settings -nshop");
-    kubectl("create configmap hook -nshop");
-    kubectl("delete configmap settings -nshop");
+    kubectl("create namespace office");
+    kubectl("create configmap settings -noffice");
+    kubectl("create configmap hook -noffice");
+    kubectl("delete configmap settings -noffice");
     lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
-    kubectl("delete configmap hook -nshop");
-    kubectl("create configmap hook -nshop");
+    kubectl("delete configmap hook -noffice");
+    kubectl("create configmap hook -noffice");
 
     let warning = "an earlier deletion is not undone (keys: 1";
-    lifeboat("undelete -n shop --dry-run").stderr_has(&[warning]);
-    kubectl("create configmap settings -nshop");
-    let stderr = lifeboat("undelete -n shop --dry-run").stderr;
+    lifeboat("undelete -n office --dry-run").stderr_has(&[warning]);
+    kubectl("create configmap settings -noffice");
+    let stderr = lifeboat("undelete -n office --dry-run").stderr;
     assert!(!stderr.contains(warning), "{stderr}");
 }
 
-#[test]
-fn replace_needs_at_for_the_state_before_a_deletion_that_was_undone() {
-    let (plane, directory) = (ControlPlane::start(), tempfile::tempdir().unwrap());
-    let lifeboat = |line: &str| {
-        let mut command =
-            Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient().command(line.split(' '));
-        command.current_dir(&directory).env("KUBECONFIG", plane.kubeconfig());
-        Run::of(command.args(["--repo", "repo", "--cluster", "test"]))
-    };
+fn replace_needs_at_for_the_state_before_a_deletion_that_was_undone(plane: &ControlPlane) {
+    let lifeboat = with_new_repository(plane);
     let back_up =
         || lifeboat(&format!("backup --unencrypted --endpoints {}", plane.etcd_endpoint()));
     let replace = |flags: &str| lifeboat(&format!("undelete cm/app -ndefault --replace {flags}"));

@@ -220,6 +220,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn without_encryption() {
     Scenario::run_all(ControlPlane::start());
 }
