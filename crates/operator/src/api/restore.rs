@@ -259,7 +259,7 @@ pub struct EtcdRestoreStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<i64>")]
     pub revision: Option<Revision>,
-    /// The selected point, if the store has history for the cluster.
+    /// The selected point, if the store has history for the cluster or the point has warnings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<RestoredHistory>,
     /// The StatefulSet's original replica count.

@@ -126,10 +126,11 @@ pub struct BackupTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdBackupScheduleStatus {
-    /// `Ready`: restorable backups are being stored on schedule. `Retained`: retention was
-    /// applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than
-    /// an earlier one. `Recording`: history can restore the latest changes. `CaptureDeployed`:
-    /// with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`,
+    /// `Ready`: restorable backups are being stored on schedule. `Protected`: the verdict of
+    /// `lifeboat status`. `Retained`: retention was applied after the last backup.
+    /// `RevisionFallen`: etcd's revision is below one in an earlier backup or in history.
+    /// `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a
+    /// Deployment captures history; if false, the operator does. `DrillPassed`,
     /// `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another
     /// cluster's backups under this name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
