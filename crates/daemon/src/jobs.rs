@@ -1,6 +1,7 @@
 //! What the daemon has done: behind a trait, so that a simulation can do it instead.
 
 mod live;
+mod place;
 mod progress;
 mod watching;
 

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | verify | [`verify::VerifyRequest`] |
 //! | capture | [`capture::keep_capturing`] restarts [`history::capture::capture`] as needed |
-//! | backup | [`backup::run()`], with [`lease_terms`] and [`configured_volume`] |
+//! | backup | [`backup::run()`], with [`configured_source`] and [`settings::backup_options`] |
 //! | prune | [`repository::prune::PrunePlan`] |
 //!
 //! [`Failure`] classifies their errors for metrics and conditions. [`limits`], [`starts`] and
@@ -25,4 +25,4 @@ mod volume;
 
 pub use failure::{Failure, FailureReason, join_hint};
 pub use unattended::{apart, lease_terms, plain_command};
-pub use volume::configured_volume;
+pub use volume::{configured_source, configured_volume};

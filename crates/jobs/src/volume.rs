@@ -1,8 +1,9 @@
 //! Runs the commands of a cluster's `volume-snapshot` section.
 
 use crate::plain_command;
-use backup::{Volume, VolumeCommands};
+use backup::{Source, Volume, VolumeCommands};
 use data_dir::StoppedMember;
+use etcd_live::{Connector, Endpoint};
 use futures::{
     FutureExt,
     future::{BoxFuture, pending},
@@ -22,6 +23,18 @@ pub fn configured_volume(cluster: &ClusterSettings) -> Option<Volume> {
     let member = StoppedMember::new(&settings.data_dir, settings.wal_dir.clone());
     let commands = Box::new(ConfiguredCommands { cluster: cluster.name.clone(), settings });
     Some(Volume { member, commands })
+}
+
+/// What the cluster's backups read: its volume snapshot if one is configured, and otherwise etcd.
+pub fn configured_source(
+    cluster: &ClusterSettings,
+    connector: Connector,
+    endpoints: Vec<Endpoint>,
+) -> Source {
+    match configured_volume(cluster) {
+        Some(volume) => Source::Volume { connector, endpoints, volume },
+        None => Source::Live { connector, endpoints },
+    }
 }
 
 struct ConfiguredCommands {

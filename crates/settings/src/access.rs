@@ -83,6 +83,12 @@ impl RepositoryAccess {
             retention: settings.retention.clone(),
         })
     }
+
+    /// The repository as a backup's target, under the name that messages use.
+    pub fn to_target(&self, name: &str) -> backup::Target {
+        let (store, encoding) = (self.store.clone(), self.encoding.clone());
+        backup::Target { name: name.to_owned(), store, encoding, may_expose: self.may_expose }
+    }
 }
 
 /// Reads the identities that the settings name, and their passphrase if they need one.
@@ -154,9 +160,16 @@ pub fn spool_folder(settings: Option<&Settings>) -> PathBuf {
 }
 
 /// The options of a cluster's backups, as far as the settings determine them.
-pub fn backup_options(cluster: &ClusterSettings, spool_dir: PathBuf) -> backup::Options {
+pub fn backup_options(settings: &Settings, cluster: &ClusterSettings) -> backup::Options {
+    let policy = |name: &String| Some((name.clone(), settings.retention(cluster, name)?.clone()));
     backup::Options {
-        spool_dir,
+        spool_dir: spool_folder(Some(settings)),
+        make_room: cluster
+            .repositories
+            .iter()
+            .filter(|_| cluster.prune)
+            .filter_map(policy)
+            .collect(),
         hash_kv: match cluster.hash_mismatch {
             HashMismatch::Warn => HashKvPolicy::Warn,
             HashMismatch::Fail => HashKvPolicy::Fail,

@@ -5,68 +5,40 @@ mod drill;
 mod history;
 
 use super::{
-    BackupOrder, BackupOutcome, BackupProgress, CaptureListener, DaemonJobs, Defragmentation,
-    MadeBackup, StoreSurvey, TargetEnd, watching::EventRecorder,
+    BackupOrder, BackupProgress, CaptureListener, DaemonJobs, Defragmentation, StoreSurvey,
+    place::ConfiguredRepository, watching::EventRecorder,
 };
 use crate::known::KnownRepositories;
 use advice::{Explain, advise};
-use backup::{BackupError, TargetError, TargetResult};
+use backup::{BackupError, TargetResult};
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use jobs::{
-    Failure, FailureReason, apart, configured_volume, lease_terms,
+    Failure, FailureReason, apart, configured_source, configured_volume, lease_terms,
     verify::{SelectError, VerifyReport, VerifyRequest, VerifyScope},
 };
 use repository::{
-    ClusterName, Repository, RepositoryError,
+    ClusterName, Repository,
     drills::DrillReport,
-    lease::{self, Clock, Holder, LeaseError},
+    lease::{self, Clock, Holder},
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
-    retention::Policy,
 };
-use settings::{AccessError, ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
-use status::{Evidence, Expectations, FactsReader, LastBackup};
-use std::{
-    collections::BTreeMap,
-    ops::Deref,
-    path::PathBuf,
-    sync::Arc,
-    time::{Duration, Instant},
-};
-use stores::WhileWaiting;
+use settings::{AccessError, ClusterSettings, RepositorySettings, Settings};
+use status::{Evidence, Expectations};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::{Semaphore, watch};
 
 /// The work, as the settings say.
 pub struct LiveJobs {
     clusters: BTreeMap<ClusterName, ClusterSettings>,
-    places: BTreeMap<String, Arc<OpenedRepository>>,
+    places: BTreeMap<String, Arc<ConfiguredRepository>>,
     spool: PathBuf,
-    pub(super) known: Arc<KnownRepositories>,
-    holder: Holder,
+    backup_options: BTreeMap<ClusterName, backup::Options>,
     clock: Arc<dyn Clock>,
     pruner: UnattendedPruner,
     interrupt: watch::Sender<bool>,
     certificates: TlsRenewal,
-}
-
-/// A repository, and whether its store was found to refuse a second creation.
-pub(super) struct OpenedRepository {
-    access: RepositoryAccess,
-    /// Where it is, as the settings say.
-    pub(super) address: String,
-    /// Whether no identities are configured. Unusable ones must fail a verification instead.
-    is_keyless: bool,
-    overwrite_warning: std::sync::Once,
-    readers: BTreeMap<ClusterName, FactsReader>,
-}
-
-impl Deref for OpenedRepository {
-    type Target = RepositoryAccess;
-
-    fn deref(&self) -> &RepositoryAccess {
-        &self.access
-    }
 }
 
 /// Whether the config file names no identities for the repository.
@@ -74,10 +46,16 @@ pub(crate) fn is_keyless(settings: &Settings, repository: &RepositorySettings) -
     repository.identities.is_empty() && !settings.has_unusable_identities(&repository.name)
 }
 
-/// Says in the log that a store is waited for.
-fn waiting_for(repository: &str) -> WhileWaiting {
-    let repository = repository.to_owned();
-    WhileWaiting::tell(move |waiting| tracing::warn!(repository, "{waiting}"))
+fn connect(
+    cluster: &ClusterSettings,
+    certificates: &TlsRenewal,
+) -> Result<(Connector, Vec<Endpoint>), Failure> {
+    let (options, endpoints) = settings::connect_options(cluster).map_err(|error| {
+        Failure::of_setting(&error, advise!("correct the cluster's connection settings"))
+    })?;
+    let connector = Connector::renewing(options, certificates)
+        .map_err(|error| Failure::of_setting(&error, error.advice()))?;
+    Ok((connector, endpoints))
 }
 
 impl LiveJobs {
@@ -89,58 +67,35 @@ impl LiveJobs {
         clock: Arc<dyn Clock>,
         certificates: TlsRenewal,
     ) -> Result<Self, AccessError> {
+        let (known, holder) = (Arc::new(KnownRepositories::load()), Holder::this_process());
         let mut places = BTreeMap::new();
         for repository in &settings.repositories {
-            let access = RepositoryAccess::open(repository, waiting_for(&repository.name))?;
-            let overwrite_warning = std::sync::Once::new();
-            // One URL is another place at another endpoint.
-            let endpoint = repository.options.get("endpoint").map_or("", String::as_str);
-            let address = format!("{} {endpoint}", repository.url).trim_end().to_owned();
-            let is_keyless = is_keyless(settings, repository);
-            let own =
-                settings.clusters.iter().filter(|it| it.repositories.contains(&repository.name));
-            let readers = own.map(|it| (it.name.clone(), FactsReader::default())).collect();
-            places.insert(
-                repository.name.clone(),
-                Arc::new(OpenedRepository {
-                    access,
-                    address,
-                    is_keyless,
-                    overwrite_warning,
-                    readers,
-                }),
-            );
+            let place = ConfiguredRepository::new(settings, repository, known.clone())?;
+            places.insert(repository.name.clone(), Arc::new(place));
         }
-        let jobs = Self {
+        let mut backup_options = BTreeMap::new();
+        for cluster in &settings.clusters {
+            let mut options = settings::backup_options(settings, cluster);
+            options.holder = holder.clone();
+            backup_options.insert(cluster.name.clone(), options);
+            // Loads the certificates while they are usable. If not, the first backup reports it.
+            let _ = connect(cluster, &certificates);
+        }
+        Ok(Self {
             clusters: settings.clusters.iter().map(|c| (c.name.clone(), c.clone())).collect(),
+            backup_options,
             places,
             spool: settings::spool_folder(Some(settings)),
-            known: Arc::new(KnownRepositories::load()),
-            holder: Holder::this_process(),
             clock,
             pruner: UnattendedPruner::default(),
             interrupt: watch::channel(false).0,
             certificates,
-        };
-        // Loads the certificates while they are usable. The first backup reports it if they are
-        // not.
-        for cluster in &settings.clusters {
-            let _ = jobs.connect(cluster);
-        }
-        Ok(jobs)
-    }
-
-    fn connect(&self, cluster: &ClusterSettings) -> Result<(Connector, Vec<Endpoint>), Failure> {
-        let (options, endpoints) = settings::connect_options(cluster).map_err(|error| {
-            Failure::of_setting(&error, advise!("correct the cluster's connection settings"))
-        })?;
-        let connector = Connector::renewing(options, &self.certificates)
-            .map_err(|error| Failure::of_setting(&error, error.advice()))?;
-        Ok((connector, endpoints))
+        })
     }
 
     async fn is_cluster_up(&self, cluster: &ClusterName) -> bool {
-        let connected = self.cluster(cluster).and_then(|cluster| self.connect(cluster));
+        let connected =
+            self.cluster(cluster).and_then(|cluster| connect(cluster, &self.certificates));
         let Ok((connector, endpoints)) = connected else { return false };
         etcd_live::choose(&connector, &endpoints).await.is_ok()
     }
@@ -149,29 +104,17 @@ impl LiveJobs {
         self.clusters.get(cluster).ok_or_else(|| unknown_name(cluster.as_str()))
     }
 
-    pub(super) fn place(&self, repository: &str) -> Result<&OpenedRepository, Failure> {
-        self.places.get(repository).map(Arc::as_ref).ok_or_else(|| unknown_name(repository))
+    fn place(&self, repository: &str) -> Result<&Arc<ConfiguredRepository>, Failure> {
+        self.places.get(repository).ok_or_else(|| unknown_name(repository))
     }
 
-    /// The repository; none if there is none yet. One that was there before and is gone is a failure.
     async fn open(&self, name: &str) -> Result<Option<Repository>, Failure> {
-        let place = self.place(name)?;
-        let error = match Repository::open(place.store.clone()).await {
-            Ok(repository) => return Ok(Some(repository)),
-            Err(error) => error,
-        };
-        match (error, self.known.id(name, &place.address)) {
-            (RepositoryError::NotARepository { url, view }, Some(id)) => {
-                Err(Failure::from(&RepositoryError::Gone { url, id, view }))
-            }
-            (RepositoryError::NotARepository { .. }, None) => Ok(None),
-            (error, _) => Err(Failure::from(&error)),
-        }
+        self.place(name)?.open().await
     }
 
     async fn survey(&self, cluster: &ClusterName, name: &str) -> Result<StoreSurvey, Failure> {
         let place = self.place(name)?;
-        let create_only = place.is_create_only(name).await?;
+        let create_only = place.is_create_only().await?;
         // The first backup will make it one.
         let Some(repository) = self.open(name).await? else {
             return Ok(StoreSurvey { create_only, ..StoreSurvey::default() });
@@ -196,18 +139,24 @@ impl LiveJobs {
         order: BackupOrder<'_>,
         progress: Arc<BackupProgress>,
     ) -> Result<(), Failure> {
-        let begun = Instant::now();
-        let job = self.job(order)?;
-        let watching = EventRecorder::new(self, order, Arc::clone(&progress))?;
-        let created = Arc::clone(&watching.created);
-        let watcher = progress.pulse.watch_events(watching.watcher());
-        let (names, heard) = (order.repositories.to_vec(), Arc::clone(&progress));
-        let done = move |index: usize, result: &TargetResult| {
-            let is_new = created.lock().is_ok_and(|created| created.contains(&index));
-            if let Some(ended) = describe_end(result, begun.elapsed(), is_new) {
-                heard.ended(&names[index], ended);
-            }
+        let cluster = self.cluster(order.cluster)?;
+        let places = order.repositories.iter().map(|name| self.place(name).cloned());
+        let places = places.collect::<Result<Vec<_>, _>>()?;
+        let (connector, endpoints) = connect(cluster, &self.certificates)?;
+        let job = backup::Job {
+            cluster: cluster.name.clone(),
+            source: configured_source(cluster, connector, endpoints),
+            targets: places.iter().map(|place| place.to_target(&place.name)).collect(),
+            options: backup::Options {
+                scheduled_for: order.scheduled_for,
+                known_repositories: places.iter().filter_map(|it| it.name_and_known_id()).collect(),
+                terms: lease_terms(cluster.history.is_some()),
+                ..self.backup_options[&cluster.name].clone()
+            },
         };
+        let recorder = EventRecorder::new(cluster.name.clone(), places, progress.clone());
+        let watcher = progress.pulse.watch_events(recorder.clone().watcher());
+        let done = move |index, result: &TargetResult| recorder.handle_end(index, result);
         let mut all = self.interrupt.subscribe();
         let interrupted = async move {
             let _ = all.wait_for(|interrupted| *interrupted).await;
@@ -221,50 +170,6 @@ impl LiveJobs {
         } else {
             Err(Failure::from(&BackupError::Interrupted))
         }
-    }
-
-    fn job(&self, order: BackupOrder<'_>) -> Result<backup::Job, Failure> {
-        let cluster = self.cluster(order.cluster)?;
-        let target = |name: &String| Ok(self.place(name)?.to_target(name));
-        let (connector, endpoints) = self.connect(cluster)?;
-        Ok(backup::Job {
-            cluster: order.cluster.clone(),
-            source: match configured_volume(cluster) {
-                Some(volume) => backup::Source::Volume { connector, endpoints, volume },
-                None => backup::Source::Live { connector, endpoints },
-            },
-            targets: order.repositories.iter().map(target).collect::<Result<_, Failure>>()?,
-            options: backup::Options {
-                scheduled_for: order.scheduled_for,
-                known_repositories: self.known_of(order.repositories),
-                make_room: self.retention_policies(cluster, order.repositories),
-                holder: self.holder.clone(),
-                terms: lease_terms(cluster.history.is_some()),
-                clock: self.clock.clone(),
-                ..settings::backup_options(cluster, self.spool.clone())
-            },
-        })
-    }
-
-    fn known_of(&self, repositories: &[String]) -> BTreeMap<String, String> {
-        let known = |name: &String| {
-            let address = &self.places.get(name)?.address;
-            Some((name.clone(), self.known.id(name, address)?))
-        };
-        repositories.iter().filter_map(known).collect()
-    }
-
-    /// What may go if a store is full: nothing, where nothing is ever to be pruned.
-    fn retention_policies(
-        &self,
-        cluster: &ClusterSettings,
-        repositories: &[String],
-    ) -> BTreeMap<String, Policy> {
-        let policy = |name: &String| {
-            let policy = cluster.retention.as_ref().or(Some(&self.places.get(name)?.retention))?;
-            Some((name.clone(), policy.clone()))
-        };
-        repositories.iter().filter(|_| cluster.prune).filter_map(policy).collect()
     }
 
     async fn verify(
@@ -397,42 +302,6 @@ impl DaemonJobs for LiveJobs {
 
     fn interrupt(&self) {
         self.interrupt.send_replace(true);
-    }
-}
-
-/// What is told of one repository; nothing if it is the whole run that has failed.
-fn describe_end(result: &TargetResult, took: Duration, is_new: bool) -> Option<TargetEnd> {
-    Some(match result {
-        Ok(manifest) => Ok(BackupOutcome::Made(Box::new(MadeBackup {
-            backup: LastBackup::new(manifest),
-            took,
-            differing_members: manifest.etcd.hash_kv.differed.clone(),
-            in_new_repository: is_new,
-        }))),
-        Err(TargetError::Lease(LeaseError::Done { .. })) => Ok(BackupOutcome::AlreadyDone),
-        Err(TargetError::NoSnapshot) => return None,
-        Err(error) => Err(Failure::of_target(error)),
-    })
-}
-
-impl OpenedRepository {
-    fn to_target(&self, name: &str) -> backup::Target {
-        let (store, encoding) = (self.store.clone(), self.encoding.clone());
-        backup::Target { name: name.to_owned(), store, encoding, may_expose: self.may_expose }
-    }
-
-    async fn is_create_only(&self, name: &str) -> Result<bool, Failure> {
-        // A bucket is tried once. A folder finds it out when it is first written to, so the answer can change.
-        let create_only = self.store.probe().await.map_err(|error| Failure::from(&error))?;
-        if !create_only {
-            self.overwrite_warning.call_once(|| {
-                tracing::warn!(
-                    repository = name,
-                    "this store does not support conditional writes: do not let two daemons back up the same cluster to it"
-                );
-            });
-        }
-        Ok(create_only)
     }
 }
 

@@ -1,52 +1,48 @@
 //! What happens while a backup is made, for the log and for what is remembered.
 
-use super::{BackupOrder, BackupProgress, LiveJobs};
-use crate::known::KnownRepositories;
-use backup::{Event, Watcher};
+use super::{BackupOutcome, BackupProgress, MadeBackup, place::ConfiguredRepository};
+use backup::{Event, TargetError, TargetResult, Watcher};
 use jobs::Failure;
-use repository::ClusterName;
+use repository::{ClusterName, lease::LeaseError};
 use settings::in_settings;
+use status::LastBackup;
 use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 /// Hears of one backup into several repositories.
 pub(super) struct EventRecorder {
     cluster: ClusterName,
-    /// Names, and where they are.
-    repositories: Vec<(String, String)>,
-    known: Arc<KnownRepositories>,
+    places: Vec<Arc<ConfiguredRepository>>,
     progress: Arc<BackupProgress>,
-    /// The repositories that were created for this backup.
-    pub(super) created: Arc<Mutex<BTreeSet<usize>>>,
+    started: Instant,
+    /// Whether each repository was created for this backup.
+    created: Mutex<Vec<bool>>,
 }
 
 impl EventRecorder {
     pub(super) fn new(
-        live: &LiveJobs,
-        order: BackupOrder<'_>,
+        cluster: ClusterName,
+        places: Vec<Arc<ConfiguredRepository>>,
         progress: Arc<BackupProgress>,
-    ) -> Result<Self, Failure> {
-        let place = |name: &String| Ok((name.clone(), live.place(name)?.address.clone()));
-        Ok(Self {
-            cluster: order.cluster.clone(),
-            repositories: order.repositories.iter().map(place).collect::<Result<_, Failure>>()?,
-            known: Arc::clone(&live.known),
-            progress,
-            created: Arc::default(),
-        })
+    ) -> Arc<Self> {
+        let created = Mutex::new(vec![false; places.len()]);
+        Arc::new(Self { cluster, places, progress, started: Instant::now(), created })
     }
 
-    pub(super) fn watcher(self) -> Watcher {
+    pub(super) fn watcher(self: Arc<Self>) -> Watcher {
         Watcher::new(move |event| self.handle_event(event))
     }
 
     fn handle_event(&self, event: Event) {
         let cluster = &self.cluster;
-        let name = |index: usize| self.repositories[index].0.as_str();
+        let name = |index: usize| self.places[index].name.as_str();
         match event {
-            Event::Opened { repository, id, is_new } => self.note_opened(repository, &id, is_new),
+            Event::Opened { repository, id, is_new } => {
+                self.created()[repository] |= is_new;
+                self.places[repository].remember(cluster, &id, is_new);
+            }
             Event::Committed { repository, manifest } => {
                 if let Some(doubt) = &manifest.etcd.doubt {
                     tracing::warn!(
@@ -88,34 +84,23 @@ impl EventRecorder {
         }
     }
 
-    fn note_opened(&self, index: usize, id: &str, is_new: bool) {
-        let (name, address) = &self.repositories[index];
-        if is_new {
-            self.created.lock().unwrap_or_else(PoisonError::into_inner).insert(index);
-        }
-        remember_repository(&self.known, &self.cluster, (name, address), id, is_new);
+    fn created(&self) -> MutexGuard<'_, Vec<bool>> {
+        self.created.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-/// Remembers a repository that is about to be written to, and warns if it is new or another one than before.
-pub(super) fn remember_repository(
-    known: &KnownRepositories,
-    cluster: &ClusterName,
-    (name, address): (&str, &str),
-    id: &str,
-    is_new: bool,
-) {
-    let was_another = known.remember(name, address, id);
-    if is_new {
-        tracing::warn!(
-            %cluster, repository = name, address,
-            "no repository found, so a NEW one was created: if you expected an existing \
-             repository, check the settings and mounts"
-        );
-    } else if was_another {
-        tracing::warn!(
-            %cluster, repository = name, address,
-            "the repository at this location was replaced by a different one"
-        );
+    pub(super) fn handle_end(&self, index: usize, result: &TargetResult) {
+        let ended = match result {
+            Ok(manifest) => Ok(BackupOutcome::Made(Box::new(MadeBackup {
+                backup: LastBackup::new(manifest),
+                took: self.started.elapsed(),
+                differing_members: manifest.etcd.hash_kv.differed.clone(),
+                in_new_repository: self.created()[index],
+            }))),
+            Err(TargetError::Lease(LeaseError::Done { .. })) => Ok(BackupOutcome::AlreadyDone),
+            // The run as a whole has failed, and returns the cause.
+            Err(TargetError::NoSnapshot) => return,
+            Err(error) => Err(Failure::of_target(error)),
+        };
+        self.progress.ended(&self.places[index].name, ended);
     }
 }

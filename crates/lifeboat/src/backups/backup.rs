@@ -4,7 +4,7 @@ mod made;
 
 use super::{
     args::{
-        ChosenRepository, IdentityArgs, RepositoryArgs, load_settings, open_configured, place,
+        ChosenRepository, IdentityArgs, RepositoryArgs, load_settings, open_configured,
         read_cluster_setting, require_cluster_name, setting,
     },
     encoding::{EncodingArgs, usage, warn_unencrypted},
@@ -19,11 +19,11 @@ use crate::{
 use backup::{HashKvPolicy, Job, Options, Source, Target};
 use codec::Identities;
 use etcd_live::{Connector, Endpoint};
-use repository::{ClusterName, lease::Terms, retention::Policy};
+use repository::{ClusterName, lease::Terms};
 use settings::{ClusterSettings, Settings, Span};
 use snapshot::DigestRule;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io::Read,
     path::{Path, PathBuf},
 };
@@ -175,7 +175,7 @@ impl BackupArgs {
             args.repos.iter().all(|repo| cluster.repositories.contains(repo))
         };
         if let Some((config, cluster)) = configured.filter(has_repo) {
-            return args.configured_job(config, cluster);
+            return args.configured_job(config, cluster, false);
         }
         let targets = vec![args.encoding.make_target(repository.place()?, false)?];
         let options = args
@@ -198,18 +198,18 @@ impl BackupArgs {
         };
         let configured = config.and_then(|config| config.cluster(&cluster));
         let repos = self.choose_repos(configured);
-        let mut places = self.places(&repos, config.is_some())?;
+        let mut places = self.places(&repos)?;
         let mut seen = BTreeSet::new();
         places.retain(|place| seen.insert(place.name.clone()));
         let targets = places
             .into_iter()
             .map(|place| self.encoding.make_target(place, self.unencrypted))
             .collect::<Result<_, _>>()?;
-        let options = Options {
-            spool_dir: settings::spool_folder(config),
-            make_room: policies(config, configured),
-            ..Options::default()
-        };
+        let mut options =
+            Options { spool_dir: settings::spool_folder(config), ..Options::default() };
+        if let Some((config, cluster)) = config.zip(configured) {
+            options.make_room = settings::backup_options(config, cluster).make_room;
+        }
         let options = self.options(options);
         let source = self.source(context, &cluster, repos.first(), &options.spool_dir)?;
         Ok(Job { cluster, source, targets, options })
@@ -245,23 +245,16 @@ impl BackupArgs {
             .clusters
             .iter()
             .filter(meant)
-            .map(|cluster| Ok(self.with_volume(self.configured_job(config, cluster)?, cluster)))
+            .map(|cluster| self.configured_job(config, cluster, true))
             .collect()
     }
 
-    /// Reads the cluster's volume snapshot, unless `--hash-kv` asks for a comparison.
-    fn with_volume(&self, job: Job, cluster: &ClusterSettings) -> Job {
-        let compares = !matches!(self.hash_kv, None | Some(HashKv::Skip));
-        let source = match (job.source, jobs::configured_volume(cluster)) {
-            (Source::Live { connector, endpoints }, Some(volume)) if !compares => {
-                Source::Volume { connector, endpoints, volume }
-            }
-            (source, _) => source,
-        };
-        Job { source, ..job }
-    }
-
-    fn configured_job(&self, config: &Settings, cluster: &ClusterSettings) -> Result<Job, Failure> {
+    fn configured_job(
+        &self,
+        config: &Settings,
+        cluster: &ClusterSettings,
+        may_read_volume: bool,
+    ) -> Result<Job, Failure> {
         let meant = |name: &&String| self.repos.is_empty() || self.repos.contains(name);
         let mut targets = Vec::new();
         for name in cluster.repositories.iter().filter(meant) {
@@ -281,11 +274,13 @@ impl BackupArgs {
             ));
         }
         let (connector, endpoints) = connect_as_configured(cluster)?;
-        let source = Source::Live { connector, endpoints };
-        let options = self.options(Options {
-            make_room: policies(Some(config), Some(cluster)),
-            ..settings::backup_options(cluster, settings::spool_folder(Some(config)))
-        });
+        // Members can be compared only with a snapshot that is streamed from etcd.
+        let source = if may_read_volume && matches!(self.hash_kv, None | Some(HashKv::Skip)) {
+            jobs::configured_source(cluster, connector, endpoints)
+        } else {
+            Source::Live { connector, endpoints }
+        };
+        let options = self.options(settings::backup_options(config, cluster));
         Ok(Job { cluster: cluster.name.clone(), source, targets, options })
     }
 
@@ -363,37 +358,16 @@ impl BackupArgs {
         }
     }
 
-    fn places(
-        &self,
-        repos: &[String],
-        is_configured: bool,
-    ) -> Result<Vec<ChosenRepository>, Failure> {
+    fn places(&self, repos: &[String]) -> Result<Vec<ChosenRepository>, Failure> {
         if repos.is_empty() {
             return Err(usage(
                 "no repository specified",
                 "pass --repo DIR|URL or set LIFEBOAT_REPO; on an etcd host, `lifeboat init` sets a default",
             ));
         }
-        if !is_configured {
-            return repos.iter().map(|repo| place(repo)).collect();
-        }
         let named = RepositoryArgs { repo: None, config: self.config.clone() };
         repos.iter().map(|repo| named.place_of(Some(repo))).collect()
     }
-}
-
-/// What may go where a store is full, by the names of repositories; nothing of a cluster that is never pruned.
-fn policies(
-    config: Option<&Settings>,
-    cluster: Option<&ClusterSettings>,
-) -> BTreeMap<String, Policy> {
-    let Some((config, cluster)) = config.zip(cluster.filter(|cluster| cluster.prune)) else {
-        return BTreeMap::new();
-    };
-    let names = config.repositories.iter().map(|repository| &repository.name);
-    names
-        .filter_map(|name| Some((name.clone(), config.retention(cluster, name)?.clone())))
-        .collect()
 }
 
 pub(crate) fn find_configured_cluster<'c>(

@@ -1,6 +1,6 @@
 //! One attempt to defragment a cluster, under a lock that all of its daemons share.
 
-use super::LiveJobs;
+use super::{LiveJobs, connect};
 use crate::jobs::Defragmentation;
 use advice::{Advice, advise};
 use etcd_live::{Connection, Connector, Endpoint, LiveError, Refusal, one_line, real_members_of};
@@ -20,7 +20,7 @@ impl LiveJobs {
     ) -> Result<Defragmentation, Failure> {
         let settings = self.cluster(cluster)?;
         let Some(section) = &settings.defragment else { return Ok(Defragmentation::Done(0)) };
-        let (connector, endpoints) = self.connect(settings)?;
+        let (connector, endpoints) = connect(settings, &self.certificates)?;
         let (members, connections) = match connect_to_voters(&connector, &endpoints).await {
             Ok(voters) => voters,
             Err(error) => return postpone_or_fail(&error),

@@ -1,10 +1,11 @@
-//! Captures and verifies history, as the settings say.
+//! Captures history, as the settings say.
 
-use super::LiveJobs;
-use crate::jobs::{CaptureListener, CaptureUpdate, watching::remember_repository};
+use super::{LiveJobs, connect};
+use crate::jobs::{CaptureListener, CaptureUpdate, place::ConfiguredRepository};
 use advice::Advice;
-use etcd_live::{LiveError, choose};
+use etcd_live::{LiveError, TlsRenewal, choose};
 use history::capture::{CaptureJob, CaptureOptions};
+use jiff::Timestamp;
 use jobs::{
     Failure,
     capture::{CaptureOwner, CaptureSummary, keep_capturing},
@@ -33,48 +34,31 @@ impl LiveJobs {
         stop: impl Future<Output = ()>,
     ) {
         let Some(cluster) = self.clusters.get(cluster).cloned() else { return };
-        let Some((history, repository)) =
-            cluster.history.as_ref().zip(cluster.history_repository())
-        else {
-            return;
-        };
+        let place = cluster.history_repository().and_then(|name| self.places.get(name)).cloned();
+        let Some((history, place)) = cluster.history.clone().zip(place) else { return };
         let owner = ConfiguredCapture {
-            jobs: self.narrow_to(repository),
-            cluster: cluster.clone(),
-            repository: repository.to_owned(),
+            backup_options: self.backup_options[&cluster.name].clone(),
+            cluster,
+            place: place.clone(),
+            certificates: self.certificates.clone(),
             options: history.to_capture_options(),
             listener: listener.clone(),
             is_backup_pending,
             backup_slots,
         };
+        // A capture outlives reloads, and must not retain the settings of all clusters.
         drop(self);
         keep_capturing(owner, history.segment_age.0, stop).await;
-        listener(repository, CaptureUpdate::Ended);
-    }
-
-    /// Keeps only what a capture needs. It outlives reloads, and would otherwise retain the
-    /// settings of all clusters once for each reload that adds one.
-    fn narrow_to(&self, repository: &str) -> Self {
-        let place = self.places.get(repository).map(|it| (repository.to_owned(), it.clone()));
-        Self {
-            clusters: Default::default(),
-            pruner: Default::default(),
-            places: place.into_iter().collect(),
-            spool: self.spool.clone(),
-            known: self.known.clone(),
-            holder: self.holder.clone(),
-            clock: self.clock.clone(),
-            interrupt: self.interrupt.clone(),
-            certificates: self.certificates.clone(),
-        }
+        listener(&place.name, CaptureUpdate::Ended);
     }
 }
 
 /// The capture of one cluster of the settings.
 struct ConfiguredCapture {
-    jobs: LiveJobs,
     cluster: ClusterSettings,
-    repository: String,
+    place: Arc<ConfiguredRepository>,
+    certificates: TlsRenewal,
+    backup_options: backup::Options,
     options: CaptureOptions,
     listener: CaptureListener,
     is_backup_pending: watch::Sender<bool>,
@@ -83,43 +67,34 @@ struct ConfiguredCapture {
 
 impl ConfiguredCapture {
     async fn make_job(&self) -> Result<CaptureJob, Failure> {
-        let Self { jobs, cluster, repository: name, .. } = self;
-        let (place, names) = (jobs.place(name)?, std::slice::from_ref(name));
-        let (connector, endpoints) = jobs.connect(cluster)?;
+        let Self { cluster, place, .. } = self;
+        let (connector, endpoints) = connect(cluster, &self.certificates)?;
         // The capture may be the first to write there, so the repository is made, remembered and told of here.
-        if jobs.known.id(name, &place.address).is_none() {
+        if place.name_and_known_id().is_none() {
             // kine can never be backed up, so it gets no repository. Other errors are retried.
             if let Err(error @ LiveError::Kine { .. }) = choose(&connector, &endpoints).await {
                 return Err(Failure::from(&error));
             }
             let opened = Repository::open_or_create_unless_known(
                 place.store.clone(),
-                jobs.clock.now(),
+                Timestamp::now(),
                 None,
             );
             let opened = opened.await.map_err(|error| Failure::from(&error))?;
-            remember_repository(
-                &jobs.known,
-                &cluster.name,
-                (name, &place.address),
-                opened.id(),
-                opened.is_new(),
-            );
+            place.remember(&cluster.name, opened.id(), opened.is_new());
             if opened.is_new() {
-                (self.listener)(name, CaptureUpdate::NewRepository);
+                (self.listener)(&place.name, CaptureUpdate::NewRepository);
             }
         }
         Ok(CaptureJob {
             cluster: cluster.name.clone(),
             connector,
             endpoints,
-            target: place.to_target(name),
+            target: place.to_target(&place.name),
             identities: place.identities.clone(),
             backup_options: backup::Options {
-                known_repositories: jobs.known_of(names),
-                make_room: jobs.retention_policies(cluster, names),
-                holder: jobs.holder.clone(),
-                ..settings::backup_options(cluster, jobs.spool.clone())
+                known_repositories: place.name_and_known_id().into_iter().collect(),
+                ..self.backup_options.clone()
             },
             options: self.options.clone(),
             is_backup_pending: self.is_backup_pending.clone(),
@@ -149,7 +124,7 @@ impl CaptureOwner for ConfiguredCapture {
     }
 
     async fn open_repository(&self) -> Option<(Repository, ClusterName)> {
-        Some((self.jobs.open(&self.repository).await.ok()??, self.cluster.name.clone()))
+        Some((self.place.open().await.ok()??, self.cluster.name.clone()))
     }
 
     fn explain_failure(&self, error: &str, advice: &Advice) -> String {
@@ -157,7 +132,7 @@ impl CaptureOwner for ConfiguredCapture {
     }
 
     fn report_event(&self, text: &str, is_warning: bool) {
-        let (cluster, repository) = (&self.cluster.name, &self.repository);
+        let (cluster, repository) = (&self.cluster.name, &self.place.name);
         match is_warning {
             true => tracing::warn!(%cluster, repository, "history: {text}"),
             false => tracing::info!(%cluster, repository, "history: {text}"),
@@ -165,6 +140,6 @@ impl CaptureOwner for ConfiguredCapture {
     }
 
     fn show_summary(&self, summary: CaptureSummary) {
-        (self.listener)(&self.repository, CaptureUpdate::State(Box::new(summary)));
+        (self.listener)(&self.place.name, CaptureUpdate::State(Box::new(summary)));
     }
 }

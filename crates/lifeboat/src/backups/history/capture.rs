@@ -93,20 +93,14 @@ impl CaptureArgs {
             write.repository.place_of(repo.as_deref().or_else(|| named?.history_repository()))?;
         let spool_dir = spool_dir(write.spool_dir.as_ref(), &write.repository)?;
         let config = config.filter(|_| !context.connection.names_endpoints());
-        let (connector, endpoints, backup_options) = match config {
-            Some(config) => {
-                let configured = find_configured_cluster(&config, &cluster)?;
-                let (connector, endpoints) = connect_as_configured(configured)?;
-                (connector, endpoints, settings::backup_options(configured, spool_dir))
-            }
-            None => {
-                let connector = Connector::new(context.connection.connect_options()?)?;
-                (
-                    connector,
-                    context.connection.endpoints()?,
-                    backup::Options { spool_dir, ..Default::default() },
-                )
-            }
+        let mut backup_options = backup::Options::default();
+        let (connector, endpoints) = if let Some(config) = &config {
+            let configured = find_configured_cluster(config, &cluster)?;
+            backup_options = settings::backup_options(config, configured);
+            connect_as_configured(configured)?
+        } else {
+            let connector = Connector::new(context.connection.connect_options()?)?;
+            (connector, context.connection.endpoints()?)
         };
         // Capturing works without a private key, so only a key that was passed must be readable.
         let identities = match write.identities.read()? {
@@ -124,7 +118,7 @@ impl CaptureArgs {
             endpoints,
             target: write.target(place)?,
             identities,
-            backup_options,
+            backup_options: backup::Options { spool_dir, ..backup_options },
             options,
             is_backup_pending: Default::default(),
             backup_slots: None,

@@ -1,0 +1,103 @@
+//! A repository of the config file, and what the daemon remembers about it.
+
+use super::is_keyless;
+use crate::known::KnownRepositories;
+use jobs::Failure;
+use repository::{ClusterName, Repository, RepositoryError};
+use settings::{AccessError, RepositoryAccess, RepositorySettings, Settings};
+use status::FactsReader;
+use std::{
+    collections::BTreeMap,
+    ops::Deref,
+    sync::{Arc, Once},
+};
+use stores::WhileWaiting;
+
+pub(super) struct ConfiguredRepository {
+    pub(super) name: String,
+    /// Whether no identities are configured. Unusable ones must fail a verification instead.
+    pub(super) is_keyless: bool,
+    pub(super) readers: BTreeMap<ClusterName, FactsReader>,
+    access: RepositoryAccess,
+    /// The URL and the endpoint, because one URL is another place at another endpoint.
+    address: String,
+    known: Arc<KnownRepositories>,
+    overwrite_warning: Once,
+}
+
+impl Deref for ConfiguredRepository {
+    type Target = RepositoryAccess;
+
+    fn deref(&self) -> &RepositoryAccess {
+        &self.access
+    }
+}
+
+impl ConfiguredRepository {
+    pub(super) fn new(
+        settings: &Settings,
+        section: &RepositorySettings,
+        known: Arc<KnownRepositories>,
+    ) -> Result<Self, AccessError> {
+        let repository = section.name.clone();
+        let log = WhileWaiting::tell(move |waiting| tracing::warn!(repository, "{waiting}"));
+        let endpoint = section.options.get("endpoint").map_or("", String::as_str);
+        let own = settings.clusters.iter().filter(|it| it.repositories.contains(&section.name));
+        Ok(Self {
+            name: section.name.clone(),
+            is_keyless: is_keyless(settings, section),
+            readers: own.map(|it| (it.name.clone(), FactsReader::default())).collect(),
+            access: RepositoryAccess::open(section, log)?,
+            address: format!("{} {endpoint}", section.url).trim_end().to_owned(),
+            known,
+            overwrite_warning: Once::new(),
+        })
+    }
+
+    pub(super) fn name_and_known_id(&self) -> Option<(String, String)> {
+        Some((self.name.clone(), self.known.id(&self.name, &self.address)?))
+    }
+
+    /// Returns `None` if the repository does not exist yet, and fails if it has disappeared.
+    pub(super) async fn open(&self) -> Result<Option<Repository>, Failure> {
+        match (Repository::open(self.store.clone()).await, self.name_and_known_id()) {
+            (Err(RepositoryError::NotARepository { url, view }), Some((_, id))) => {
+                Err(Failure::from(&RepositoryError::Gone { url, id, view }))
+            }
+            (Err(RepositoryError::NotARepository { .. }), None) => Ok(None),
+            (opened, _) => opened.map(Some).map_err(|error| Failure::from(&error)),
+        }
+    }
+
+    /// Remembers the repository before it is written to, and warns if it is new or was replaced.
+    pub(super) fn remember(&self, cluster: &ClusterName, id: &str, is_new: bool) {
+        let Self { name, address, known, .. } = self;
+        let was_another = known.remember(name, address, id);
+        if is_new {
+            tracing::warn!(
+                %cluster, repository = name, address,
+                "no repository found, so a NEW one was created: if you expected an existing \
+                 repository, check the settings and mounts"
+            );
+        } else if was_another {
+            tracing::warn!(
+                %cluster, repository = name, address,
+                "the repository at this location was replaced by a different one"
+            );
+        }
+    }
+
+    pub(super) async fn is_create_only(&self) -> Result<bool, Failure> {
+        // A bucket is tried once. A folder finds it out when it is first written to, so the answer can change.
+        let create_only = self.store.probe().await.map_err(|error| Failure::from(&error))?;
+        if !create_only {
+            self.overwrite_warning.call_once(|| {
+                tracing::warn!(
+                    repository = self.name,
+                    "this store does not support conditional writes: do not let two daemons back up the same cluster to it"
+                );
+            });
+        }
+        Ok(create_only)
+    }
+}
