@@ -73,7 +73,7 @@ pub struct PlaceStatus {
     /// The latest failure of a backup, verification or listing that has not succeeded since.
     error: OpenErrors,
     /// The state of the history, where it is captured.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_history")]
     pub history: Option<CaptureSummary>,
     /// Whether history was behind at the last look.
     #[serde(skip)]
@@ -165,6 +165,20 @@ fn metric_labels(cluster: &ClusterName, repository: &str) -> PlaceLabels {
 
 fn failure_labels(cluster: &ClusterName, repository: &str, reason: &str) -> FailureLabels {
     (metric_labels(cluster, repository), [("reason", reason.to_owned())])
+}
+
+/// Writes the part of a capture's state that `/status` shows.
+fn serialize_history<S: serde::Serializer>(
+    summary: &Option<CaptureSummary>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    let shown = summary.as_ref().map(|summary| {
+        let mut shown = serde_json::json!(summary.recorded);
+        shown["spool_bytes"] = summary.spool_bytes.into();
+        shown["error"] = summary.error.as_deref().into();
+        shown
+    });
+    shown.serialize(to)
 }
 
 fn describe_damage(found: &VerifyReport) -> Option<String> {

@@ -11,10 +11,10 @@ use crate::{
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
+    files::SecretFiles,
     help::in_objects,
     secrets,
 };
-use advice::Explain;
 use etcd_live::{ConnectOptions, Connector, Endpoint, TlsOptions};
 use k8s_openapi::api::{
     apps::v1::{StatefulSet, StatefulSetSpec},
@@ -46,20 +46,25 @@ pub async fn resolve_cluster(
     };
     let credentials = secrets::read_user(context, namespace, cluster).await?;
     let options = ConnectOptions { tls, credentials, ..context.settings.limits.connect_options() };
-    let connector = Connector::new(options)
-        .map_err(|error| {
-            Failure::of_setting("spec.cluster.tls", &error, in_objects(&error.advice()))
-        })
-        .map_err(|failure| failure.with_names_of(&context.files))?;
+    let connector = build_connector(options, &context.files)?;
     // The members come last, so that a missing Secret is reported even if no pod runs.
     let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;
-    let endpoints = urls.iter().map(|url| {
-        url.parse::<Endpoint>().map_err(|error| {
-            Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
-        })
-    });
-    let endpoints = endpoints.collect::<Result<_, _>>()?;
-    Ok(ResolvedCluster { connector, endpoints })
+    Ok(ResolvedCluster { connector, endpoints: parse_endpoints(&urls)? })
+}
+
+pub(crate) fn build_connector(
+    options: ConnectOptions,
+    files: &SecretFiles,
+) -> Result<Connector, Failure> {
+    Connector::new(options)
+        .map_err(|error| Failure::of_field("spec.cluster.tls", &error).with_names_of(files))
+}
+
+pub(crate) fn parse_endpoints(urls: &[String]) -> Result<Vec<Endpoint>, Failure> {
+    let parsed: Result<_, etcd_live::EndpointError> = urls.iter().map(|url| url.parse()).collect();
+    parsed.map_err(|error| {
+        Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
+    })
 }
 
 /// Which of a Service's addresses to use.

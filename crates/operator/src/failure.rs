@@ -5,13 +5,14 @@ use advice::Explain;
 use backup::TargetError;
 use etcd_live::one_line;
 use jobs::FailureReason;
+use serde::{Deserialize, Serialize};
 
 mod reason;
 
 pub use reason::ConditionReason;
 
-/// Why something cannot be done. Without secrets.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// Why something cannot be done. Without secrets. A pod writes it as its termination message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("{message}")]
 pub struct Failure {
     /// What kind of failure it is.
@@ -51,6 +52,11 @@ impl Failure {
         remedy: impl Into<String>,
     ) -> Self {
         Self::settings(format!("{what}: {}", one_line(error)), remedy)
+    }
+
+    /// The same for a field's error that has its own advice.
+    pub fn of_field(field: &str, error: &(impl Explain + 'static)) -> Self {
+        Self::of_setting(field, error, in_objects(&error.advice()))
     }
 
     /// What an error of the libraries means for whoever writes objects.
@@ -112,12 +118,7 @@ impl From<kube::Error> for Failure {
             kube::Error::SerdeError(error) => format!("cannot decode a Kubernetes object: {error}"),
             _ => format!("Kubernetes did not respond: {}", one_line(&error)),
         };
-        Self {
-            reason: ConditionReason::Kubernetes,
-            message,
-            remedy: remedy.to_owned(),
-            retryable: true,
-        }
+        Self::new(ConditionReason::Kubernetes, message, remedy)
     }
 }
 

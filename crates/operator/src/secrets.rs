@@ -11,9 +11,7 @@ use crate::{
     context::OperatorContext,
     failure::{ConditionReason, Failure},
     files::SecretFiles,
-    help::in_objects,
 };
-use advice::Explain;
 use codec::{Bandwidth, Encoding, Identities, Recipients};
 use etcd_live::{Identity, TlsOptions};
 use k8s_openapi::api::core::v1;
@@ -172,18 +170,7 @@ pub async fn resolve_store_spec(
     spec: &BackupStoreSpec,
 ) -> Result<RepositoryAccess, Failure> {
     let store = open_store(context, namespace, spec).await?;
-    let mut recipients = Recipients::none();
-    if let Some(encryption) = &spec.encryption {
-        for key in &encryption.recipients {
-            recipients.add(key).map_err(|error| {
-                Failure::of_setting(
-                    "spec.encryption.recipients",
-                    &error,
-                    in_objects(&error.advice()),
-                )
-            })?;
-        }
-    }
+    let recipients = parse_recipients(spec.encryption.as_ref().map_or(&[], |it| &it.recipients))?;
     let bandwidth = shared_bandwidth(context, namespace, spec)?;
     Ok(RepositoryAccess {
         store,
@@ -194,6 +181,21 @@ pub async fn resolve_store_spec(
     })
 }
 
+pub(crate) fn parse_recipients(keys: &[String]) -> Result<Recipients, Failure> {
+    let mut recipients = Recipients::none();
+    for key in keys {
+        recipients
+            .add(key)
+            .map_err(|error| Failure::of_field("spec.encryption.recipients", &error))?;
+    }
+    Ok(recipients)
+}
+
+pub(crate) fn parse_bandwidth(limit: &str) -> Result<Bandwidth, Failure> {
+    let remedy = "use a rate such as 20MiB/s";
+    limit.parse().map_err(|error| Failure::of_setting("spec.bandwidthLimit", &error, remedy))
+}
+
 /// The bandwidth limit of a store, shared by all uploads to it.
 fn shared_bandwidth(
     context: &OperatorContext,
@@ -201,9 +203,7 @@ fn shared_bandwidth(
     spec: &BackupStoreSpec,
 ) -> Result<Option<Bandwidth>, Failure> {
     let Some(limit) = &spec.bandwidth_limit else { return Ok(None) };
-    let parsed: Bandwidth = limit.parse().map_err(|error| {
-        Failure::of_setting("spec.bandwidthLimit", &error, "use a rate such as 20MiB/s")
-    })?;
+    let parsed = parse_bandwidth(limit)?;
     let key = (namespace.to_owned(), spec.url.clone(), limit.clone());
     let mut known = context.bandwidths.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(Some(known.entry(key).or_insert(parsed).clone()))
@@ -249,9 +249,9 @@ pub async fn read_identities(
     let mut identities = Identities::none();
     let lines = text.lines().map(str::trim);
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        identities.add(line, &place).map_err(|error| {
-            Failure::of_setting("spec.encryption.identities", &error, in_objects(&error.advice()))
-        })?;
+        identities
+            .add(line, &place)
+            .map_err(|error| Failure::of_field("spec.encryption.identities", &error))?;
     }
     Ok(identities)
 }

@@ -10,21 +10,20 @@ use std::{
 };
 use units::Revision;
 
-/// The state of a capture, for metrics and statuses.
-#[derive(Clone, Debug, Default, Serialize)]
+/// The state of a capture, for metrics and statuses. A pod sends it to the operator, which may be
+/// of another release.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CaptureSummary {
     /// What the repository has, unless it could never be listed.
-    #[serde(flatten)]
     pub recorded: Option<RecordedHistory>,
     /// How much waits for the store.
     pub spool_bytes: u64,
     /// The failure that currently keeps history from being recorded or restored, with its hint.
     pub error: Option<String>,
     /// Whether the capture has found its timeline, so that a new backup can serve as a base.
-    #[serde(skip)]
     pub has_started: bool,
     /// Whether this capture has stored a segment. `recorded` may be the work of another one.
-    #[serde(skip)]
     pub has_stored: bool,
     /// Whether the last upload or listing failed.
     #[serde(skip)]
@@ -36,13 +35,10 @@ pub struct CaptureSummary {
     #[serde(skip)]
     pub segment_age: Duration,
     /// When the capture was first tried.
-    #[serde(skip)]
     pub since: Timestamp,
     /// Why the capture cannot begin.
-    #[serde(skip)]
     pub start_failure: Option<String>,
     /// What fails while it runs.
-    #[serde(skip)]
     pub troubles: Vec<String>,
 }
 

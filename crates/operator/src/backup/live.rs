@@ -1,7 +1,10 @@
 //! A backup made in the operator: streamed to the store through a bounded spool on disk.
 
 use crate::{
-    api::{BackupPhase, BackupVerification, EtcdBackup, EtcdBackupStatus, HashMismatch},
+    api::{
+        BackupPhase, BackupStore, BackupVerification, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
+        HashMismatch,
+    },
     attempt::ATTEMPT_TIMEOUT,
     cluster,
     conditions::whole_seconds,
@@ -12,16 +15,14 @@ use crate::{
     secrets,
     store::KnownRepository,
 };
-use backup::{
-    BackupError, Event, HashKvPolicy, Job, Options, Source, Target, TargetError, Watcher,
-};
+use backup::{BackupError, Event, HashKvPolicy, Job, Options, Source, TargetError, Watcher};
 use futures::StreamExt;
 use jobs::{apart, lease_terms};
 use kube::{
     Api, Resource, ResourceExt,
     runtime::{WatchStreamExt, watcher::watch_object},
 };
-use repository::Manifest;
+use repository::{ClusterName, Manifest};
 use serde::{Deserialize, Serialize};
 use std::{
     pin::pin,
@@ -132,11 +133,11 @@ impl OtherCluster {
 }
 
 /// Everything that is needed to make one backup.
-pub(super) struct BackupTask {
+pub(crate) struct BackupTask {
     /// The backup, with one store as its target.
-    pub(super) job: Job,
+    pub(crate) job: Job,
     /// The repository that must be in the store.
-    pub(super) known: Option<KnownRepository>,
+    pub(crate) known: Option<KnownRepository>,
 }
 
 /// Makes the backup, and stops if its object is deleted, the operator ends or its time is up.
@@ -228,30 +229,40 @@ pub(super) async fn prepare_task(
     let namespace = backup.namespace().unwrap_or_default();
     let spec = backup.spec_in_force();
     let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
-    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
-    let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
+    let mut task = BackupTask::resolve(context, super::cluster_name(backup)?, spec, &store).await?;
     let rules = RetentionRules::for_backup(context, backup).await?;
     let has_capture = context.captures.is_writing_to(&BackupLabels::of_spec(namespace, spec));
-    let job = Job {
-        cluster: super::cluster_name(backup)?,
-        source: Source::Live { connector: reached.connector, endpoints: reached.endpoints },
-        targets: vec![Target {
-            name: spec.store_name.clone(),
-            store: resolved.store,
-            encoding: resolved.encoding,
-            may_expose: resolved.may_expose,
-        }],
-        options: Options {
-            spool_dir: context.settings.spool.clone(),
-            hash_kv: spec.hash_mismatch.into(),
-            make_room: RetentionRules::cleanup_policies(rules.as_ref(), &spec.store_name),
-            holder: context.holder.clone(),
-            terms: lease_terms(has_capture),
-            tool: super::manifest_tool(backup),
-            ..Options::default()
-        },
-    };
-    Ok(BackupTask { job, known: KnownRepository::recorded_in(&store) })
+    let options = &mut task.job.options;
+    options.make_room = RetentionRules::cleanup_policies(rules.as_ref(), &spec.store_name);
+    options.terms = lease_terms(has_capture);
+    options.tool = super::manifest_tool(backup);
+    Ok(task)
+}
+
+impl BackupTask {
+    /// Resolves what a backup and a capture in the operator both need.
+    pub(crate) async fn resolve(
+        context: &OperatorContext,
+        cluster: ClusterName,
+        spec: &EtcdBackupSpec,
+        store: &BackupStore,
+    ) -> Result<Self, Failure> {
+        let namespace = store.namespace().unwrap_or_default();
+        let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+        let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
+        let job = Job {
+            cluster,
+            source: Source::Live { connector: reached.connector, endpoints: reached.endpoints },
+            targets: vec![resolved.to_target(&spec.store_name)],
+            options: Options {
+                spool_dir: context.settings.spool.clone(),
+                hash_kv: spec.hash_mismatch.into(),
+                holder: context.holder.clone(),
+                ..Options::default()
+            },
+        };
+        Ok(Self { job, known: KnownRepository::recorded_in(store) })
+    }
 }
 
 impl From<HashMismatch> for HashKvPolicy {

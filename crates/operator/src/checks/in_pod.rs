@@ -5,7 +5,7 @@ use crate::{
     api::{CheckPoint, CheckResult},
     failure::Failure,
     files::SecretFiles,
-    store::KnownRepository,
+    store::{KnownRepository, known},
     volume::StoreAccess,
 };
 use codec::Identities;
@@ -111,11 +111,7 @@ impl CheckRequest {
         let opened = self.store.open_store(files);
         let (store, identities) = opened
             .map_err(|error| Failure::of_setting("cannot open the store", &error, error.help()))?;
-        let repository = match &self.repository {
-            Some(known) => known.open(store).await?,
-            None => Repository::open(store).await.map_err(|error| Failure::caused_by(&error))?,
-        };
-        Ok((repository, identities))
+        Ok((known::open_repository(self.repository.as_ref(), store).await?, identities))
     }
 }
 

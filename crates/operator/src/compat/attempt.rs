@@ -297,9 +297,8 @@ impl PlainFileAttempt<'_> {
         };
         let allowed = self.context.settings.limits.connect_options();
         let connector = Connector::new(ConnectOptions { tls, ..allowed });
-        let connector = connector.map_err(|error| {
-            Failure::of_setting("spec.clientTLSSecret", &error, in_objects(&error.advice()))
-        })?;
+        let connector =
+            connector.map_err(|error| Failure::of_field("spec.clientTLSSecret", &error))?;
         Ok(Source::Live { connector, endpoints: self.plan.endpoints.clone() })
     }
 

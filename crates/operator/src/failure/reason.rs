@@ -1,7 +1,9 @@
 //! The reasons that a failure can have.
 
+use serde::{Deserialize, Serialize};
+
 /// What kind of failure something is. The names are part of the API: conditions have them as reasons, and metrics as labels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, Serialize, Deserialize)]
 pub enum ConditionReason {
     /// The cluster cannot be found or reached, or it refuses.
     Cluster,
@@ -47,8 +49,6 @@ pub enum ConditionReason {
     NameTaken,
     /// No image is known for the pods of a restore or a capture.
     NoImage,
-    /// A Job has failed without giving one of the other reasons.
-    Job,
     /// The pod of a Job did not start in time.
     JobNotStarted,
     /// The CRDs of CSI snapshots are not installed.
@@ -83,6 +83,9 @@ pub enum ConditionReason {
     Interrupted,
     /// The operator itself is at fault.
     Internal,
+    /// A Job has failed without giving one of the other reasons.
+    #[serde(other)]
+    Job,
 }
 
 impl ConditionReason {

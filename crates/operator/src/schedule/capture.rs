@@ -30,7 +30,7 @@ use history::capture::CaptureOptions;
 use in_operator::{RunningCapture, ScheduleCapture};
 pub use in_pod::run_in_pod;
 use jiff::Timestamp;
-use jobs::capture::CaptureSummary;
+use jobs::{capture::CaptureSummary, starts::wait_for_turn};
 use kube::{
     Resource, ResourceExt,
     runtime::reflector::{ObjectRef, Store},
@@ -46,9 +46,6 @@ use tokio::{
 
 /// How often the controller's cache is looked at, which costs no request. A controller is not told of a deletion.
 const CACHE_POLL: Duration = Duration::from_secs(1);
-
-/// Staggers starts. A thousand take 50 s, well within the five minutes between compactions.
-const STARTS_PER_POLL: usize = 20;
 
 /// The longest interval between two looks at the state of a capture.
 const STATE_POLL_MAX: Duration = Duration::from_secs(30);
@@ -83,7 +80,7 @@ pub(super) async fn run_captures(
             let idle =
                 idle.filter(|schedule| !tasks.contains_key(&ObjectRef::from_obj(&**schedule)));
             let started = idle.filter_map(|schedule| start_task(&context, &workloads, schedule));
-            for task in started.take(STARTS_PER_POLL).collect::<Vec<_>>() {
+            for task in started.collect::<Vec<_>>() {
                 tasks.insert(ObjectRef::from_obj(&*task.schedule), task);
             }
         }
@@ -109,9 +106,16 @@ fn start_task(
     if options.is_none() && workloads.find_deployment(&schedule).is_none() {
         return None;
     }
-    let (wanted, unwanted) = oneshot::channel();
+    let (wanted, mut unwanted) = oneshot::channel();
     let (context, workloads, captured) = (context.clone(), workloads.clone(), schedule.clone());
     let handle = tokio::spawn(async move {
+        // Requests for Deployments are staggered. A capture in the operator takes its own turn.
+        if options.is_none() || captured.spec.template.spec.run_as == RunAs::Job {
+            tokio::select! {
+                _ = wait_for_turn(Duration::ZERO) => {}
+                _ = &mut unwanted => return,
+            }
+        }
         let Some(options) = options else {
             return tokio::select! {
                 () = workloads.delete_deployment(&context, &captured) => {}

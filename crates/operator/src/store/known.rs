@@ -108,9 +108,17 @@ pub(crate) async fn open_store_repository(
 ) -> Result<Repository, Failure> {
     let store = secrets::get_store(context, namespace, store).await?;
     let resolved = secrets::resolve_store_spec(context, namespace, &store.spec).await?;
-    match KnownRepository::recorded_in(&store) {
-        Some(known) => known.open(resolved.store).await,
-        None => Repository::open(resolved.store).await.map_err(|error| Failure::caused_by(&error)),
+    open_repository(KnownRepository::recorded_in(&store).as_ref(), resolved.store).await
+}
+
+/// Opens an existing repository, which must be the known one if there is one.
+pub(crate) async fn open_repository(
+    known: Option<&KnownRepository>,
+    store: Store,
+) -> Result<Repository, Failure> {
+    match known {
+        Some(known) => known.open(store).await,
+        None => Repository::open(store).await.map_err(|error| Failure::caused_by(&error)),
     }
 }
 

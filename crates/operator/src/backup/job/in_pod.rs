@@ -1,19 +1,17 @@
 //! What `lifeboat backup-job` does in the pod of a Job.
 
-use super::{request::BackupRequest, termination::FailureReport};
+use super::request::BackupRequest;
 use crate::{
-    api::HashMismatch,
     backup::live::{self, BackupTask, FinishedBackup},
+    cluster,
     failure::Failure,
     files::SecretFiles,
-    help::in_objects,
     schedule::RetentionRules,
     secrets::{self, SecretContent},
 };
-use advice::Explain;
-use backup::{HashKvPolicy, Options, Source, Target};
-use codec::{Encoding, Recipients};
-use etcd_live::{ConnectOptions, Connector, Endpoint, TlsOptions};
+use backup::{Options, Source, Target};
+use codec::Encoding;
+use etcd_live::{ConnectOptions, TlsOptions};
 use std::path::PathBuf;
 
 /// The file whose content Kubernetes shows as the pod's termination message.
@@ -28,15 +26,7 @@ pub async fn run_in_pod(
     let made = make_backup(request, interrupted).await;
     let report = match &made {
         Ok(made) => serde_json::to_vec(&made.notes),
-        Err(failure) => {
-            let Failure { reason, message, remedy, retryable } = failure.clone();
-            serde_json::to_vec(&FailureReport {
-                reason: reason.as_str().to_owned(),
-                message,
-                remedy,
-                retryable,
-            })
-        }
+        Err(failure) => serde_json::to_vec(failure),
     };
     // Without this file Kubernetes shows the end of the log instead.
     let _ = std::fs::write(TERMINATION_LOG, report.expect("plain data"));
@@ -86,17 +76,8 @@ impl BackupRequest {
         let user = self.user_folder.as_ref().map(mounted).transpose()?;
         let credentials = user.map(|secret| secrets::user_from_secret(&secret)).transpose()?;
         let options = ConnectOptions { tls, credentials, ..ConnectOptions::unattended() };
-        let connector = Connector::new(options)
-            .map_err(|error| {
-                Failure::of_setting("spec.cluster.tls", &error, in_objects(&error.advice()))
-            })
-            .map_err(|failure| failure.with_names_of(files))?;
-        let endpoints = self.endpoints.iter().map(|url| {
-            url.parse::<Endpoint>().map_err(|error| {
-                Failure::of_setting("spec.cluster.endpoints", &error, in_objects(&error.advice()))
-            })
-        });
-        let endpoints = endpoints.collect::<Result<_, _>>()?;
+        let connector = cluster::build_connector(options, files)?;
+        let endpoints = cluster::parse_endpoints(&self.endpoints)?;
         let (store, _) = self.store.open_store(files).map_err(|error| {
             Failure::of_setting(
                 "cannot open the store",
@@ -104,20 +85,9 @@ impl BackupRequest {
                 "check the BackupStore's conditions",
             )
         })?;
-        let mut recipients = Recipients::none();
-        for key in &self.recipients {
-            recipients.add(key).map_err(|error| {
-                Failure::of_setting(
-                    "spec.encryption.recipients",
-                    &error,
-                    in_objects(&error.advice()),
-                )
-            })?;
-        }
-        let bandwidth = self.bandwidth_limit.as_ref().map(|limit| limit.parse()).transpose();
-        let bandwidth = bandwidth.map_err(|error| {
-            Failure::of_setting("spec.bandwidthLimit", &error, "use a rate such as 20MiB/s")
-        })?;
+        let recipients = secrets::parse_recipients(&self.recipients)?;
+        let bandwidth =
+            self.bandwidth_limit.as_deref().map(secrets::parse_bandwidth).transpose()?;
         let cluster = self.cluster.parse().map_err(|error| {
             Failure::of_setting("spec.cluster.name", &error, "use a different name")
         })?;
@@ -135,10 +105,7 @@ impl BackupRequest {
             }],
             options: Options {
                 spool_dir,
-                hash_kv: match self.hash_mismatch {
-                    HashMismatch::Warn => HashKvPolicy::Warn,
-                    HashMismatch::Fail => HashKvPolicy::Fail,
-                },
+                hash_kv: self.hash_mismatch.into(),
                 make_room: RetentionRules::cleanup_policies(
                     self.retention.as_ref(),
                     &self.store_name,

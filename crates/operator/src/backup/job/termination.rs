@@ -5,16 +5,6 @@ use crate::{
     pods::own_termination,
 };
 use k8s_openapi::api::core::v1::Pod;
-use serde::{Deserialize, Serialize};
-
-/// Why a pod failed, as JSON in its termination message.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct FailureReport {
-    pub(super) reason: String,
-    pub(super) message: String,
-    pub(super) remedy: String,
-    pub(super) retryable: bool,
-}
 
 /// The termination message of our container, if it has ended.
 pub(super) fn termination_message(pod: &Pod) -> Option<String> {
@@ -25,10 +15,8 @@ pub(super) fn termination_message(pod: &Pod) -> Option<String> {
 pub(crate) fn read_failure(pod: &Pod) -> Option<Failure> {
     let ended = own_termination(pod)?;
     let text = ended.message.as_deref().unwrap_or_default().trim();
-    if let Ok(report) = serde_json::from_str::<FailureReport>(text) {
-        let FailureReport { reason, message, remedy, retryable } = report;
-        let reason = reason.parse().unwrap_or(ConditionReason::Job);
-        return Some(Failure { reason, message, remedy, retryable });
+    if let Ok(failure) = serde_json::from_str(text) {
+        return Some(failure);
     }
     let reason = ended.reason.as_deref().unwrap_or("Error");
     let last = text.lines().last().unwrap_or_default();

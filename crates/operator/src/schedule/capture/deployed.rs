@@ -236,7 +236,8 @@ impl<'a> DeployedCapture<'a> {
             Ok(report) => {
                 self.waiting_since = Instant::now();
                 self.publish_warnings(&report.warnings).await;
-                let summary = report.into_summary(&self.capture.options);
+                let segment_age = self.capture.options.segment_age;
+                let summary = CaptureSummary { segment_age, ..report.summary };
                 self.record_new_repository(&summary);
                 let verdict = judge_capture(Some(&summary), Timestamp::now());
                 (Some(summary), verdict)

@@ -2,6 +2,7 @@
 
 use crate::{
     api::EtcdBackupSchedule,
+    backup::live::BackupTask,
     cluster::{self, MemberChoice},
     context::OperatorContext,
     failure::{ConditionReason, Failure},
@@ -11,6 +12,7 @@ use crate::{
     store::{KnownRepository, known::FORGET_ANNOTATION},
 };
 use advice::Advice;
+use backup::Source;
 use codec::Identities;
 use history::capture::{CaptureJob, CaptureOptions};
 use jiff::Timestamp;
@@ -66,44 +68,25 @@ impl ScheduleCapture {
         let (context, namespace, spec) =
             (&*self.context, self.namespace(), &self.schedule.spec.template.spec);
         let store = secrets::get_store(context, &namespace, &spec.store_name).await?;
-        let place = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
-        let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
-        let repository_id =
-            find_repository_id(KnownRepository::recorded_in(&store), place.store.clone()).await?;
+        let cluster = retention::parse_cluster_name(&self.schedule)?;
+        let task = BackupTask::resolve(context, cluster, spec, &store).await?;
+        let mut job = prepare_capture(task, &self.options).await?;
         if KnownRepository::recorded_in(&store).is_none() {
             // The check records the new repository in the status of the BackupStore.
             context.store_rechecks.request_check(&namespace, &spec.store_name);
         }
         // Without private keys bases come from etcd. The BackupStore reports keys that cannot be
         // read.
-        let with_keys =
-            secrets::resolve_store_with_keys(context, &namespace, &spec.store_name).await;
+        if let Ok(place) =
+            secrets::resolve_store_with_keys(context, &namespace, &spec.store_name).await
+        {
+            job.identities = place.identities;
+        }
         // Two tenants may use the same names and URL for different things, and must never upload
         // each other's segments.
-        let spool_dir =
-            context.settings.spool.join(format!("store-{}", store.uid().unwrap_or_default()));
-        Ok(CaptureJob {
-            cluster: retention::parse_cluster_name(&self.schedule)?,
-            connector: reached.connector,
-            endpoints: reached.endpoints,
-            is_backup_pending: Default::default(),
-            backup_slots: Some(context.backups.permits.clone()),
-            target: backup::Target {
-                name: spec.store_name.clone(),
-                store: place.store,
-                encoding: place.encoding,
-                may_expose: place.may_expose,
-            },
-            identities: with_keys.map_or_else(|_| Identities::none(), |place| place.identities),
-            backup_options: backup::Options {
-                spool_dir,
-                hash_kv: spec.hash_mismatch.into(),
-                known_repositories: [(spec.store_name.clone(), repository_id)].into(),
-                holder: context.holder.clone(),
-                ..backup::Options::default()
-            },
-            options: self.options.clone(),
-        })
+        job.backup_options.spool_dir.push(format!("store-{}", store.uid().unwrap_or_default()));
+        job.backup_slots = Some(context.backups.permits.clone());
+        Ok(job)
     }
 
     /// Hashes all that a job is made of besides the schedule: the store, the members and the
@@ -139,8 +122,37 @@ impl ScheduleCapture {
     }
 }
 
+/// The capture of a backup's cluster into its store, for the operator and for a pod.
+pub(super) async fn prepare_capture(
+    BackupTask { mut job, known }: BackupTask,
+    options: &CaptureOptions,
+) -> Result<CaptureJob, Failure> {
+    let (Source::Live { connector, endpoints }, Some(target)) = (job.source, job.targets.pop())
+    else {
+        return Err(Failure::invalid("the capture request names no etcd", ""));
+    };
+    let id = find_repository_id(known, target.store.clone()).await?;
+    Ok(CaptureJob {
+        cluster: job.cluster,
+        connector,
+        endpoints,
+        identities: Identities::none(),
+        backup_options: backup::Options {
+            spool_dir: job.options.spool_dir,
+            hash_kv: job.options.hash_kv,
+            holder: job.options.holder,
+            known_repositories: [(target.name.clone(), id)].into(),
+            ..backup::Options::default()
+        },
+        target,
+        options: options.clone(),
+        is_backup_pending: Default::default(),
+        backup_slots: None,
+    })
+}
+
 /// The id of the repository that a capture may write to. One is made only where none is known.
-pub(super) async fn find_repository_id(
+async fn find_repository_id(
     known: Option<KnownRepository>,
     store: stores::Store,
 ) -> Result<String, Failure> {

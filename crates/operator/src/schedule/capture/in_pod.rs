@@ -3,27 +3,29 @@
 //! The pod has no API server token. The operator fetches its state from `/status`, and `/readyz`
 //! keeps the previous pod of a rolling update running until this one has stored a segment.
 
-use super::{in_operator::find_repository_id, parse_options};
+use super::{in_operator::prepare_capture, parse_options};
 use crate::{
-    api::HistorySpec, backup::job::BackupRequest, failure::Failure, files::SecretFiles,
-    help::in_objects, secrets::SecretContent,
+    api::HistorySpec,
+    backup::{job::BackupRequest, live::BackupTask},
+    failure::Failure,
+    files::SecretFiles,
+    help::in_objects,
+    secrets::SecretContent,
+    store::known,
 };
 use advice::Advice;
 use axum::{Router, extract::State, http::StatusCode, routing::get};
-use backup::Source;
-use codec::Identities;
 use history::capture::{CaptureJob, CaptureOptions};
 use jiff::Timestamp;
-use jobs::capture::{CaptureOwner, CaptureSummary, RecordedHistory, keep_capturing};
+use jobs::capture::{CaptureOwner, CaptureSummary, keep_capturing};
 use repository::{ClusterName, Repository};
 use serde::{Deserialize, Serialize};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::watch};
 
 /// How many warnings a pod keeps for the operator.
 pub(super) const WARNINGS_MAX: usize = 10;
@@ -44,49 +46,19 @@ pub(super) struct PodReport {
     /// Identifies the pod, whose address may have been reused.
     pub(super) schedule_uid: String,
     pub(super) warnings: Vec<(Timestamp, String)>,
-    since: Timestamp,
-    recorded: Option<RecordedHistory>,
-    spool_bytes: u64,
-    has_started: bool,
-    has_stored: bool,
-    error: Option<String>,
-    start_failure: Option<String>,
-    troubles: Vec<String>,
+    #[serde(flatten)]
+    pub(super) summary: CaptureSummary,
 }
 
-impl PodReport {
-    pub(super) fn into_summary(self, options: &CaptureOptions) -> CaptureSummary {
-        CaptureSummary {
-            since: self.since,
-            recorded: self.recorded,
-            spool_bytes: self.spool_bytes,
-            has_started: self.has_started,
-            has_stored: self.has_stored,
-            error: self.error,
-            start_failure: self.start_failure,
-            troubles: self.troubles,
-            segment_age: options.segment_age,
-            ..CaptureSummary::default()
-        }
-    }
-}
-
-#[derive(Clone)]
-struct SharedReport(Arc<Mutex<PodReport>>);
-
-impl SharedReport {
-    fn lock(&self) -> MutexGuard<'_, PodReport> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+type SharedReport = watch::Sender<PodReport>;
 
 async fn status(State(report): State<SharedReport>) -> String {
-    serde_json::to_string(&*report.lock()).expect("plain data")
+    serde_json::to_string(&*report.borrow()).expect("plain data")
 }
 
 async fn readyz(State(report): State<SharedReport>) -> StatusCode {
-    match *report.lock() {
-        PodReport { has_started: true, has_stored: true, error: None, .. } => StatusCode::OK,
+    match report.borrow().summary {
+        CaptureSummary { has_started: true, has_stored: true, error: None, .. } => StatusCode::OK,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }
@@ -110,8 +82,8 @@ pub async fn run_in_pod(
     };
     let listener = bind_listener(listen).await.map_err(cannot_listen)?;
     tracing::info!(address = %listener.local_addr().map_err(cannot_listen)?, "listening");
-    let report = PodReport { schedule_uid, since: Timestamp::now(), ..PodReport::default() };
-    let report = SharedReport(Arc::new(Mutex::new(report)));
+    let summary = CaptureSummary { since: Timestamp::now(), ..CaptureSummary::default() };
+    let report = SharedReport::new(PodReport { schedule_uid, warnings: Vec::new(), summary });
     let router = Router::new().route("/status", get(status)).route("/readyz", get(readyz));
     let router = router.with_state(report.clone());
     tokio::spawn(jobs::http::answer(listener, move || (None, router.clone())));
@@ -141,36 +113,12 @@ struct PodCapture {
     survey_files: SecretFiles,
 }
 
-impl PodCapture {
-    async fn make_job(&self) -> Result<CaptureJob, Failure> {
-        let mut job = self.request.to_backup_job(&self.files, std::env::temp_dir())?;
-        let (Source::Live { connector, endpoints }, Some(target)) = (job.source, job.targets.pop())
-        else {
-            return Err(Failure::invalid("the capture request names no etcd", ""));
-        };
-        let id = find_repository_id(self.request.repository.clone(), target.store.clone()).await?;
-        Ok(CaptureJob {
-            cluster: job.cluster,
-            connector,
-            endpoints,
-            identities: Identities::none(),
-            backup_options: backup::Options {
-                spool_dir: job.options.spool_dir,
-                hash_kv: job.options.hash_kv,
-                known_repositories: [(target.name.clone(), id)].into(),
-                ..backup::Options::default()
-            },
-            target,
-            options: self.options.clone(),
-            is_backup_pending: Default::default(),
-            backup_slots: None,
-        })
-    }
-}
-
 impl CaptureOwner for PodCapture {
     async fn prepare_job(&self) -> Result<CaptureJob, String> {
-        self.make_job().await.map_err(|failure| failure.text())
+        let job = self.request.to_backup_job(&self.files, std::env::temp_dir());
+        let job = job.map_err(|failure| failure.text())?;
+        let task = BackupTask { job, known: self.request.repository.clone() };
+        prepare_capture(task, &self.options).await.map_err(|failure| failure.text())
     }
 
     /// The kubelet updates mounted Secrets in place. Any other change replaces the pod.
@@ -187,10 +135,8 @@ impl CaptureOwner for PodCapture {
 
     async fn open_repository(&self) -> Option<(Repository, ClusterName)> {
         let (store, _) = self.request.store.open_store(&self.survey_files).ok()?;
-        let repository = match &self.request.repository {
-            Some(known) => known.open(store).await.ok()?,
-            None => Repository::open(store).await.ok()?,
-        };
+        let repository =
+            known::open_repository(self.request.repository.as_ref(), store).await.ok()?;
         Some((repository, self.request.cluster.parse().ok()?))
     }
 
@@ -203,19 +149,35 @@ impl CaptureOwner for PodCapture {
             return tracing::info!("history: {text}");
         }
         tracing::warn!("history: {text}");
-        let warnings = &mut self.report.lock().warnings;
-        warnings.push((Timestamp::now(), text.to_owned()));
-        warnings.drain(..warnings.len().saturating_sub(WARNINGS_MAX));
+        self.report.send_modify(|PodReport { warnings, .. }| {
+            warnings.push((Timestamp::now(), text.to_owned()));
+            warnings.drain(..warnings.len().saturating_sub(WARNINGS_MAX));
+        });
     }
 
     fn show_summary(&self, summary: CaptureSummary) {
-        let report = &mut *self.report.lock();
-        report.recorded = summary.recorded;
-        report.spool_bytes = summary.spool_bytes;
-        report.has_started = summary.has_started;
-        report.has_stored = summary.has_stored;
-        report.error = summary.error;
-        report.start_failure = summary.start_failure;
-        report.troubles = summary.troubles;
+        self.report.send_modify(|report| report.summary = summary);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn a_report_keeps_its_released_format() {
+        let time = "2026-01-01T00:00:00Z";
+        let released = json!({
+            "schedule_uid": "u", "warnings": [[time, "w"]], "since": time, "spool_bytes": 7,
+            "has_started": true, "has_stored": true, "error": "e", "start_failure": null,
+            "troubles": ["t"],
+            "recorded": {
+                "earliest": null, "latest": { "revision": 9, "time": time }, "timeline": 1,
+                "holes": 2, "damaged_ranges": 0, "unproved_revisions": 4, "verified_revision": 5,
+            },
+        });
+        assert_eq!(json!(from_value::<PodReport>(released.clone()).unwrap()), released);
+        assert!(!from_value::<PodReport>(json!({ "later": 1 })).unwrap().summary.has_started);
     }
 }
