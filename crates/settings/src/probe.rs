@@ -58,19 +58,22 @@ impl Obstacle {
     }
 }
 
+impl From<String> for Obstacle {
+    fn from(message: String) -> Self {
+        Self { message, stops_backups: true }
+    }
+}
+
 impl Settings {
     /// Finds what would stop the daemon's work. Members and stores are contacted concurrently.
     pub async fn probe(&self, scope: ProbeScope) -> Vec<Obstacle> {
         let mut found = self.probe_files();
         let clusters = self.clusters.iter().map(|cluster| probe_cluster(cluster, scope));
         let repositories = self.repositories.iter().map(async |repository| {
-            let (what, stops_backups) = match self.probe_repository(repository, scope).await {
-                Ok(warning) => (warning?, false),
-                Err(what) => (what, self.clusters_of(repository).next().is_some()),
-            };
+            let found = self.probe_repository(repository, scope).await.err()?;
             Some(Obstacle {
-                stops_backups,
-                ..Obstacle::new(format_args!("repositories.{}", repository.name), what)
+                stops_backups: found.stops_backups && self.clusters_of(repository).next().is_some(),
+                message: format!("repositories.{}: {}", repository.name, found.message),
             })
         });
         let clusters = stream::iter(clusters).buffered(CLUSTERS_PARALLEL).collect::<Vec<_>>();
@@ -113,12 +116,11 @@ impl Settings {
         self.clusters.iter().filter(|cluster| cluster.repositories.contains(&repository.name))
     }
 
-    /// Fails if backups cannot be stored there. Otherwise it may return a warning.
     async fn probe_repository(
         &self,
         repository: &RepositorySettings,
         scope: ProbeScope,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<(), Obstacle> {
         // A store retries for longer than a probe waits, so its reason is collected on the way.
         let reason = Arc::new(Mutex::new(None));
         let collected = Arc::clone(&reason);
@@ -129,49 +131,46 @@ impl Settings {
         });
         let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
         let access = RepositoryAccess::open(&keyless, while_waiting);
-        let RepositoryAccess { store, encoding, may_expose, .. } =
-            access.map_err(|error| one_line(&error))?;
+        let target = access.map_err(|error| one_line(&error))?.to_target(&repository.name);
         if self.clusters_of(repository).next().is_some() {
-            store.check_writable().map_err(|error| explain(&error))?;
+            target.store.check_writable().map_err(|error| explain(&error))?;
         }
-        let directory = local_directory(store.url());
+        let directory = local_directory(target.store.url());
         if directory.is_none() && scope == ProbeScope::Offline {
-            return Ok(None);
+            return Ok(());
         }
-        let target = Target { name: repository.name.clone(), store, encoding, may_expose };
         let read = timeout(TIMEOUT, self.read_repository(repository, &target)).await;
-        let warning = read.unwrap_or_else(|_| {
+        read.map_err(|_| {
             let reason = reason.lock().ok().and_then(|mut reason| reason.take());
-            Err(format!(
+            format!(
                 "{} did not respond within {TIMEOUT:?}{}; check its address and the network",
                 target.store.url(),
                 reason.unwrap_or_default()
-            ))
-        })?;
-        directory.map_or(Ok(()), |directory| probe_directory(&directory))?;
-        Ok(warning)
+            )
+        })??;
+        Ok(directory.map_or(Ok(()), |directory| probe_directory(&directory))?)
     }
 
     async fn read_repository(
         &self,
         repository: &RepositorySettings,
         target: &Target,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<(), Obstacle> {
         match Repository::open(target.store.clone()).await {
             Err(deleted @ RepositoryError::NotARepository { view: Some(_), .. }) => {
-                return Ok(Some(explain(&deleted)));
+                return Err(Obstacle { message: explain(&deleted), stops_backups: false });
             }
             // The first backup creates it.
             Err(RepositoryError::NotARepository { .. }) => {
                 target.store.check_place().await.map_err(|error| explain(&error))?;
-                return Ok(None);
+                return Ok(());
             }
             opened => opened.map_err(|error| explain(&error))?,
         };
         for cluster in self.clusters_of(repository) {
             refuse_to_expose(&cluster.name, target).await.map_err(|error| explain(&error))?;
         }
-        Ok(None)
+        Ok(())
     }
 }
 
