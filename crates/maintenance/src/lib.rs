@@ -10,7 +10,7 @@ mod report;
 mod sequence;
 
 pub use error::MaintenanceError;
-pub use lock::{DAEMON_TTL_SECONDS, LOCK_ID};
+pub use lock::{LOCK_ID, lock_for_daemon, unlock_for_daemon};
 pub use operation::{Operation, Reply, perform};
 pub use report::{Event, MemberReport, Report};
 pub use sequence::{Task, list_due, run, run_on};

@@ -3,7 +3,7 @@
 
 use etcd_live::{ConnectOptions, Connection, Connector, Transaction};
 use maintenance::{
-    DAEMON_TTL_SECONDS, Event, LOCK_ID, MaintenanceError, Operation, Report, Task, perform, run,
+    Event, LOCK_ID, MaintenanceError, Operation, Report, Task, lock_for_daemon, perform, run,
 };
 use serde_json::{Value, json};
 use std::{cell::RefCell, time::Duration};
@@ -142,7 +142,7 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
         // The lock of an interrupted run is taken over, and released at the end.
         perform(&scene.members[1], None, &Operation::Lock).await.unwrap();
         scene.run(&task, moving).await.unwrap();
-        scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap();
+        lock_for_daemon(&scene.members[0]).await.unwrap();
         scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
         assert_eq!(scene.take_defragmented(), [1, 0, 2]);
         let events = scene.events.take();
@@ -160,7 +160,7 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             let waiting = tokio::time::timeout(Duration::from_mins(5), scene.is_waiting.notified());
             waiting.await.unwrap();
             assert!(scene.take_defragmented().is_empty());
-            scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap_err();
+            lock_for_daemon(&scene.members[0]).await.unwrap_err();
             drop(streams);
         };
         tokio::join!(scene.run(&task, |_, _| {}), cancel).0.unwrap();
@@ -193,7 +193,7 @@ fn an_unsafe_run_is_refused() {
         let partial = Task { members: task.members[..2].to_vec(), ..task.clone() };
         let error = scene.run(&partial, |_, _| {}).await.unwrap_err().to_string();
         assert!(error.contains(&task.members[2]) && error.contains("is missing"), "{error}");
-        scene.members[0].grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await.unwrap();
+        lock_for_daemon(&scene.members[0]).await.unwrap();
         let error = scene.run(&task, |_, _| {}).await;
         assert!(matches!(error, Err(MaintenanceError::Locked)), "{error:?}");
         scene.members[0].revoke_lease(LOCK_ID).await.unwrap();

@@ -5,7 +5,7 @@ use crate::jobs::Defragmentation;
 use advice::{Advice, advise};
 use etcd_live::{Connection, Connector, Endpoint, LiveError, Refusal, one_line, real_members_of};
 use jobs::{Failure, FailureReason};
-use maintenance::{DAEMON_TTL_SECONDS, Event, LOCK_ID, MaintenanceError, Task};
+use maintenance::{Event, LOCK_ID, Task, lock_for_daemon, unlock_for_daemon};
 use repository::ClusterName;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl LiveJobs {
             return Err(failure(error, advise!("correct the cluster's `defragment.member`")));
         }
         let lock = &connections[own.unwrap_or(0)];
-        if let Err(error) = lock.grant_lease(LOCK_ID, DAEMON_TTL_SECONDS).await {
+        if let Err(error) = lock_for_daemon(lock).await {
             if is_timeout(&error) {
                 return Ok(Defragmentation::Postponed(format!(
                     "{}; etcd may still grant the lock, which then blocks all daemons for 45 minutes",
@@ -66,10 +66,7 @@ impl LiveJobs {
             let error = "it did not finish within 30 minutes".to_owned();
             return Err(failure(error, advise!("run `lifeboat doctor`")));
         };
-        // After a failed request etcd may still be defragmenting, so the lock is left to expire.
-        if !matches!(result, Err(MaintenanceError::Failed { .. }))
-            && let Err(error) = lock.revoke_lease(LOCK_ID).await
-        {
+        if let Err(error) = unlock_for_daemon(lock, result.as_ref().err()).await {
             tracing::warn!(%cluster, error = one_line(&error), "cannot release the defragmentation lock; it expires by itself");
         }
         result.map_err(|error| Failure::from(&error))
