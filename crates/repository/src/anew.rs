@@ -10,6 +10,7 @@
 
 use crate::{
     BackupId, ClusterName,
+    listing::{Listing, Target},
     repository::{FORMAT, Repository, RepositoryError, create_json},
 };
 use jiff::Timestamp;
@@ -26,6 +27,28 @@ struct AnewNote {
 }
 
 impl Repository {
+    /// Whether a backup can be the first after a reset: an earlier backup or history has a higher
+    /// revision, or a reset or rollback is already known there.
+    pub async fn may_follow_reset(
+        &self,
+        listing: &Listing,
+        id: BackupId,
+    ) -> Result<bool, RepositoryError> {
+        let Ok(found) = listing.find(&Target::Name(id.to_string()), id.started()) else {
+            return Ok(false);
+        };
+        if found.fallen.is_some()
+            || listing.began_anew.contains(&id)
+            || listing.rollbacks.contains(&id)
+        {
+            return Ok(true);
+        }
+        let (manifest, history) = (&found.backup.manifest, self.history(&listing.cluster).await?);
+        let mut ends = history.timelines.iter().filter_map(|timeline| timeline.last_segment());
+        Ok(ends
+            .any(|end| end.until < manifest.started && end.revisions.last > manifest.etcd.revision))
+    }
+
     /// Notes that the cluster began anew with that backup. Saying it again is no error.
     pub async fn note_began_anew(
         &self,

@@ -14,7 +14,6 @@ use crate::{
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     ClusterName, Repository,
-    history::TimelineHistory,
     listing::{FallenRevision, Target},
     prune::{OrphanFate, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
@@ -236,16 +235,7 @@ async fn begin_anew(
     let listing = repository.backups(&cluster).await?;
     let now = Timestamp::now();
     let id = listing.find(target, now)?.backup.id();
-    let named = listing.find(&Target::Name(id.to_string()), now)?;
-    let is_higher = |timeline: &TimelineHistory| {
-        let manifest = &named.backup.manifest;
-        timeline.last_segment().is_some_and(|last| {
-            last.until < manifest.started && last.revisions.last > manifest.etcd.revision
-        })
-    };
-    let has_fallen = named.fallen.is_some()
-        || repository.history(&cluster).await?.timelines.iter().any(is_higher);
-    if !has_fallen && !listing.began_anew.contains(&id) && !listing.rollbacks.contains(&id) {
+    if !repository.may_follow_reset(&listing, id).await? {
         return Err(Failure::new(
             Exit::Usage,
             format!(
