@@ -159,11 +159,7 @@ impl VerifyArgs {
                     record: !self.no_record && !repository.store().is_read_only(),
                     ..VerifyRequest::new(&repository, cluster, &spool_dir, self.scope())
                 };
-                tokio::select! {
-                    biased;
-                    () = interrupt.wait() => return Err(Failure::interrupted()),
-                    result = self.verify(context, &place, &request, &mut totals) => result?,
-                }
+                interrupt.cut_short(self.verify(context, &place, &request, &mut totals)).await?;
             }
             totals.add(self.not_found(&totals.found, &clusters));
             match totals.failure {
