@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   settings ▶ serve ──┬─▶ runner, one per cluster ──▶ Jobs (backup, verify, prune) ──▶ stores
-//!                      │        │ schedule says when       │ jobs::Live is the real one
+//!                      │        │ schedule says when       │ LiveJobs calls the `jobs` crate
 //!                      │        ▼
 //!                      │     Board ──▶ metrics, /status     hooks ──▶ commands, webhooks
 //!                      └─▶ http ────────▲
