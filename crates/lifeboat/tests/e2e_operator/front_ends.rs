@@ -18,13 +18,15 @@ use fixtures::Fixtures;
 const RESTORE: &str = "
 restore         | cli         | operator    | drill       | recover     | export      | export kops | console
 intact          | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6
-wrong hash      | damaged     | damaged     | damaged     | 3.6         | 3.6         | 3.6         | 3.6
-wrong key count | 3.6         | 3.6         | damaged     | 3.6         | 3.6         | 3.6         | 3.6
-wrong HashKV    | 3.6         | 3.6         | damaged     | 3.6         | 3.6         | 3.6         | 3.6
-upgraded to 3.6 | older       | 3.6         | 3.6         | older       | 3.6         | 3.5         | 3.5
-inexact point   | 3.6 inexact | 3.6         | 3.6 inexact | 3.6         | 3.6 inexact | 3.6 inexact | 3.6 inexact
+wrong hash      | damaged     | damaged     | damaged     | damaged     | damaged     | damaged     | damaged
+wrong key count | damaged     | damaged     | damaged     | damaged     | damaged     | damaged     | damaged
+wrong HashKV    | damaged     | damaged     | damaged     | damaged     | damaged     | damaged     | damaged
+upgraded to 3.6 | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6
+inexact point   | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact
 ";
 
+/// The only intended difference is `VerifyRequest::allow_checksums_only`: scheduled verification
+/// runs where no private key is kept, but exit code 0 of `lifeboat verify` shows that a key works.
 const VERIFY: &str = "
 verify          | cli      | daemon    | operator
 intact          | verified | verified  | verified
@@ -53,8 +55,8 @@ capture | exact | exact  | exact
 const PROTECTION: &str = "
 protection           | cli           | daemon        | operator      | console
 intact               | protected     | protected     | protected     | protected
-fell below history   | revision fell | protected     | protected     | revision fell
-keys lost 2 days ago | protected     | protected     | protected     | protected
+fell below history   | revision fell | revision fell | revision fell | revision fell
+keys lost 2 days ago | key loss      | key loss      | key loss      | key loss
 ";
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 use tempfile::NamedTempFile;
-use testbed::{Identity, Run, Tool, until};
+use testbed::{Identity, Run, Tool, end_with_test, until};
 
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_lifeboat");
 
@@ -53,6 +53,7 @@ impl Background {
     pub(super) fn start(mut command: Command) -> Self {
         let log = NamedTempFile::new().unwrap();
         let output = || File::options().append(true).open(&log).unwrap();
+        end_with_test(&mut command);
         let child = command.stdin(Stdio::null()).stdout(output()).stderr(output()).spawn().unwrap();
         Self { child, log }
     }
@@ -92,7 +93,8 @@ impl Daemon {
         Self { process, url }
     }
 
-    /// Waits until one of these metrics is above 0. Returns the names of all that are then.
+    /// Waits until one of these metrics is above 0. Returns the names of all that are then, and
+    /// the kind of each finding.
     pub(super) fn wait_for_any(&self, names: &[&str]) -> Vec<String> {
         let is_awaited = |name: &String| names.contains(&name.as_str());
         let find = || Some(self.list_raised_metrics()).filter(|all| all.iter().any(is_awaited));
@@ -103,7 +105,7 @@ impl Daemon {
         let name_if_raised = |line: &str| {
             let (name, rest) = line.strip_prefix("lifeboat_")?.split_once('{')?;
             let value: f64 = rest.rsplit_once(' ')?.1.parse().unwrap();
-            (value > 0.0).then(|| name.to_owned())
+            (value > 0.0).then(|| between(rest, "kind=\"", "\"").unwrap_or(name).to_owned())
         };
         http_get(&self.url, &[]).lines().filter_map(name_if_raised).collect()
     }

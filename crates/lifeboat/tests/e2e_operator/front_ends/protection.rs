@@ -4,6 +4,7 @@ use super::cell::Cell;
 use operator::conditions;
 use serde_json::json;
 
+#[derive(Debug)]
 struct Verdict {
     is_protected: bool,
     revision_fell: bool,
@@ -19,11 +20,11 @@ pub(super) async fn judge(cell: &Cell<'_>) -> String {
         other => panic!("{other} does not judge protection"),
     };
     let text = match verdict {
-        Verdict { revision_fell: true, keys_lost: true, .. } => "revision fell, key loss",
-        Verdict { revision_fell: true, .. } => "revision fell",
-        Verdict { is_protected: false, .. } => "not protected",
-        Verdict { keys_lost: true, .. } => "key loss",
-        Verdict { .. } => "protected",
+        Verdict { is_protected: true, revision_fell: false, keys_lost: false } => "protected",
+        Verdict { is_protected: false, revision_fell: true, keys_lost: false } => "revision fell",
+        // A deletion may be intended, so this is only a warning.
+        Verdict { is_protected: true, revision_fell: false, keys_lost: true } => "key loss",
+        other => return format!("{other:?}"),
     };
     text.to_owned()
 }
@@ -42,10 +43,9 @@ fn by_daemon(cell: &Cell<'_>) -> Verdict {
     let raised = cell.serve(json!({})).wait_for_any(&["store_backups"]);
     let has = |metric| raised.iter().any(|it| it == metric);
     Verdict {
-        is_protected: has("store_up") && !has("backup_stale"),
+        is_protected: has("protected"),
         revision_fell: has("backup_revision_fell"),
-        // There is no such metric.
-        keys_lost: false,
+        keys_lost: has("key_loss"),
     }
 }
 
@@ -55,10 +55,9 @@ async fn by_operator(cell: &Cell<'_>) -> Verdict {
     let has =
         |name| conditions::get(&status.conditions, name).is_some_and(|it| it.status == "True");
     Verdict {
-        is_protected: has("Ready"),
+        is_protected: has("Protected"),
         revision_fell: has("RevisionFallen"),
-        // There is no such condition.
-        keys_lost: false,
+        keys_lost: status.attention.as_ref().is_some_and(|it| it.contains("KeyLoss")),
     }
 }
 
