@@ -4,6 +4,7 @@
 //! current user can have written it, and never if it belongs to a pod of the Kubernetes API.
 
 use crate::{DrillError, process::Process, scratch::Scratch};
+use etcd_schema::EtcdRelease;
 use repository::drills::DrillCause;
 use std::{
     env, fs,
@@ -50,7 +51,8 @@ pub(crate) async fn find_etcd(
             }
         }
     }
-    let fits = |binary: &EtcdBinary| wanted.is_none_or(|it| minor(it) == minor(&binary.version));
+    let series = wanted.and_then(EtcdRelease::series_of);
+    let fits = |it: &EtcdBinary| wanted.is_none() || EtcdRelease::series_of(&it.version) == series;
     if let Some(position) = found.iter().position(fits) {
         return Ok(found.swap_remove(position));
     }
@@ -59,17 +61,12 @@ pub(crate) async fn find_etcd(
     let found = found.iter().map(|it| format!("etcd {} at {}", it.version, it.path.display()));
     let found = found.chain(notes).collect::<Vec<_>>().join("; ");
     let found = if found.is_empty() { "no etcd binary on this host" } else { &found };
-    let needed = wanted.map_or("etcd".to_owned(), |it| format!("etcd {}", minor(it)));
+    let needed = series.map_or("etcd".to_owned(), |(major, minor)| format!("etcd {major}.{minor}"));
     let help = format!(
         "install {needed} from https://github.com/etcd-io/etcd/releases or the cluster's etcd \
          image, and put it on PATH or pass --etcd BINARY"
     );
     Err(DrillError::new(cause, format!("the drill needs {needed}, but found {found}"), help))
-}
-
-/// Returns `3.5` for `3.5.16`.
-pub(crate) fn minor(version: &str) -> &str {
-    version.match_indices('.').nth(1).map_or(version, |(end, _)| &version[..end])
 }
 
 /// Looks up a bare command name on PATH, as a shell would.

@@ -1,8 +1,7 @@
 //! Chooses the point of a drill.
 
-use crate::{
-    Drill, DrillError, DrillTarget, find_etcd::minor, recorder::Recorder, scratch::Scratch,
-};
+use crate::{Drill, DrillError, DrillTarget, recorder::Recorder, scratch::Scratch};
+use etcd_schema::EtcdRelease;
 use history::{HistoryError, RestorePoint};
 use repository::{
     drills::{DrillCause, DrillPoint},
@@ -88,16 +87,16 @@ impl Drill {
             Some(version) => Some(version),
             None => choices.iter().find_map(|(backup, _)| backup.manifest.etcd.version.clone()),
         };
-        let wanted = version.as_deref().map(minor);
+        let wanted = version.as_deref().and_then(EtcdRelease::series_of);
         let fits = |backup: &ListedBackup| {
-            let own = backup.manifest.etcd.version.as_deref().map(minor);
+            let own = backup.manifest.etcd.version.as_deref().and_then(EtcdRelease::series_of);
             own.is_none() || own == wanted
         };
         let usable = choices.len();
         choices.retain(|(backup, _)| fits(backup));
-        if let (skipped @ 1.., Some(wanted)) = (usable - choices.len(), wanted) {
+        if let (skipped @ 1.., Some((major, minor))) = (usable - choices.len(), wanted) {
             recorder
-                .warn(format!("backups skipped because they are not of etcd {wanted}: {skipped}"));
+                .warn(format!("backups skipped because they are not of etcd {major}.{minor}: {skipped}"));
         }
         for stretch in catalog.stretches(&listing) {
             for (index, base) in stretch.bases.iter().copied().enumerate() {

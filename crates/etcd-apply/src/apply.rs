@@ -2,7 +2,7 @@
 
 use bolt::Db;
 use etcd_raftfiles::wal::{Entries, EntryRef};
-use etcd_schema::{ConfState, Lease, Meta, ReadError, RecordRevision, bucket};
+use etcd_schema::{ConfState, EtcdRelease, Lease, Meta, ReadError, RecordRevision, bucket};
 
 use crate::alarms::{Alarms, Gate};
 use crate::applied::Applied;
@@ -213,7 +213,7 @@ impl<'a> StateMachine<'a> {
     }
 
     fn set_cluster_version(&mut self, version: &str) {
-        self.keeps_checkpoints |= origin::parse_version(version) >= (3, 6);
+        self.keeps_checkpoints |= EtcdRelease::series_of(version) >= Some((3, 6));
         self.membership.set_cluster_version(version);
     }
 
@@ -248,8 +248,9 @@ impl<'a> StateMachine<'a> {
 
 fn add_meta_rows(applied: &mut Applied<'_>, before: &Meta, term: u64) {
     let version = applied.changed_row(bucket::CLUSTER, CLUSTER_VERSION).map(<[u8]>::to_vec);
-    let minor =
-        version.as_ref().map(|version| origin::parse_version(&String::from_utf8_lossy(version)));
+    let minor = version.as_ref().map(|version| {
+        EtcdRelease::series_of(&String::from_utf8_lossy(version)).unwrap_or_default()
+    });
     let index = applied.consistent_index.to_be_bytes().to_vec();
     applied.set_row(bucket::META, Meta::CONSISTENT_INDEX, Some(index));
     // 3.4 keeps neither term nor configuration, and 3.6 takes a database with them for newer than it is.

@@ -12,7 +12,7 @@
 use bolt::Db;
 use etcd_raftfiles::raftpb::ConfChangeType;
 use etcd_raftfiles::wal::Entries;
-use etcd_schema::{MemberId, Meta, ReadError, bucket};
+use etcd_schema::{EtcdRelease, MemberId, Meta, ReadError, bucket};
 
 use crate::error::ApplyError;
 use crate::membership::CLUSTER_VERSION;
@@ -68,14 +68,8 @@ fn check_term(db: &Db<'_>, meta: &Meta, log: &RaftLog<'_>) -> Result<(), ApplyEr
 }
 
 /// `clusterVersion` of bucket `cluster`, major and minor.
-pub(crate) fn cluster_version(db: &Db<'_>) -> Result<Option<(u64, u64)>, ReadError> {
+pub(crate) fn cluster_version(db: &Db<'_>) -> Result<Option<(u32, u32)>, ReadError> {
     let Some(cluster) = db.bucket(bucket::CLUSTER)? else { return Ok(None) };
     let version = cluster.get(CLUSTER_VERSION)?;
-    Ok(version.map(|version| parse_version(&String::from_utf8_lossy(version))))
-}
-
-/// Major and minor of a version such as `3.5.0`; 0 for what is no number.
-pub(crate) fn parse_version(version: &str) -> (u64, u64) {
-    let mut numbers = version.split('.').map(|part| part.parse::<u64>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
+    Ok(version.and_then(|version| EtcdRelease::series_of(&String::from_utf8_lossy(version))))
 }

@@ -46,7 +46,6 @@ mod divergence;
 mod endpoint;
 mod error;
 mod options;
-mod release;
 mod reply;
 mod snapshot_stream;
 mod tls;

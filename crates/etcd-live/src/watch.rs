@@ -4,7 +4,7 @@
 
 use crate::error::{LiveError, Peer, Request};
 use etcd_rpc::{Status, Streaming, WatchResponse};
-use etcd_schema::KeyValue;
+use etcd_schema::{EtcdRelease, KeyValue};
 use units::Revision;
 
 /// A put or a deletion.
@@ -98,11 +98,10 @@ impl RevisionAssembler {
 
 /// The first release of this one's series whose watch is not known to lose events, if this one is older.
 pub fn find_release_with_sound_watch(version: &str) -> Option<&'static str> {
-    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
-    match numbers[..] {
-        [3, ..4, _] | [3, 4, ..38] => Some("3.4.38"),
-        [3, 5, ..24] => Some("3.5.24"),
-        [3, 6, ..9] => Some("3.6.9"),
+    match EtcdRelease::parse(version)? {
+        EtcdRelease(3, ..4, _) | EtcdRelease(3, 4, ..38) => Some("3.4.38"),
+        EtcdRelease(3, 5, ..24) => Some("3.5.24"),
+        EtcdRelease(3, 6, ..9) => Some("3.6.9"),
         _ => None,
     }
 }

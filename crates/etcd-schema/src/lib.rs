@@ -30,6 +30,7 @@ mod live;
 mod member;
 mod meta;
 mod record;
+mod release;
 mod revision;
 mod slices;
 pub mod wire;
@@ -46,6 +47,7 @@ pub use live::{count_live_keys, visit_live_keys};
 pub use member::Member;
 pub use meta::{ConfState, Meta};
 pub use record::{Record, RecordDefect, records};
+pub use release::EtcdRelease;
 pub use revision::{RecordRevision, RevisionKey};
 
 /// Names of etcd's buckets.

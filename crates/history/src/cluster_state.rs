@@ -3,7 +3,7 @@
 
 use crate::state::RowChanges;
 use bolt::{Bucket, Db};
-use etcd_schema::{AlarmMember, ConfState, Member, Meta, ReadError, bucket};
+use etcd_schema::{AlarmMember, ConfState, EtcdRelease, Member, Meta, ReadError, bucket};
 use jiff::Timestamp;
 use prost::Message;
 use repository::manifest;
@@ -75,7 +75,10 @@ impl ClusterState {
                 members.map(|it| format!("{}={}", it.name, it.peer_urls.join("+"))).collect();
             changes.push(format!("the members {}", members.join(",")));
         }
-        if etcd.version.as_deref().is_some_and(|old| parse_minor(old) != parse_minor(&self.version))
+        if etcd
+            .version
+            .as_deref()
+            .is_some_and(|old| EtcdRelease::series_of(old) != EtcdRelease::series_of(&self.version))
         {
             changes.push(format!("etcd {}", self.version));
         }
@@ -129,7 +132,8 @@ impl ClusterState {
         }
 
         // During an upgrade to 3.6 or later, the storage version is that of the oldest member.
-        let versions = [&self.version, &self.storage_version].map(|text| parse_minor(text));
+        let versions =
+            [&self.version, &self.storage_version].map(|text| EtcdRelease::series_of(text));
         if let Some(minor) = versions.into_iter().flatten().min() {
             let version = format!("{}.{}.0", minor.0, minor.1).into_bytes();
             let ids = |is_learner| {
@@ -158,10 +162,4 @@ impl ClusterState {
         }
         Ok(changes)
     }
-}
-
-/// Parses the major and minor number of a version such as `3.5.16`.
-pub(crate) fn parse_minor(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(|number| number.parse().ok());
-    numbers.next()?.zip(numbers.next()?)
 }

@@ -3,6 +3,7 @@
 use crate::{
     Event, MaintenanceError, MemberReport, Operation, Reply, Report, operation::MemberState,
 };
+use etcd_schema::EtcdRelease;
 use futures::future::try_join_all;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -241,8 +242,7 @@ fn is_due(task: &Task, state: &MemberState) -> bool {
 /// After a crash during defragmentation, 3.5.0 to 3.5.5 apply some entries twice, and before 3.4.4
 /// the next one reuses the stale copy.
 fn is_unsafe_release(version: &str) -> bool {
-    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|it| it.parse().ok()).collect();
-    matches!(numbers[..], [3, 4, 0..=3] | [3, 5, 0..=5])
+    matches!(EtcdRelease::parse(version), Some(EtcdRelease(3, 4, 0..=3) | EtcdRelease(3, 5, 0..=5)))
 }
 
 /// etcd writes a copy of the data before it deletes the old file. Older releases crash if the disk

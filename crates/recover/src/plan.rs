@@ -8,7 +8,7 @@ use crate::{
     rescue::{RescueSource, SurvivingData},
 };
 use data_swap::{HostDirs, MovedFiles, SwapScope, SwappedDir};
-use etcd_schema::MemberId;
+use etcd_schema::{EtcdRelease, MemberId};
 use hosts::{
     facts::{EtcdDirectory, HostFacts},
     shell::ScriptFrame,
@@ -353,9 +353,7 @@ impl RecoveryPlan {
         let found = hosts.iter().filter(|host| host.member.is_some());
         let oldest = found
             .filter_map(|host| self.host_facts(host).etcd_version.clone())
-            .min_by_key(|version| {
-                version.split('.').map(|part| part.parse::<u32>().unwrap_or(0)).collect::<Vec<_>>()
-            });
+            .min_by_key(|version| EtcdRelease::parse(version));
         configured.or(oldest).or_else(|| self.backup.version.clone())
     }
 }

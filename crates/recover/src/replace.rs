@@ -31,7 +31,7 @@ use etcd_raftfiles::{
     restore::RestoredCluster,
     wal::Encoder,
 };
-use etcd_schema::{ClusterId, MemberId};
+use etcd_schema::{ClusterId, EtcdRelease, MemberId};
 use hosts::{
     facts::HostFacts,
     spec::{ClusterSpec, ResolvedHost},
@@ -58,17 +58,15 @@ pub(crate) const LEFT_ALONE: &str = "left-alone";
 /// The first release that has learners.
 const LEARNERS_SINCE: (u32, u32) = (3, 4);
 /// Releases that never write to the database that a learner was promoted.
-const PROMOTION_NOT_KEPT: RangeInclusive<Release> = (3, 5, 1)..=(3, 5, 19);
+const PROMOTION_NOT_KEPT: RangeInclusive<EtcdRelease> =
+    EtcdRelease(3, 5, 1)..=EtcdRelease(3, 5, 19);
 /// The first releases of 3.5 and 3.6 that add a member while another one is down. Before them, and in all of 3.4, every member must
 /// be connected.
-const ADDS_BESIDE_A_LOST_ONE: [Release; 2] = [(3, 5, 30), (3, 6, 11)];
+const ADDS_BESIDE_A_LOST_ONE: [EtcdRelease; 2] = [EtcdRelease(3, 5, 30), EtcdRelease(3, 6, 11)];
 
 /// By default, an etcd of these releases does not start if its database lists more learners.
 const LEARNERS_MAX: usize = 1;
 const COUNTS_LEARNERS_SINCE: (u32, u32) = (3, 6);
-
-/// The major, minor and patch version of etcd.
-type Release = (u32, u32, u32);
 
 /// A lost member that is replaced, and the cluster that goes on serving without it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -299,7 +297,8 @@ impl MemberReplacement {
             others: left().map(|(id, name, _)| (label_of(*id, name), *id)).collect(),
             cluster_id: known.cluster_id,
             version: known.version.clone(),
-            learner: minor_version(&known.version).is_none_or(|version| version >= LEARNERS_SINCE)
+            learner: EtcdRelease::series_of(&known.version)
+                .is_none_or(|version| version >= LEARNERS_SINCE)
                 && !(forgets && can_outvote),
             through: healthy.iter().map(|(label, _)| label.clone()).collect(),
         })
@@ -404,7 +403,7 @@ pub(crate) fn warn_too_many_learners(
 ) -> Option<String> {
     let is_kept_down = |(label, answer): &&(String, AgentAnswer)| {
         let version =
-            facts.get(label).and_then(|facts| minor_version(facts.etcd_version.as_ref()?));
+            facts.get(label).and_then(|facts| EtcdRelease::series_of(facts.etcd_version.as_ref()?));
         let learners = answer.held.as_ref().map_or(0, |held| held.learners);
         !answer.healthy && learners > LEARNERS_MAX && version >= Some(COUNTS_LEARNERS_SINCE)
     };
@@ -501,8 +500,8 @@ fn check_version(
     let found = facts.get(&host.label).and_then(|facts| facts.etcd_version.clone());
     match found {
         Some(found)
-            if minor_version(&found).is_some()
-                && minor_version(&found) != minor_version(wanted) =>
+            if EtcdRelease::series_of(&found).is_some()
+                && EtcdRelease::series_of(&found) != EtcdRelease::series_of(wanted) =>
         {
             let (member, wanted) = (host.label.clone(), wanted.to_owned());
             Err(ReplaceError::OtherVersion { member, found, wanted })
@@ -511,30 +510,14 @@ fn check_version(
     }
 }
 
-pub(crate) fn minor_version(version: &str) -> Option<(u32, u32)> {
-    let mut parts = version.trim_start_matches('v').split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-}
-
-fn parse_release(version: &str) -> Option<Release> {
-    let (major, minor) = minor_version(version)?;
-    // A version like `3.6.0-rc.1` counts as 3.6.0.
-    let patch = version.split('.').nth(2)?.split('-').next()?.parse().ok()?;
-    Some((major, minor, patch))
-}
-
 fn forgets_promotion(version: &str) -> bool {
-    parse_release(version).is_some_and(|release| PROMOTION_NOT_KEPT.contains(&release))
+    EtcdRelease::parse(version).is_some_and(|release| PROMOTION_NOT_KEPT.contains(&release))
 }
 
 fn wants_all_connected(version: &str) -> bool {
-    let Some((major, minor, patch)) = parse_release(version) else { return false };
-    let mended =
-        ADDS_BESIDE_A_LOST_ONE.into_iter().find(|since| (since.0, since.1) == (major, minor));
-    match mended {
-        Some((.., since)) => patch < since,
-        None => (major, minor, patch) < ADDS_BESIDE_A_LOST_ONE[0],
-    }
+    let Some(release) = EtcdRelease::parse(version) else { return false };
+    let fixed = ADDS_BESIDE_A_LOST_ONE.into_iter().find(|since| since.series() == release.series());
+    release < fixed.unwrap_or(ADDS_BESIDE_A_LOST_ONE[0])
 }
 
 /// Writes the write-ahead log of a member that has joined the cluster and received nothing yet. Equal ids give equal bytes.

@@ -5,6 +5,7 @@
 
 use crate::error::RestoreError;
 use etcd_raftfiles::restore::Target;
+use etcd_schema::EtcdRelease;
 use snapshot::{Snapshot, Surveyed};
 
 /// The etcd minor version that the data directories are for.
@@ -29,13 +30,15 @@ impl TargetVersion {
     /// What an etcd of a release such as `3.5.0` needs; `None` if that is no release, or older than
     /// [`OLDEST`](Self::OLDEST).
     pub fn of_release(release: &str) -> Option<Self> {
-        minor(release).filter(|minor| *minor >= Self::OLDEST.minor()).map(Self::of_minor)
+        EtcdRelease::series_of(release)
+            .filter(|minor| *minor >= Self::OLDEST.minor())
+            .map(Self::of_minor)
     }
 
     /// The version that data are made for when a cluster of `release` is restored, and nothing else is said: the
     /// same, or the one that is nearest to it. `None` if that is no release.
     pub fn nearest(release: &str) -> Option<Self> {
-        minor(release).map(Self::of_minor)
+        EtcdRelease::series_of(release).map(Self::of_minor)
     }
 
     /// That of [`release_of`] the snapshot; without one 3.5, whose layout all of them open.
@@ -51,7 +54,7 @@ impl TargetVersion {
     /// What a person should know of data that are made for this version when the backup, or the etcd that
     /// will run, is of `release`: that something had to be assumed. `None` if all is known.
     pub fn note(self, release: &str) -> Option<String> {
-        let minor = minor(release)?;
+        let minor = EtcdRelease::series_of(release)?;
         let release = release.trim();
         if minor > Self::NEWEST.minor() {
             return Some(format!(
@@ -65,7 +68,7 @@ impl TargetVersion {
         })
     }
 
-    fn minor(self) -> (u64, u64) {
+    fn minor(self) -> (u32, u32) {
         match self {
             Self::V3_4 => (3, 4),
             Self::V3_5 => (3, 5),
@@ -75,7 +78,7 @@ impl TargetVersion {
     }
 
     /// The one that is nearest.
-    fn of_minor(minor: (u64, u64)) -> Self {
+    fn of_minor(minor: (u32, u32)) -> Self {
         match minor {
             (..3, _) | (3, ..=4) => Self::V3_4,
             (3, 5) => Self::V3_5,
@@ -108,12 +111,6 @@ impl std::fmt::Display for TargetVersion {
         let (major, minor) = self.minor();
         write!(f, "{major}.{minor}")
     }
-}
-
-/// Major and minor of a release such as `v3.5.0`.
-fn minor(release: &str) -> Option<(u64, u64)> {
-    let mut parts = release.trim().trim_start_matches('v').split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -8,11 +8,13 @@ use crate::{
     live::MemberState,
 };
 use data_dir::V2Outline;
+use etcd_schema::EtcdRelease;
 use hosts::quote;
 
 /// The minor number of a version such as `3.5.16` or `v3.5`.
 fn parse_minor(version: &str) -> Option<u32> {
-    version.trim_start_matches('v').strip_prefix("3.")?.split('.').next()?.parse().ok()
+    let (major, minor) = EtcdRelease::series_of(version)?;
+    (major == 3).then_some(minor)
 }
 
 /// The minor version that would be started, and how that is known.

@@ -5,8 +5,9 @@
 //! so [`Connection::read_cached_hashes`] first makes sure that the member will not compute one.
 
 use super::Connection;
-use crate::{HashKv, LiveError, Refusal, Request, Status, release::is_at_least};
+use crate::{HashKv, LiveError, Refusal, Request, Status};
 use etcd_rpc::HashKvRequest;
+use etcd_schema::EtcdRelease;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -33,7 +34,7 @@ impl Status {
 
     /// Returns true if the member's release caches the hashes of its compactions.
     pub fn caches_hashes(&self) -> bool {
-        is_at_least(&self.version, [3, 5, 5])
+        EtcdRelease::parse(&self.version) >= Some(EtcdRelease(3, 5, 5))
     }
 }
 
@@ -87,7 +88,7 @@ impl Connection {
         }
         // Before 3.5.10, a compaction that is resumed after a restart caches a wrong hash. It can
         // only be the oldest.
-        if !is_at_least(&status.version, [3, 5, 10]) {
+        if EtcdRelease::parse(&status.version) < Some(EtcdRelease(3, 5, 10)) {
             hashes.pop();
         }
         Ok(hashes)

@@ -1,12 +1,12 @@
 //! What a recorder of history asks: the watch, and what a watch does not tell.
 
 use super::{Connection, HEALTH_KEY, identity::nonce, read_of};
-use crate::{Header, LiveError, Request, WatchStream, release::is_at_least};
+use crate::{Header, LiveError, Request, WatchStream};
 use etcd_rpc::{
     AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
     AuthUserListRequest, LeaseTimeToLiveRequest,
 };
-use etcd_schema::Crc32c;
+use etcd_schema::{Crc32c, EtcdRelease};
 use tokio::time::timeout;
 use units::Revision;
 
@@ -69,18 +69,17 @@ impl Connection {
     /// AuthStatus goes through the raft log, and etcd before 3.4.31 panics on that entry. The result
     /// is never cached, because a cluster can be rolled back to 3.4.
     async fn can_all_apply_auth_status(&self) -> Result<bool, LiveError> {
-        const SINCE: [u32; 3] = [3, 5, 0];
-        let version = self.status().await?.version;
+        let series = EtcdRelease::series_of(&self.status().await?.version);
         // A 3.6 member cannot run next to a 3.4 member: its own startup writes a 3.5 raft entry.
-        if is_at_least(&version, [3, 6, 0]) {
+        if series >= Some((3, 6)) {
             return Ok(true);
         }
+        if series < Some((3, 5)) {
+            return Ok(false);
+        }
         // The cluster version also accounts for members that are down or are not endpoints.
-        Ok(is_at_least(&version, SINCE)
-            && self
-                .read_cluster_version()
-                .await?
-                .is_some_and(|cluster| is_at_least(&cluster, SINCE)))
+        let cluster = self.read_cluster_version().await?;
+        Ok(cluster.as_deref().and_then(EtcdRelease::series_of) >= Some((3, 5)))
     }
 
     async fn sum_users_and_roles(&self, sum: &mut Crc32c) -> Result<(), LiveError> {

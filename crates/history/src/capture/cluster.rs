@@ -5,9 +5,9 @@ use super::{
     pace::Pace,
     recording::{Observation, Recording},
 };
-use crate::{ClusterState, cluster_state::parse_minor};
+use crate::ClusterState;
 use etcd_live::{Connection, LiveError, Status};
-use etcd_schema::{AlarmMember, AlarmType, Member};
+use etcd_schema::{AlarmMember, AlarmType, EtcdRelease, Member};
 use futures::future::join_all;
 use jiff::Timestamp;
 use repository::Manifest;
@@ -122,7 +122,7 @@ impl Recording<'_> {
             .iter()
             .filter(|it| it.revision >= recorded.0)
             .max_by_key(|state| (!state.members.is_empty(), state.revision))?;
-        let oldest = states.iter().min_by_key(|state| parse_minor(&state.version))?;
+        let oldest = states.iter().min_by_key(|state| EtcdRelease::series_of(&state.version))?;
         let state = ClusterState {
             version: oldest.version.clone(),
             db_bytes: states.iter().map(|state| state.db_bytes).max()?,

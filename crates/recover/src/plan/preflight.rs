@@ -4,13 +4,13 @@ use super::{
     RecoveryPlan,
     other_runs::{HeldHosts, find_other_runs},
 };
-use crate::replace::minor_version;
 use hosts::{
     discover::host_of_url,
     facts::{self, EtcdDirectory, HostFacts},
     quote_path,
     spec::{ResolvedHost, Service},
 };
+use etcd_schema::EtcdRelease;
 use restore::TargetVersion;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,7 +69,8 @@ impl RecoveryPlan {
         for host in self.hosts().into_iter().filter(|host| host.member.is_some()) {
             let found = self.host_facts(&host).etcd_version.clone();
             let other = found.filter(|found| {
-                minor_version(found).is_some() && minor_version(found) != minor_version(configured)
+                EtcdRelease::series_of(found).is_some()
+                    && EtcdRelease::series_of(found) != EtcdRelease::series_of(configured)
             });
             other
                 .into_iter()
@@ -239,8 +240,8 @@ impl RecoveryPlan {
     /// Warns if the host runs an older etcd than the backup is from: the data are then built for the older version.
     fn check_version(&self, label: &str, facts: &HostFacts, findings: &mut PreflightFindings) {
         let (Some(runs), Some(backup)) = (
-            facts.etcd_version.as_deref().and_then(minor_version),
-            self.backup.version.as_deref().and_then(minor_version),
+            facts.etcd_version.as_deref().and_then(EtcdRelease::series_of),
+            self.backup.version.as_deref().and_then(EtcdRelease::series_of),
         ) else {
             return;
         };
