@@ -33,10 +33,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    #[expect(clippy::cast_possible_truncation, reason = "a quota is a whole number")]
     pub(crate) fn new(status: &Status, metrics: &Metrics) -> Self {
-        let quota = metrics.get("etcd_server_quota_backend_bytes");
-        let quota = quota.map_or(status.db_size_quota, |bytes| bytes as i64);
         let fsync =
             |series: &str| metrics.get(&format!("etcd_disk_wal_fsync_duration_seconds_{series}"));
         let fsyncs = fsync("count").unwrap_or_default();
@@ -44,7 +41,7 @@ impl Load {
         Self {
             file_bytes: status.db_size.unsigned_abs(),
             used_bytes: status.db_size_in_use.unsigned_abs(),
-            quota_bytes: u64::try_from(quota).ok().filter(|bytes| *bytes > 0),
+            quota_bytes: status.quota_bytes(metrics),
             fsyncs,
             slow_fsyncs: fsyncs - fast,
             late_heartbeats: metrics

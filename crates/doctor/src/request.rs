@@ -73,11 +73,10 @@ impl Request {
                 ))
             }
             Self::RequireRoot(endpoint) => {
-                // etcd checks the role before the revision, so nothing is hashed.
-                match connect(connector, endpoint).await?.hash_kv(Revision::MAX).await {
-                    Err(error) if error.is_denied() => Err("the user lacks the root role".into()),
-                    _ => Ok(Value::Null),
+                if connect(connector, endpoint).await?.lacks_root_role().await {
+                    return Err("the user lacks the root role".into());
                 }
+                Ok(Value::Null)
             }
             Self::FixOwner(fix) => fix.apply().map(|()| Value::Null),
         }

@@ -1,7 +1,7 @@
 //! The requests to one member. They run near it, where its disk is visible.
 
 use crate::lock;
-use etcd_live::{Alarm, AlarmKind, Connection, LiveError, Metrics, Refusal, one_line};
+use etcd_live::{AlarmKind, Connection, LiveError, Metrics, Refusal, one_line};
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -72,7 +72,7 @@ pub async fn perform(
             result => result.map(|()| None),
         },
         Operation::Defragment => connection.defragment().await.map(|()| None),
-        Operation::DisarmNoSpace => disarm_no_space(connection).await.map(|()| None),
+        Operation::DisarmNoSpace => connection.disarm_all(AlarmKind::NoSpace).await.map(|()| None),
         Operation::Lock => lock::acquire(connection).await.map(|is_taken| {
             has_lock = is_taken;
             None
@@ -92,9 +92,7 @@ async fn inspect(connection: &Connection) -> Result<MemberState, LiveError> {
     }
     let metrics = connection.read_metrics().await.unwrap_or_default();
     let status = connection.status().await?;
-    #[expect(clippy::cast_possible_truncation, reason = "a quota is a whole number")]
-    let quota = metrics.get("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64);
-    let quota = u64::try_from(quota.unwrap_or(status.db_size_quota)).ok();
+    let quota_bytes = status.quota_bytes(&metrics);
     Ok(MemberState {
         cluster: status.header.cluster_id,
         id: status.header.member_id,
@@ -107,7 +105,7 @@ async fn inspect(connection: &Connection) -> Result<MemberState, LiveError> {
         is_sending_snapshot: is_sending_snapshot(&metrics),
         file_bytes: status.db_size.unsigned_abs(),
         used_bytes: status.db_size_in_use.unsigned_abs(),
-        quota_bytes: quota.filter(|bytes| *bytes > 0),
+        quota_bytes,
         disk_free_bytes: None,
     })
 }
@@ -121,16 +119,6 @@ fn is_sending_snapshot(metrics: &Metrics) -> bool {
         metrics.get(&format!(r#"grpc_server_handled_total{{grpc_code="{code}",{LABELS}}}"#))
     });
     metrics.get(&format!("grpc_server_started_total{{{LABELS}}}")) > Some(ended.sum())
-}
-
-/// An alarm can carry the ID of a removed member, for example after a restore.
-async fn disarm_no_space(connection: &Connection) -> Result<(), LiveError> {
-    for alarm in connection.alarms().await? {
-        if matches!(alarm, Alarm { kind: AlarmKind::NoSpace, .. }) {
-            connection.disarm(alarm).await?;
-        }
-    }
-    Ok(())
 }
 
 /// etcd writes the copy to `member/snap`. Only its own user can usually enter that directory.

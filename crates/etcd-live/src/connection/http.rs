@@ -1,7 +1,7 @@
 //! Reads `/version` and `/metrics` on a member's client port, for facts that gRPC does not report.
 
 use super::Connection;
-use crate::{DialError, LiveError, Request};
+use crate::{DialError, LiveError, Request, Status};
 use std::sync::{Arc, atomic::Ordering};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -19,6 +19,15 @@ impl Metrics {
     /// The value of one series. `series` includes the labels, as etcd prints them.
     pub fn get(&self, series: &str) -> Option<f64> {
         self.0.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+    }
+}
+
+impl Status {
+    /// The member's database quota, if it has and reports one. Before 3.6, only its metrics do.
+    #[expect(clippy::cast_possible_truncation, reason = "a quota is a whole number")]
+    pub fn quota_bytes(&self, metrics: &Metrics) -> Option<u64> {
+        let quota = metrics.get("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64);
+        u64::try_from(quota.unwrap_or(self.db_size_quota)).ok().filter(|bytes| *bytes > 0)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compaction, defragmentation and alarms.
 
 use super::Connection;
-use crate::{Alarm, AlarmKind, LiveError, Request};
+use crate::{AlarmKind, LiveError, Request};
 use etcd_rpc::{
     AlarmChangeRequest, AlarmType, CompactionRequest, DefragmentRequest, LeaseGrantRequest,
     LeaseRevokeRequest,
@@ -35,18 +35,29 @@ impl Connection {
         self.ask(Request::LeaseRevoke, LeaseRevokeRequest { id }).await.map(drop)
     }
 
-    /// Disarms an alarm. One that is not active is ignored.
-    pub async fn disarm(&self, alarm: Alarm) -> Result<(), LiveError> {
-        let kind = match alarm.kind {
+    /// Disarms all alarms of one kind, including those of removed members.
+    pub async fn disarm_all(&self, kind: AlarmKind) -> Result<(), LiveError> {
+        let alarm_type = match kind {
             AlarmKind::None => AlarmType::None,
             AlarmKind::NoSpace => AlarmType::NoSpace,
             AlarmKind::Corrupt => AlarmType::Corrupt,
         };
-        let request = AlarmChangeRequest {
-            action: AlarmChangeRequest::DEACTIVATE,
-            member_id: alarm.member_id.0,
-            alarm: kind.into(),
-        };
-        self.ask(Request::Alarm, request).await.map(drop)
+        let mut alarms = self.alarms().await?;
+        alarms.retain(|alarm| alarm.kind == kind);
+        for alarm in alarms {
+            let request = AlarmChangeRequest {
+                action: AlarmChangeRequest::DEACTIVATE,
+                member_id: alarm.member_id.0,
+                alarm: alarm_type.into(),
+            };
+            self.ask(Request::Alarm, request).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if etcd denies this user the requests that require the root role.
+    pub async fn lacks_root_role(&self) -> bool {
+        // etcd checks the role before the revision, so nothing is hashed.
+        self.hash_kv(Revision::MAX).await.is_err_and(|error| error.is_denied())
     }
 }

@@ -91,9 +91,7 @@ impl AgentQuestion {
             None => {}
         }
         if self.as_root {
-            // The rights are checked before the revision. As this one does not exist, nothing is hashed.
-            let asked = connection.hash_kv(Revision::MAX).await;
-            answer.denied = asked.is_err_and(|error| error.is_denied());
+            answer.denied = connection.lacks_root_role().await;
         }
         if let Some(change) = &self.change {
             change_membership(change, &connection, answer).await?;
@@ -161,15 +159,6 @@ async fn hash_data(
     }
 }
 
-async fn disarm_corrupt(connection: &Connection) -> Result<(), LiveError> {
-    for alarm in connection.alarms().await? {
-        if alarm.kind == AlarmKind::Corrupt {
-            connection.disarm(alarm).await?;
-        }
-    }
-    Ok(())
-}
-
 async fn list_members(connection: &Connection, answer: &mut AgentAnswer) -> Result<(), String> {
     let listed = connection.members().await.map_err(in_one_line)?;
     (answer.members, answer.peer_urls, answer.client_urls) = Default::default();
@@ -207,7 +196,7 @@ async fn change_membership(
             Some(id) => connection.remove_member(id).await,
             None => Ok(()),
         },
-        MembershipChange::DisarmCorrupt => disarm_corrupt(connection).await,
+        MembershipChange::DisarmCorrupt => connection.disarm_all(AlarmKind::Corrupt).await,
         MembershipChange::Remove { .. }
         | MembershipChange::Add { .. }
         | MembershipChange::Promote { .. } => Ok(()),
