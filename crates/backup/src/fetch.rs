@@ -353,7 +353,7 @@ async fn unwrap(
 ) -> Result<Snapshot<Fetched>, FetchError> {
     let unwrapped = room::create_temporary(dir, 0)?;
     let write = |source| FetchError::Write { dir: dir.to_owned(), source };
-    let room = room::free_in(&unwrapped).map_err(write)?;
+    let room = durable::free_space(&unwrapped).map_err(write)?;
     let (identities, watcher) = (identities.clone(), watcher.clone());
     let work = tokio::task::spawn_blocking(move || {
         let archive = name.display().to_string();

@@ -14,9 +14,13 @@
 
 mod background;
 mod lock;
+mod random;
+mod space;
 
 pub use background::BackgroundSync;
 pub use lock::{LockOutcome, has_only_local_locks, try_lock};
+pub use random::random_id;
+pub use space::{free_space, free_space_at};
 
 use rustix::{
     fs::{CWD, RenameFlags, renameat_with},

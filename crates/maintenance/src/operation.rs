@@ -123,8 +123,7 @@ fn is_sending_snapshot(metrics: &Metrics) -> bool {
 
 /// etcd writes the copy to `member/snap`. Only its own user can usually enter that directory.
 fn read_free_disk_space(data_dir: &Path) -> Result<u64, String> {
-    rustix::fs::statvfs(data_dir.join("member/snap"))
-        .or_else(|_| rustix::fs::statvfs(data_dir))
-        .map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    durable::free_space_at(&data_dir.join("member/snap"))
+        .or_else(|_| durable::free_space_at(data_dir))
         .map_err(|error| format!("cannot read the free disk space of {data_dir:?}: {error}"))
 }

@@ -9,7 +9,7 @@
 
 use crate::{
     BackupId, ClusterName,
-    repository::{FORMAT, Repository, RepositoryError, create_json, random_id, read_json},
+    repository::{FORMAT, Repository, RepositoryError, create_json, read_json},
 };
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use serde::{Deserialize, Serialize};
@@ -220,11 +220,10 @@ impl DrillReport {
 impl Repository {
     /// Stores a report, and returns its name.
     pub async fn store_drill(&self, report: &DrillReport) -> Result<DrillId, RepositoryError> {
-        let random = random_id(report.started);
         let id = DrillId {
             started: Timestamp::from_millisecond(report.started.as_millisecond())
                 .unwrap_or(report.started),
-            nonce: u32::from_str_radix(&random[..8], 16).unwrap_or_default(),
+            nonce: u32::from_str_radix(&durable::random_id(8), 16).unwrap_or_default(),
             passed: report.passed,
         };
         create_json(self.store(), &report_path(&report.cluster, id), report).await?;

@@ -20,6 +20,7 @@ use crate::{
     unmarked::find_unmarked,
 };
 use advice::{Advice, Explain, FailureKind, advise};
+use durable::random_id;
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -282,7 +283,7 @@ impl Repository {
             });
         };
         store.require_object(None);
-        let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(now));
+        let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(32));
         let marker = RepositoryMarker { format: FORMAT, id, created: now };
         Ok(Self { store, marker, state: MarkerState::Missing, takes_holds: true })
     }
@@ -313,7 +314,7 @@ impl Repository {
             (Err(RepositoryError::NotARepository { .. }), None) => {}
             (Err(error), _) => return Err(error),
         }
-        let marker = RepositoryMarker { format: FORMAT, id: random_id(now), created: now };
+        let marker = RepositoryMarker { format: FORMAT, id: random_id(32), created: now };
         match create_json(&store, MARKER, &marker).await {
             Ok(()) => Ok(Self { state: MarkerState::New, ..Self::open(store).await? }),
             Err(StoreError::Exists { .. }) => Self::open(store).await,
@@ -497,15 +498,6 @@ pub(crate) async fn delete_existing(
         Err(StoreError::NotFound { .. }) => Err(absent),
         Err(error) => Err(error.into()),
     }
-}
-
-/// 128 random bits; the time, should the system have none yet. Nothing is secret about them.
-pub(crate) fn random_id(now: Timestamp) -> String {
-    let mut bytes = [0; 16];
-    if rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()).is_err() {
-        bytes = now.as_nanosecond().to_le_bytes();
-    }
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ impl Room {
         for (path, needed) in needs {
             let folder = existing(path)?;
             let device = folder.metadata().map_err(io_error("inspect", &folder))?.dev();
-            let available = free_in(&folder)?;
+            let available =
+                durable::free_space_at(&folder).map_err(io_error("inspect", &folder))?;
             let room = Self { path: folder, needed: 0, available };
             let room = rooms.entry(device).or_insert(room);
             room.needed = room.needed.saturating_add(*needed);
@@ -122,12 +123,6 @@ fn existing(path: &Path) -> Result<PathBuf, RestoreError> {
     let path = absolute(path)?;
     let found = path.ancestors().find(|path| path.is_dir());
     Ok(found.map_or_else(|| PathBuf::from("/"), Path::to_owned))
-}
-
-/// Bytes that can be written to the file system of a folder.
-fn free_in(folder: &Path) -> Result<u64, RestoreError> {
-    let stat = rustix::fs::statvfs(folder).map_err(|e| io_error("inspect", folder)(e.into()))?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 #[cfg(test)]

@@ -352,9 +352,8 @@ struct FetchedFrom {
 
 fn check_space(path: &Path, file: &File, total: u64) -> Result<(), SaveError> {
     let needed = total.saturating_add(DIGEST_BYTES as u64);
-    let stat = rustix::fs::fstatvfs(file)
-        .map_err(|e| SaveError::Write { path: path.to_owned(), source: e.into() })?;
-    let available = stat.f_bavail.saturating_mul(stat.f_frsize);
+    let available = durable::free_space(file)
+        .map_err(|source| SaveError::Write { path: path.to_owned(), source })?;
     if available < needed {
         return Err(SaveError::NoSpace { path: path.to_owned(), needed, available });
     }

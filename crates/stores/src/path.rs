@@ -46,15 +46,6 @@ pub(super) fn check_prefix(prefix: &str) -> Result<(), StoreError> {
     }
 }
 
-/// A name that no other process takes.
-pub(super) fn random_name() -> String {
-    let mut bytes = [0u8; 16];
-    let flags = rustix::rand::GetRandomFlags::empty();
-    let got = rustix::rand::getrandom(&mut bytes, flags).expect("the kernel's generator is up");
-    assert_eq!(got, bytes.len(), "16 bytes are given whole");
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

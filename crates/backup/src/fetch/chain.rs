@@ -110,7 +110,7 @@ impl ChainFile {
             From::Backup { .. } => unreachable!("a backup is not listed as a chain"),
         };
         let (mut plain, place) = (room::create_temporary(dir, 0)?, self.name.clone());
-        let room = room::free_in(&plain)
+        let room = durable::free_space(&plain)
             .map_err(|source| FetchError::Write { dir: dir.to_owned(), source })?;
         let work = tokio::task::spawn_blocking(move || {
             import::decompress(stored, &mut plain, room).map(|()| plain)

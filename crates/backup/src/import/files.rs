@@ -8,7 +8,6 @@ use super::{ImportError, LayerError, LeftOut, layers::ArchiveEntry, names::NameL
 use crate::{
     fetch::FetchError,
     include::{UnpackedFiles, unpack_files},
-    room,
 };
 use codec::Identities;
 use etcd_launch::Platform;
@@ -164,7 +163,7 @@ impl<'f> Merger<'f> {
             included.rewind()?;
             io::copy(&mut included.take(included.metadata()?.len() - TRAILER_BYTES), &mut output)?;
         }
-        let free_bytes = room::free_in(output)?;
+        let free_bytes = durable::free_space(output)?;
         Ok(Self { tar: Builder::new(BufWriter::new(output)), taken, free_bytes })
     }
 

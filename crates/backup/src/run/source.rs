@@ -384,7 +384,7 @@ fn unwrap_file(
 ) -> Result<(Snapshot<Fetched>, Option<HostArchive>), BackupError> {
     let dir = &work.options.spool_dir;
     let unwrapped = room::create_temporary(dir, 0)?;
-    let room = room::free_in(&unwrapped)
+    let room = durable::free_space(&unwrapped)
         .map_err(|source| SpoolError::Create { dir: dir.clone(), source })?;
     let io_error = |source| import::ImportError::Io { path: path.to_owned(), source };
     let file = File::open(path).map_err(io_error)?;

@@ -6,7 +6,7 @@ use crate::{
     keep::PinName,
     layout::history_folder,
     listing::ListedBackup,
-    repository::{FORMAT, accept_existing, create_json, delete_existing, random_id, read_json},
+    repository::{FORMAT, accept_existing, create_json, delete_existing, read_json},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ impl Repository {
         base: BackupId,
         point: Mark,
     ) -> Result<PinName, RepositoryError> {
-        let name = format!("restore-{}", random_id(point.created)).parse()?;
+        let name = format!("restore-{}", durable::random_id(32)).parse()?;
         create_json(
             self.store(),
             &mark_path(cluster, &name),

@@ -47,15 +47,7 @@ impl Holder {
 
     /// Someone of that name, of whose process nothing is known.
     pub fn named(name: &str) -> Self {
-        let mut random = [0; 12];
-        // Nothing is secret about it; should the system have no randomness yet, process and time must do.
-        if rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty()).is_err() {
-            let now = jiff::Timestamp::now().as_nanosecond().to_le_bytes();
-            random[..8].copy_from_slice(&now[..8]);
-            random[8..].copy_from_slice(&std::process::id().to_le_bytes());
-        }
-        let token = random.iter().map(|b| format!("{b:02x}")).collect();
-        Self { name: name.to_owned(), token, process: None }
+        Self { name: name.to_owned(), token: durable::random_id(24), process: None }
     }
 
     /// A name for one acquisition.

@@ -1,10 +1,7 @@
 //! How an object comes into the folder: written aside, given to its owner, synced, and then named.
 
 use super::{FolderRoot, failed, owner::FolderOwner};
-use crate::{
-    StoreError, StoreOperation,
-    path::{HIDDEN, random_name},
-};
+use crate::{StoreError, StoreOperation, path::HIDDEN};
 use durable::sync_folder;
 use rustix::{
     fs::{FlockOperation, flock, fstat},
@@ -34,7 +31,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 /// Names the running kernel. Whoever has the same sees our locks, on any file system that has locks.
 static BOOT_ID: LazyLock<String> = LazyLock::new(|| {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    id.map_or_else(|_| random_name(), |id| id.trim().to_owned())
+    id.map_or_else(|_| durable::random_id(32), |id| id.trim().to_owned())
 });
 
 /// A file in the hidden folder, locked. Dropped, it removes what is still there under its name.
@@ -57,7 +54,7 @@ impl FileAside {
 
     fn create_locked(folder: &Path) -> io::Result<Self> {
         loop {
-            let path = folder.join(random_name()).with_extension(&*BOOT_ID);
+            let path = folder.join(durable::random_id(32)).with_extension(&*BOOT_ID);
             let created =
                 OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
             let file = match created {

@@ -13,7 +13,7 @@
 use super::BucketState;
 use crate::{
     StoreError, StoreOperation, StoreRequest,
-    path::{PROBE, check_path, random_name},
+    path::{PROBE, check_path},
     refusal::{classify_error, wants_checksum},
 };
 use bytes::Bytes;
@@ -179,7 +179,7 @@ pub(super) struct WriterMark(String);
 
 impl WriterMark {
     pub(super) fn new() -> Self {
-        Self(random_name())
+        Self(durable::random_id(32))
     }
 
     pub(super) fn options(&self, is_conditional: bool) -> WriteOptions {
