@@ -24,8 +24,10 @@ mod means;
 pub use kind::FailureKind;
 pub use means::Means;
 
+use std::error::Error;
+
 /// An error that a person is told of.
-pub trait Explain: std::error::Error {
+pub trait Explain: Error {
     /// What kind of failure it is.
     fn kind(&self) -> FailureKind;
 
@@ -135,4 +137,16 @@ impl Explain for std::io::Error {
     fn advice(&self) -> Advice {
         Advice::NONE
     }
+}
+
+/// Iterates over an error and its causes, outermost first.
+pub fn error_chain<'e>(
+    error: &'e (dyn Error + 'static),
+) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
+/// The innermost cause of an error, or the error itself.
+pub fn root_cause<'e>(error: &'e (dyn Error + 'static)) -> &'e (dyn Error + 'static) {
+    error.source().map_or(error, root_cause)
 }

@@ -5,7 +5,7 @@ use data_dir::StateReport;
 use etcd_live::{Endpoint, one_line};
 use repository::{Manifest, listing::FallenRevision, manifest::HashKvCheck};
 use snapshot::{Finding, SaveError};
-use std::{error::Error, fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 use units::Revision;
 
 /// Something that happened. Repositories are counted in the order in which they were given.
@@ -152,11 +152,6 @@ impl fmt::Debug for Watcher {
     }
 }
 
-/// An error and its causes, in one line.
-pub(crate) fn describe_error(error: &(dyn Error + 'static)) -> String {
-    one_line(error)
-}
-
 pub(crate) fn failed_over(error: &SaveError, next: &Endpoint) -> Event {
-    Event::FailedOver { why: describe_error(error), next: next.clone() }
+    Event::FailedOver { why: one_line(error), next: next.clone() }
 }

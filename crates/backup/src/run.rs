@@ -42,6 +42,7 @@ use crate::{
 use advice::{Explain, FailureKind};
 use codec::Encoding;
 use deliver::{CommitProgress, PackedFiles};
+use etcd_live::one_line;
 use futures::{
     future::{FusedFuture, FutureExt, select},
     stream::{FuturesUnordered, StreamExt},
@@ -379,7 +380,7 @@ impl RunningBackup<'_> {
     ) -> BackupReport {
         let mut results: Vec<_> = self.job.targets.iter().map(|_| None).collect();
         for (repository, error) in refused {
-            let why = event::describe_error(&error);
+            let why = event::one_line(&error);
             self.watcher.tell(Event::RepositoryFailed { repository, why });
             let result = Err(error);
             done(repository, &result);

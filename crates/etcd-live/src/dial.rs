@@ -6,7 +6,6 @@
 use advice::{Advice, advise};
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
@@ -265,31 +264,15 @@ impl Service<Uri> for Connector {
 }
 
 /// A [`DialError`] on its way through the channel, which passes errors on by reference only.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(transparent)]
 pub(crate) struct DialFailure(Arc<DialError>);
 
 impl DialFailure {
     pub(crate) fn find(error: &(dyn Error + 'static)) -> Option<Arc<DialError>> {
-        let mut next = Some(error);
-        while let Some(error) = next {
-            if let Some(Self(found)) = error.downcast_ref() {
-                return Some(Arc::clone(found));
-            }
-            next = error.source();
-        }
-        None
-    }
-}
-
-impl fmt::Display for DialFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl Error for DialFailure {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.0.source()
+        let Self(found) =
+            advice::error_chain(error).find_map(|error| error.downcast_ref::<Self>())?;
+        Some(Arc::clone(found))
     }
 }
 

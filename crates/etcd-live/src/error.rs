@@ -269,14 +269,12 @@ impl fmt::Display for PassedOverAll {
 /// An error and its sources on one line.
 pub fn one_line(error: &(dyn Error + 'static)) -> String {
     let mut line = error.to_string();
-    let mut next = error.source();
-    while let Some(source) = next {
+    for source in advice::error_chain(error).skip(1) {
         let text = source.to_string();
         if !line.ends_with(&text) {
             line.push_str(": ");
             line.push_str(&text);
         }
-        next = source.source();
     }
     line
 }
@@ -328,20 +326,9 @@ impl Peer {
 
 /// How a connection was lost. The libraries wrap the reason many times; only the innermost error
 /// says something.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{}", advice::root_cause(.0.as_ref()))]
 pub struct Lost(Box<dyn Error + Send + Sync>);
-
-impl fmt::Display for Lost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut innermost: &dyn Error = self.0.as_ref();
-        while let Some(source) = innermost.source() {
-            innermost = source;
-        }
-        fmt::Display::fmt(innermost, f)
-    }
-}
-
-impl Error for Lost {}
 
 impl LiveError {
     /// The server's reason, when it was the server that refused.

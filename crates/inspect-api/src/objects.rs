@@ -14,7 +14,7 @@ use inspect::{ObjectError, View};
 use jiff::Timestamp;
 use kube_objects::{Catalog, MASK, ObjectRef, convert_to_stable};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, error::Error, iter, mem, sync::Arc};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
 /// Marks an object of which only the name is known. Its value is the reason.
 pub(crate) const UNREADABLE: &str = "lifeboat.dev/unreadable";
@@ -181,8 +181,7 @@ impl Reader {
 
 fn explain(read: Result<Option<Value>, ObjectError>) -> Result<Value, String> {
     let object = read.map_err(|error| {
-        let causes = iter::successors(Some::<&dyn Error>(&error), |&cause| cause.source());
-        let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        let text = etcd_live::one_line(&error);
         match error {
             ObjectError::Decrypt(_) => format!("{text} (see lifeboat's --encryption-config)"),
             ObjectError::Decode(_) => text,

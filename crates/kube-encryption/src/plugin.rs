@@ -131,7 +131,7 @@ impl Plugin {
     }
 
     fn error(&self, status: &Status) -> PluginError {
-        let cause = std::iter::successors(status.source(), |&error| error.source()).last();
+        let cause = status.source().map(advice::root_cause);
         let text = match (cause, status.message()) {
             (Some(cause), _) => cause.to_string(),
             (None, "") => status.code().description().to_owned(),

@@ -89,10 +89,8 @@ impl Failure {
     /// The three parts, as they are printed.
     pub(crate) fn render(&self) -> String {
         let mut text = format!("error: {}\n", self.error);
-        let mut cause = self.error.source();
-        while let Some(error) = cause {
+        for error in advice::error_chain(&*self.error).skip(1) {
             text += &format!("caused by: {error}\n");
-            cause = error.source();
         }
         if let Some(help) = &self.help {
             text += &format!("help: {help}\n");

@@ -4,7 +4,7 @@
 //! what the server said, and the messages of its sources are taken, each cut to a length that can be read.
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
-use std::{error::Error, fmt};
+use std::error::Error;
 
 /// How much of each message is kept: a sentence, not a page of HTML.
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -49,7 +49,8 @@ fn find_quoted<'a>(message: &'a str, before: &str) -> Option<&'a str> {
 }
 
 /// What a provider said, and why.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(super) struct ProviderError {
     message: String,
     source: Option<Box<ProviderError>>,
@@ -87,18 +88,6 @@ impl ProviderError {
             return rest;
         }
         Some(Box::new(Self { message, source: rest }))
-    }
-}
-
-impl fmt::Display for ProviderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl Error for ProviderError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.source.as_deref().map(|source| source as &(dyn Error + 'static))
     }
 }
 

@@ -247,10 +247,7 @@ fn server_of(uri: &http::Uri) -> String {
 
 /// The innermost cause, which names no request.
 fn root_cause(error: &Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
+    let cause = advice::root_cause(error);
     if cause.is::<Error>() || cause.is::<reqwest::Error>() {
         return "no response".to_owned();
     }
@@ -259,18 +256,13 @@ fn root_cause(error: &Error) -> String {
 
 /// Whether the other side's certificate is the reason.
 fn is_distrust(error: &Error) -> bool {
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
+    advice::error_chain(error).any(|error| {
         // rustls hides in an io::Error, which does not show it as its source.
         let hidden = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
         let tls = match hidden {
             Some(hidden) => hidden.downcast_ref::<rustls::Error>(),
             None => error.downcast_ref::<rustls::Error>(),
         };
-        if matches!(tls, Some(rustls::Error::InvalidCertificate(_))) {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+        matches!(tls, Some(rustls::Error::InvalidCertificate(_)))
+    })
 }

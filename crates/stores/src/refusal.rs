@@ -124,8 +124,7 @@ fn is_of_connection(error: &opendal::Error) -> bool {
 }
 
 fn find_cause<E: Error + 'static>(error: &opendal::Error) -> Option<&E> {
-    std::iter::successors(error.source(), |&cause| cause.source())
-        .find_map(|cause| cause.downcast_ref())
+    advice::error_chain(error).find_map(|cause| cause.downcast_ref())
 }
 
 #[cfg(test)]

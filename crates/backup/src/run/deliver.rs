@@ -3,11 +3,12 @@
 use super::{Job, TargetResult, TargetWriter, newest, way};
 use crate::{
     error::TargetError,
-    event::{Event, Watcher, describe_error},
+    event::{Event, Watcher},
     facts::Facts,
     spool::{AttemptFate, SpoolReader, TailError},
 };
 use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
+use etcd_live::one_line;
 use jiff::Timestamp;
 use repository::{
     Manifest,
@@ -150,11 +151,7 @@ impl Delivery<'_, '_> {
         }
         let again_in = options.back_off.saturating_mul(1 << (failures - 1).min(16));
         let repository = self.writer.index;
-        self.watcher.tell(Event::UploadFailed {
-            repository,
-            why: describe_error(&error),
-            again_in,
-        });
+        self.watcher.tell(Event::UploadFailed { repository, why: one_line(&error), again_in });
         options.clock.sleep(again_in).await;
         Ok(())
     }

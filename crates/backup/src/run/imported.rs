@@ -6,6 +6,7 @@ use crate::{
     import::{BootstrapKeys, LeftOut},
     room,
 };
+use etcd_live::one_line;
 use snapshot::{Snapshot, Verified};
 use std::{error::Error, path::PathBuf};
 
@@ -53,7 +54,7 @@ pub(super) async fn add_files(
             Some(PackedFiles { file, paths })
         }
         (Err(error), packed) => {
-            let why = event::describe_error(&*error);
+            let why = event::one_line(&*error);
             watcher.tell(Event::NotImported(LeftOut::Unreadable { archive: name, why }));
             packed
         }

@@ -12,11 +12,12 @@ use super::{
 };
 use crate::{
     error::TargetError,
-    event::{Event, Watcher, describe_error},
+    event::{Event, Watcher},
     facts::Facts,
     names::NameDoubt,
     spool::SpoolReader,
 };
+use etcd_live::one_line;
 use futures::future::{Either, select};
 use jiff::Timestamp;
 use repository::{
@@ -72,7 +73,7 @@ impl<'j> TargetRun<'_, 'j> {
             // The whole run has failed, and says why.
             Err(TargetError::NoSnapshot) => {}
             Err(error) => {
-                let (repository, why) = (self.index, describe_error(error));
+                let (repository, why) = (self.index, one_line(error));
                 self.watcher.tell(Event::RepositoryFailed { repository, why });
             }
         }
@@ -241,15 +242,15 @@ impl<'j> TargetRun<'_, 'j> {
             }
             Ok(PruneReport { failed, locked, bytes_hidden, .. }) => {
                 match (failed.first(), locked.first()) {
-                    (Some(error), _) => describe_error(error),
-                    (None, Some(error)) => describe_error(error),
+                    (Some(error), _) => one_line(error),
+                    (None, Some(error)) => one_line(error),
                     (None, None) if bytes_hidden > 0 => {
                         "the store retains old versions of deleted objects".to_owned()
                     }
                     (None, None) => "the retention policy keeps every backup".to_owned(),
                 }
             }
-            Err(error) => describe_error(&error),
+            Err(error) => one_line(&error),
         };
         self.watcher.tell(Event::NoRoomMade { repository, why });
         false

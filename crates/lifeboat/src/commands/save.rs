@@ -224,10 +224,8 @@ fn show_event(bar: &Mutex<Option<ByteProgress>>, event: &SaveEvent<'_>) {
         SaveEvent::FailedOver { error, next } => {
             *bar = None;
             stderr_line!("warning: {error}");
-            let mut cause = std::error::Error::source(error);
-            while let Some(error) = cause {
+            for error in advice::error_chain(error).skip(1) {
                 stderr_line!("warning: caused by: {error}");
-                cause = error.source();
             }
             stderr_line!("retrying with {next}");
         }

@@ -175,15 +175,11 @@ impl Client {
                 Ok(Err(kube::Error::Api(status))) => {
                     return Err(StepError::Status { code: status.code, message: status.message });
                 }
-                Ok(Err(error)) => root_cause(&error),
+                Ok(Err(error)) => advice::root_cause(&error).to_string(),
                 Err(_) => format!("no response within {} seconds", REQUEST_TIMEOUT.as_secs()),
             };
         Err(StepError::Fatal(UndeleteError::Unreachable { server, cause }))
     }
-}
-
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 fn describe_kubeconfig_error(error: KubeconfigError) -> UndeleteError {
