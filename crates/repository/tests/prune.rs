@@ -4,8 +4,9 @@
 
 mod listing_common;
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{future::BoxFuture, stream::BoxStream};
+use futures::stream::BoxStream;
 use jiff::{SignedDuration, Timestamp};
 use listing_common::{Place, days_ago, now, place, policy};
 use repository::{
@@ -372,8 +373,7 @@ struct Locking {
     locked: Vec<String>,
 }
 
-type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
-
+#[async_trait]
 impl StoreBackend for Locking {
     fn url(&self) -> &str {
         self.store.url()
@@ -383,43 +383,43 @@ impl StoreBackend for Locking {
         self.store.is_create_only()
     }
 
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> Answer<'a, ()> {
-        self.store.create(path, bytes)
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.store.create(path, bytes).await
     }
 
-    fn writer<'a>(&'a self, path: &'a str) -> Answer<'a, Box<dyn ObjectWriter>> {
-        self.store.writer(path)
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError> {
+        self.store.writer(path).await
     }
 
-    fn read<'a>(&'a self, path: &'a str, bytes_max: u64) -> Answer<'a, Bytes> {
-        self.store.read(path, bytes_max)
+    async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        self.store.read(path, bytes_max).await
     }
 
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> Answer<'a, BoxStream<'static, Result<Bytes, StoreError>>> {
-        self.store.reader(path)
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
+        self.store.reader(path).await
     }
 
-    fn list<'a>(&'a self, prefix: &'a str) -> Answer<'a, Vec<StoredObject>> {
-        self.store.list(prefix)
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError> {
+        self.store.list(prefix).await
     }
 
-    fn folders<'a>(&'a self, prefix: &'a str) -> Answer<'a, Vec<String>> {
-        self.store.folders(prefix)
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        self.store.folders(prefix).await
     }
 
-    fn size<'a>(&'a self, path: &'a str) -> Answer<'a, u64> {
-        self.store.size(path)
+    async fn size(&self, path: &str) -> Result<u64, StoreError> {
+        self.store.size(path).await
     }
 
-    fn delete<'a>(&'a self, path: &'a str) -> Answer<'a, ()> {
+    async fn delete(&self, path: &str) -> Result<(), StoreError> {
         if self.locked.iter().any(|locked| locked == path) {
             let at = StoreRequest::new(self.url(), StoreOperation::Delete, path);
-            return Box::pin(async { Err(StoreError::Locked { at, until: None }) });
+            return Err(StoreError::Locked { at, until: None });
         }
-        self.store.delete(path)
+        self.store.delete(path).await
     }
 }
 

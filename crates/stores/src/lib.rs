@@ -7,8 +7,9 @@
 //! * Transient failures were retried, with back-off, before an error comes back.
 //! * Errors and the name of a store tell no secret.
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{future::BoxFuture, stream::BoxStream};
+use futures::stream::BoxStream;
 use jiff::Timestamp;
 use std::{fmt, path::Path, sync::Arc};
 
@@ -56,6 +57,7 @@ pub struct Store {
 }
 
 /// What a store can do. Paths are relative to its root.
+#[async_trait]
 pub trait StoreBackend: Send + Sync + 'static {
     /// Where this is, as a URL without secrets.
     fn url(&self) -> &str;
@@ -74,104 +76,81 @@ pub trait StoreBackend: Send + Sync + 'static {
         Ok(())
     }
     /// Finds out, by trying, what [`is_create_only`](Self::is_create_only) says from then on.
-    fn probe(&self) -> BoxFuture<'_, Result<bool, StoreError>> {
-        Box::pin(async { Ok(self.is_create_only()) })
+    async fn probe(&self) -> Result<bool, StoreError> {
+        Ok(self.is_create_only())
     }
     /// Fails if what looks like an empty place is none: there is no such bucket, or the disk is not mounted.
-    fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async { Ok(()) })
+    async fn check_place(&self) -> Result<(), StoreError> {
+        Ok(())
     }
     /// If objects whose paths start with `prefix` were deleted or overwritten in a versioned
     /// bucket, returns the URL of a view that shows them. It costs a request, so call it only when
     /// something is missing.
-    fn find_hidden<'a>(&'a self, _prefix: &'a str) -> BoxFuture<'a, Option<String>> {
-        Box::pin(async { None })
+    async fn find_hidden(&self, _prefix: &str) -> Option<String> {
+        None
     }
     /// Makes a directory refuse to create other objects while this one is missing, which shows that
     /// its disk was unmounted. `None` lifts that. A bucket needs no such guard.
     fn require_object(&self, _path: Option<&'static str>) {}
     /// What the store tells of the lock of an object; without one, of what [`probe`](Self::probe) leaves behind.
-    fn object_lock<'a>(
-        &'a self,
-        _path: Option<&'a str>,
-    ) -> BoxFuture<'a, Result<ObjectLock, StoreError>> {
-        Box::pin(async { Ok(ObjectLock::Untold) })
+    async fn object_lock(&self, _path: Option<&str>) -> Result<ObjectLock, StoreError> {
+        Ok(ObjectLock::Untold)
     }
     /// Creates a small object from all its bytes; [`StoreError::Exists`] if it is there.
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>>;
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError>;
     /// Begins an object of unknown size. It is there when [`ObjectWriter::finish`] has returned, not before.
     /// Use it for backup data only: unlike [`create`](Self::create), it applies `storage-class`.
-    fn writer<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<Box<dyn ObjectWriter>, StoreError>>;
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError>;
     /// All bytes of a small object; [`StoreError::TooLarge`] if it has more than `bytes_max`.
-    fn read<'a>(
-        &'a self,
-        path: &'a str,
-        bytes_max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, StoreError>>;
+    async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError>;
     /// An object from its beginning, piece by piece; goes on by itself where a connection broke.
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>>;
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>;
     /// Every object whose path begins with `prefix`, in the order of their paths.
     /// A prefix is `""` or ends with `/`. What a broken writer left aside is not listed.
-    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>>;
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError>;
     /// As [`list`](Self::list), but only the paths that sort behind `after`. Most buckets do not send the others.
-    fn list_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        Box::pin(async move {
-            let mut entries = self.list(prefix).await?;
-            entries.retain(|entry| entry.path.as_str() > after);
-            Ok(entries)
-        })
+    async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<StoredObject>, StoreError> {
+        let mut entries = self.list(prefix).await?;
+        entries.retain(|entry| entry.path.as_str() > after);
+        Ok(entries)
     }
     /// The first `count` objects of [`list_after`](Self::list_after), in one request for up to
     /// 1,000. `None` if the store cannot list a range: a directory, Azure, an S3 directory bucket,
     /// or a server that ignores the start or does not sort.
-    fn list_page<'a>(
-        &'a self,
-        _prefix: &'a str,
-        _after: &'a str,
+    async fn list_page(
+        &self,
+        _prefix: &str,
+        _after: &str,
         _count: usize,
-    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
-        Box::pin(async { Ok(None) })
+    ) -> Result<Option<Vec<StoredObject>>, StoreError> {
+        Ok(None)
     }
     /// As [`list`](Self::list), for a caller that knows where the pages of a long list will end: `page_ends` are sorted paths,
     /// which need not exist. Most buckets are asked for several pages at once then.
-    fn list_by_pages<'a>(
-        &'a self,
-        prefix: &'a str,
-        _page_ends: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.list(prefix)
+    async fn list_by_pages(
+        &self,
+        prefix: &str,
+        _page_ends: &[String],
+    ) -> Result<Vec<StoredObject>, StoreError> {
+        self.list(prefix).await
     }
     /// Names of the folders directly below `prefix`, sorted, without the `/`. Some stores still
     /// name one whose last object is gone.
-    fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>>;
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError>;
     /// Size of an object, or [`StoreError::NotFound`].
-    fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>>;
+    async fn size(&self, path: &str) -> Result<u64, StoreError>;
     /// A value that somebody has attached to an object: custom metadata, or an index tag in Azure. Files have none.
-    fn read_label<'a>(
-        &'a self,
-        _path: &'a str,
-        _name: &'a str,
-    ) -> BoxFuture<'a, Result<Option<String>, StoreError>> {
-        Box::pin(async { Ok(None) })
+    async fn read_label(&self, _path: &str, _name: &str) -> Result<Option<String>, StoreError> {
+        Ok(None)
     }
     /// Deletes an object; that it is not there is no error. [`StoreError::Locked`] if the store forbids it for now.
-    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+    async fn delete(&self, path: &str) -> Result<(), StoreError>;
     /// The same, and says whether the object's bytes are free now.
-    fn delete_freeing<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<FreedBytes, StoreError>> {
-        Box::pin(async move { self.delete(path).await.map(|()| FreedBytes::Space) })
+    async fn delete_freeing(&self, path: &str) -> Result<FreedBytes, StoreError> {
+        self.delete(path).await.map(|()| FreedBytes::Space)
     }
 }
 
@@ -185,13 +164,14 @@ pub enum FreedBytes {
 }
 
 /// An object on its way into a store. Dropped unfinished, it leaves nothing that is listed.
+#[async_trait]
 pub trait ObjectWriter: Send {
     /// Adds bytes; returns as soon as they are taken, which may be before they are stored.
-    fn write(&mut self, bytes: Bytes) -> BoxFuture<'_, Result<(), StoreError>>;
+    async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError>;
     /// Completes the object; [`StoreError::Exists`] if another was completed under its path.
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>>;
+    async fn finish(self: Box<Self>) -> Result<(), StoreError>;
     /// Gives it up, and removes what was stored of it.
-    fn abort(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>>;
+    async fn abort(self: Box<Self>) -> Result<(), StoreError>;
 }
 
 /// What a store tells of an object's lock.

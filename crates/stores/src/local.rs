@@ -27,6 +27,7 @@ use super::{
     path::{HIDDEN, check_path, check_prefix},
 };
 use aside::FileAside;
+use async_trait::async_trait;
 use bytes::Bytes;
 use durable::sync_folder;
 use futures::{
@@ -97,12 +98,13 @@ impl FolderStore {
     }
 }
 
+#[async_trait]
 impl StoreBackend for FolderStore {
     fn url(&self) -> &str {
         &self.root.url
     }
 
-    fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+    async fn check_place(&self) -> Result<(), StoreError> {
         self.run_blocking(StoreOperation::Open, "", |root, _| {
             match mounts::missing_mount(&root.path) {
                 None => Ok(()),
@@ -115,24 +117,22 @@ impl StoreBackend for FolderStore {
                 }
             }
         })
+        .await
     }
 
     fn require_object(&self, path: Option<&'static str>) {
         *self.root.required.lock().unwrap_or_else(PoisonError::into_inner) = path;
     }
 
-    fn object_lock<'a>(
-        &'a self,
-        _path: Option<&'a str>,
-    ) -> BoxFuture<'a, Result<ObjectLock, StoreError>> {
-        Box::pin(async { Ok(ObjectLock::Open) })
+    async fn object_lock(&self, _path: Option<&str>) -> Result<ObjectLock, StoreError> {
+        Ok(ObjectLock::Open)
     }
 
     fn is_create_only(&self) -> bool {
         !self.root.needs_claims.load(Ordering::Relaxed)
     }
 
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.run_blocking(StoreOperation::Create, path, move |root, path| {
             check_path(path)?;
             let aside = FileAside::new(root, path)?;
@@ -140,12 +140,10 @@ impl StoreBackend for FolderStore {
             (&aside.file).write_all(&bytes).map_err(failed)?;
             aside.complete(root, path)
         })
+        .await
     }
 
-    fn writer<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<Box<dyn ObjectWriter>, StoreError>> {
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError> {
         self.run_blocking(StoreOperation::Create, path, |root, path| {
             check_path(path)?;
             if fs::symlink_metadata(root.path.join(path)).is_ok() {
@@ -156,13 +154,10 @@ impl StoreBackend for FolderStore {
             let writer = FolderWriter { root, path: path.to_owned(), aside, is_broken: false };
             Ok(Box::new(writer) as Box<dyn ObjectWriter>)
         })
+        .await
     }
 
-    fn read<'a>(
-        &'a self,
-        path: &'a str,
-        bytes_max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+    async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
         self.run_blocking(StoreOperation::Read, path, move |root, path| {
             let (file, bytes) = root.open(StoreOperation::Read, path)?;
             let at = || root.at(StoreOperation::Read, path);
@@ -176,25 +171,23 @@ impl StoreBackend for FolderStore {
                 .map_err(|e| root.failed(StoreOperation::Read, path, e))?;
             Ok(content.into())
         })
+        .await
     }
 
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>> {
-        async move {
-            let (file, _) = self
-                .run_blocking(StoreOperation::Read, path, |root, path| {
-                    root.open(StoreOperation::Read, path)
-                })
-                .await?;
-            let at = self.root.at(StoreOperation::Read, path);
-            Ok(stream_file(file, at, self.root.queue.clone()))
-        }
-        .boxed()
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
+        let (file, _) = self
+            .run_blocking(StoreOperation::Read, path, |root, path| {
+                root.open(StoreOperation::Read, path)
+            })
+            .await?;
+        let at = self.root.at(StoreOperation::Read, path);
+        Ok(stream_file(file, at, self.root.queue.clone()))
     }
 
-    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError> {
         self.run_blocking(StoreOperation::List, prefix, |root, prefix| {
             check_prefix(prefix)?;
             let mut entries = Vec::new();
@@ -214,9 +207,10 @@ impl StoreBackend for FolderStore {
             entries.sort_by(|a, b| a.path.cmp(&b.path));
             Ok(entries)
         })
+        .await
     }
 
-    fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.run_blocking(StoreOperation::List, prefix, |root, prefix| {
             check_prefix(prefix)?;
             let children = root.list_children(prefix)?;
@@ -226,9 +220,10 @@ impl StoreBackend for FolderStore {
             names.sort();
             Ok(names)
         })
+        .await
     }
 
-    fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>> {
+    async fn size(&self, path: &str) -> Result<u64, StoreError> {
         self.run_blocking(StoreOperation::Size, path, |root, path| {
             check_path(path)?;
             match fs::metadata(root.path.join(path)) {
@@ -237,9 +232,10 @@ impl StoreBackend for FolderStore {
                 Err(e) => Err(root.failed(StoreOperation::Size, path, e)),
             }
         })
+        .await
     }
 
-    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+    async fn delete(&self, path: &str) -> Result<(), StoreError> {
         self.run_blocking(StoreOperation::Delete, path, |root, path| {
             check_path(path)?;
             match fs::remove_file(root.path.join(path)) {
@@ -251,6 +247,7 @@ impl StoreBackend for FolderStore {
                 Err(e) => Err(root.failed(StoreOperation::Delete, path, e)),
             }
         })
+        .await
     }
 }
 
@@ -401,37 +398,32 @@ impl FolderWriter {
     }
 }
 
+#[async_trait]
 impl ObjectWriter for FolderWriter {
-    fn write(&mut self, bytes: Bytes) -> BoxFuture<'_, Result<(), StoreError>> {
-        async move {
-            self.check(StoreOperation::Write)?;
-            self.is_broken = true;
-            let at = self.root.at(StoreOperation::Write, &self.path);
-            let aside = self.aside.clone();
-            let during = at.clone();
-            self.root
-                .queue
-                .run(during, move || (&aside.file).write_all(&bytes).map_err(|e| failed(at, e)))
-                .await?;
-            self.is_broken = false;
-            Ok(())
-        }
-        .boxed()
+    async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError> {
+        self.check(StoreOperation::Write)?;
+        self.is_broken = true;
+        let at = self.root.at(StoreOperation::Write, &self.path);
+        let aside = self.aside.clone();
+        let during = at.clone();
+        self.root
+            .queue
+            .run(during, move || (&aside.file).write_all(&bytes).map_err(|e| failed(at, e)))
+            .await?;
+        self.is_broken = false;
+        Ok(())
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
-        async move {
-            self.check(StoreOperation::Finish)?;
-            let at = self.root.at(StoreOperation::Finish, &self.path);
-            let queue = self.root.queue.clone();
-            queue.run(at, move || self.aside.complete(&self.root, &self.path)).await
-        }
-        .boxed()
+    async fn finish(self: Box<Self>) -> Result<(), StoreError> {
+        self.check(StoreOperation::Finish)?;
+        let at = self.root.at(StoreOperation::Finish, &self.path);
+        let queue = self.root.queue.clone();
+        queue.run(at, move || self.aside.complete(&self.root, &self.path)).await
     }
 
-    fn abort(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
+    async fn abort(self: Box<Self>) -> Result<(), StoreError> {
         drop(self);
-        async { Ok(()) }.boxed()
+        Ok(())
     }
 }
 

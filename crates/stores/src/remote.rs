@@ -27,6 +27,7 @@ use super::{
     path::{PROBE, check_path, check_prefix},
     refusal::classify_error,
 };
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{
     FutureExt,
@@ -112,6 +113,7 @@ impl BucketStore {
     }
 }
 
+#[async_trait]
 impl StoreBackend for BucketStore {
     fn url(&self) -> &str {
         &self.shared.url
@@ -125,101 +127,90 @@ impl StoreBackend for BucketStore {
         self.shared.connection.view.is_some()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<bool, StoreError>> {
+    async fn probe(&self) -> Result<bool, StoreError> {
         if self.is_read_only() {
-            return async { Ok(true) }.boxed();
+            return Ok(true);
         }
         let at = self.shared.at(StoreOperation::Probe, "");
-        self.with_deadline(at.clone(), self.shared.heeds_conditions(at))
+        self.with_deadline(at.clone(), self.shared.heeds_conditions(at)).await
     }
 
-    fn check_place(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+    async fn check_place(&self) -> Result<(), StoreError> {
         let at = self.shared.at(StoreOperation::List, "");
-        self.with_deadline(at.clone(), self.shared.find_bucket(at))
+        self.with_deadline(at.clone(), self.shared.find_bucket(at)).await
     }
 
-    fn find_hidden<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Option<String>> {
-        self.shared.find_hidden(prefix).boxed()
+    async fn find_hidden(&self, prefix: &str) -> Option<String> {
+        self.shared.find_hidden(prefix).await
     }
 
-    fn object_lock<'a>(
-        &'a self,
-        path: Option<&'a str>,
-    ) -> BoxFuture<'a, Result<ObjectLock, StoreError>> {
+    async fn object_lock(&self, path: Option<&str>) -> Result<ObjectLock, StoreError> {
         let at = self.shared.at(StoreOperation::Size, path.unwrap_or(PROBE));
         self.with_deadline(at.clone(), async move {
             path.map_or(Ok(()), check_path)?;
             self.shared.object_lock(at).await
         })
+        .await
     }
 
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
         let at = self.shared.at(StoreOperation::Create, path);
-        self.with_deadline(at.clone(), self.shared.create(at, bytes))
+        self.with_deadline(at.clone(), self.shared.create(at, bytes)).await
     }
 
-    fn writer<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<Box<dyn ObjectWriter>, StoreError>> {
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError> {
         let at = self.shared.at(StoreOperation::Create, path);
         let work = BucketWriter::begin(self.shared.clone(), path.to_owned());
         self.with_deadline(at, work.map(|writer| Ok(Box::new(writer?) as Box<dyn ObjectWriter>)))
+            .await
     }
 
-    fn read<'a>(
-        &'a self,
-        path: &'a str,
-        bytes_max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+    async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
         let at = self.shared.at(StoreOperation::Read, path);
-        self.with_deadline(at.clone(), self.shared.read(at, bytes_max))
+        self.with_deadline(at.clone(), self.shared.read(at, bytes_max)).await
     }
 
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>> {
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
         let at = self.shared.at(StoreOperation::Read, path);
         self.with_deadline(at.clone(), async move {
             let bytes = self.shared.size(at.clone()).await?;
             Ok(stream_pieces(self.shared.clone(), at, bytes))
         })
+        .await
     }
 
-    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.list_after(prefix, "")
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError> {
+        self.list_after(prefix, "").await
     }
 
-    fn list_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+    async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<StoredObject>, StoreError> {
         let at = self.shared.at(StoreOperation::List, prefix);
-        self.unless_silent(at, self.shared.list_after(prefix, after))
+        self.unless_silent(at, self.shared.list_after(prefix, after)).await
     }
 
-    fn list_page<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
+    async fn list_page(
+        &self,
+        prefix: &str,
+        after: &str,
         count: usize,
-    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
+    ) -> Result<Option<Vec<StoredObject>>, StoreError> {
         let at = self.shared.at(StoreOperation::List, prefix);
-        self.unless_silent(at, self.shared.list_page(prefix, after, count))
+        self.unless_silent(at, self.shared.list_page(prefix, after, count)).await
     }
 
-    fn list_by_pages<'a>(
-        &'a self,
-        prefix: &'a str,
-        page_ends: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
+    async fn list_by_pages(
+        &self,
+        prefix: &str,
+        page_ends: &[String],
+    ) -> Result<Vec<StoredObject>, StoreError> {
         let at = self.shared.at(StoreOperation::List, prefix);
-        self.unless_silent(at, self.shared.list_by_pages(prefix, page_ends))
+        self.unless_silent(at, self.shared.list_by_pages(prefix, page_ends)).await
     }
 
-    fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.unless_silent(self.shared.at(StoreOperation::List, prefix), async move {
             let mut names = Vec::new();
             check_prefix(prefix)?;
@@ -236,32 +227,26 @@ impl StoreBackend for BucketStore {
             names.dedup();
             Ok(names)
         })
+        .await
     }
 
-    fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>> {
+    async fn size(&self, path: &str) -> Result<u64, StoreError> {
         let at = self.shared.at(StoreOperation::Size, path);
-        self.with_deadline(at.clone(), self.shared.size(at))
+        self.with_deadline(at.clone(), self.shared.size(at)).await
     }
 
-    fn read_label<'a>(
-        &'a self,
-        path: &'a str,
-        name: &'a str,
-    ) -> BoxFuture<'a, Result<Option<String>, StoreError>> {
+    async fn read_label(&self, path: &str, name: &str) -> Result<Option<String>, StoreError> {
         let at = self.shared.at(StoreOperation::Read, path);
-        self.with_deadline(at.clone(), self.shared.read_label(at, name))
+        self.with_deadline(at.clone(), self.shared.read_label(at, name)).await
     }
 
-    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
-        self.delete_freeing(path).map(|deleted| deleted.map(|_| ())).boxed()
+    async fn delete(&self, path: &str) -> Result<(), StoreError> {
+        self.delete_freeing(path).await.map(drop)
     }
 
-    fn delete_freeing<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<FreedBytes, StoreError>> {
+    async fn delete_freeing(&self, path: &str) -> Result<FreedBytes, StoreError> {
         let at = self.shared.at(StoreOperation::Delete, path);
-        self.with_deadline(at.clone(), self.shared.delete(at))
+        self.with_deadline(at.clone(), self.shared.delete(at)).await
     }
 }
 

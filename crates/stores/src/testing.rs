@@ -22,12 +22,9 @@
 use super::{
     ObjectWriter, Store, StoreBackend, StoreError, StoreOperation, StoreRequest, StoredObject,
 };
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{
-    FutureExt,
-    future::BoxFuture,
-    stream::{BoxStream, StreamExt},
-};
+use futures::stream::{BoxStream, StreamExt};
 use std::{
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -229,6 +226,7 @@ impl Faulty {
     }
 }
 
+#[async_trait]
 impl StoreBackend for Faulty {
     fn url(&self) -> &str {
         self.store.url()
@@ -238,83 +236,70 @@ impl StoreBackend for Faulty {
         self.store.is_create_only()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<bool, StoreError>> {
-        self.faults.apply(self.at(StoreOperation::Probe, ""), self.store.probe()).boxed()
+    async fn probe(&self) -> Result<bool, StoreError> {
+        self.faults.apply(self.at(StoreOperation::Probe, ""), self.store.probe()).await
     }
 
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
         let work = self.store.create(path, bytes);
-        self.faults.apply(self.at(StoreOperation::Create, path), work).boxed()
+        self.faults.apply(self.at(StoreOperation::Create, path), work).await
     }
 
-    fn writer<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<Box<dyn ObjectWriter>, StoreError>> {
-        async move {
-            let at = self.at(StoreOperation::Create, path);
-            let writer = self.faults.apply(at.clone(), self.store.writer(path)).await?;
-            let faults = self.faults.clone();
-            Ok(Box::new(FaultyWriter { writer, faults, at }) as Box<dyn ObjectWriter>)
-        }
-        .boxed()
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError> {
+        let at = self.at(StoreOperation::Create, path);
+        let writer = self.faults.apply(at.clone(), self.store.writer(path)).await?;
+        let faults = self.faults.clone();
+        Ok(Box::new(FaultyWriter { writer, faults, at }) as Box<dyn ObjectWriter>)
     }
 
-    fn read<'a>(
-        &'a self,
-        path: &'a str,
-        bytes_max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, StoreError>> {
+    async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
         self.faults
             .apply(self.at(StoreOperation::Read, path), self.store.read(path, bytes_max))
-            .boxed()
+            .await
     }
 
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>> {
-        async move {
-            let at = self.at(StoreOperation::Read, path);
-            let pieces = self.faults.apply(at.clone(), self.store.reader(path)).await?;
-            let faults = self.faults.clone();
-            Ok(pieces
-                .then(move |piece| {
-                    let (faults, at) = (faults.clone(), at.clone());
-                    async move { faults.apply(at, async { piece }).await }
-                })
-                .boxed())
-        }
-        .boxed()
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
+        let at = self.at(StoreOperation::Read, path);
+        let pieces = self.faults.apply(at.clone(), self.store.reader(path)).await?;
+        let faults = self.faults.clone();
+        Ok(pieces
+            .then(move |piece| {
+                let (faults, at) = (faults.clone(), at.clone());
+                async move { faults.apply(at, async { piece }).await }
+            })
+            .boxed())
     }
 
-    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.faults.apply(self.at(StoreOperation::List, prefix), self.store.list(prefix)).boxed()
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError> {
+        self.faults.apply(self.at(StoreOperation::List, prefix), self.store.list(prefix)).await
     }
 
-    fn list_page<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
+    async fn list_page(
+        &self,
+        prefix: &str,
+        after: &str,
         count: usize,
-    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
-        let Some(objects) = &self.pages else { return async { Ok(None) }.boxed() };
+    ) -> Result<Option<Vec<StoredObject>>, StoreError> {
+        let Some(objects) = &self.pages else { return Ok(None) };
         let later = objects.iter().filter(|it| it.path.starts_with(prefix) && *it.path > *after);
         let page = later.take(count).cloned().collect();
         let at = self.at(StoreOperation::List, &format!("page of {prefix}"));
-        self.faults.apply(at, async { Ok(Some(page)) }).boxed()
+        self.faults.apply(at, async { Ok(Some(page)) }).await
     }
 
-    fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
-        self.faults.apply(self.at(StoreOperation::List, prefix), self.store.folders(prefix)).boxed()
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        self.faults.apply(self.at(StoreOperation::List, prefix), self.store.folders(prefix)).await
     }
 
-    fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>> {
-        self.faults.apply(self.at(StoreOperation::Size, path), self.store.size(path)).boxed()
+    async fn size(&self, path: &str) -> Result<u64, StoreError> {
+        self.faults.apply(self.at(StoreOperation::Size, path), self.store.size(path)).await
     }
 
-    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
-        self.faults.apply(self.at(StoreOperation::Delete, path), self.store.delete(path)).boxed()
+    async fn delete(&self, path: &str) -> Result<(), StoreError> {
+        self.faults.apply(self.at(StoreOperation::Delete, path), self.store.delete(path)).await
     }
 }
 
@@ -324,22 +309,23 @@ struct FaultyWriter {
     at: StoreRequest,
 }
 
+#[async_trait]
 impl ObjectWriter for FaultyWriter {
-    fn write(&mut self, bytes: Bytes) -> BoxFuture<'_, Result<(), StoreError>> {
+    async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError> {
         let at = StoreRequest { operation: StoreOperation::Write, ..self.at.clone() };
-        self.faults.apply(at, self.writer.write(bytes)).boxed()
+        self.faults.apply(at, self.writer.write(bytes)).await
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
+    async fn finish(self: Box<Self>) -> Result<(), StoreError> {
         let Self { writer, faults, at } = *self;
         let at = StoreRequest { operation: StoreOperation::Finish, ..at };
-        async move { faults.apply(at, writer.finish()).await }.boxed()
+        faults.apply(at, writer.finish()).await
     }
 
-    fn abort(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
+    async fn abort(self: Box<Self>) -> Result<(), StoreError> {
         let Self { writer, faults, at } = *self;
         let at = StoreRequest { operation: StoreOperation::Abort, ..at };
-        async move { faults.apply(at, writer.abort()).await }.boxed()
+        faults.apply(at, writer.abort()).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! A store in memory, whose every operation passes a gate before and after: there a test puts a pause, or lets nobody out.
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{
     future::BoxFuture,
@@ -89,6 +90,7 @@ impl Door {
     }
 }
 
+#[async_trait]
 impl StoreBackend for Door {
     fn url(&self) -> &str {
         URL
@@ -98,46 +100,44 @@ impl StoreBackend for Door {
         true
     }
 
-    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
-        self.pass(move || self.world.create(path, bytes))
+    async fn create(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.pass(move || self.world.create(path, bytes)).await
     }
 
-    fn writer<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<Box<dyn ObjectWriter>, StoreError>> {
+    async fn writer(&self, path: &str) -> Result<Box<dyn ObjectWriter>, StoreError> {
         let (world, path) = (self.world.clone(), path.to_owned());
-        self.pass(move || Ok(Box::new(Writer { world, path, bytes: Vec::new() }) as _))
+        self.pass(move || Ok(Box::new(Writer { world, path, bytes: Vec::new() }) as _)).await
     }
 
-    fn read<'a>(&'a self, path: &'a str, _: u64) -> BoxFuture<'a, Result<Bytes, StoreError>> {
-        self.pass(move || self.world.get(path))
+    async fn read(&self, path: &str, _: u64) -> Result<Bytes, StoreError> {
+        self.pass(move || self.world.get(path)).await
     }
 
-    fn reader<'a>(
-        &'a self,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError>> {
+    async fn reader(
+        &self,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
         self.pass(move || {
             let bytes = self.world.get(path)?;
             Ok(futures::stream::iter([Ok(bytes)]).boxed())
         })
+        .await
     }
 
-    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, StoreError>> {
-        self.pass(move || Ok(self.world.list(prefix, "", usize::MAX)))
+    async fn list(&self, prefix: &str) -> Result<Vec<StoredObject>, StoreError> {
+        self.pass(move || Ok(self.world.list(prefix, "", usize::MAX))).await
     }
 
-    fn list_page<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
+    async fn list_page(
+        &self,
+        prefix: &str,
+        after: &str,
         count: usize,
-    ) -> BoxFuture<'a, Result<Option<Vec<StoredObject>>, StoreError>> {
-        self.pass(move || Ok(Some(self.world.list(prefix, after, count))))
+    ) -> Result<Option<Vec<StoredObject>>, StoreError> {
+        self.pass(move || Ok(Some(self.world.list(prefix, after, count)))).await
     }
 
-    fn folders<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<String>, StoreError>> {
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.pass(move || {
             let objects = self.world.0.lock().unwrap();
             let below =
@@ -148,17 +148,19 @@ impl StoreBackend for Door {
                 .into_iter()
                 .collect())
         })
+        .await
     }
 
-    fn size<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<u64, StoreError>> {
-        self.pass(move || self.world.get(path).map(|bytes| bytes.len() as u64))
+    async fn size(&self, path: &str) -> Result<u64, StoreError> {
+        self.pass(move || self.world.get(path).map(|bytes| bytes.len() as u64)).await
     }
 
-    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+    async fn delete(&self, path: &str) -> Result<(), StoreError> {
         self.pass(move || {
             self.world.0.lock().unwrap().remove(path);
             Ok(())
         })
+        .await
     }
 }
 
@@ -168,17 +170,18 @@ struct Writer {
     bytes: Vec<u8>,
 }
 
+#[async_trait]
 impl ObjectWriter for Writer {
-    fn write(&mut self, bytes: Bytes) -> BoxFuture<'_, Result<(), StoreError>> {
+    async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError> {
         self.bytes.extend_from_slice(&bytes);
-        Box::pin(async { Ok(()) })
+        Ok(())
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
-        Box::pin(async move { self.world.create(&self.path, self.bytes.into()) })
+    async fn finish(self: Box<Self>) -> Result<(), StoreError> {
+        self.world.create(&self.path, self.bytes.into())
     }
 
-    fn abort(self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
-        Box::pin(async { Ok(()) })
+    async fn abort(self: Box<Self>) -> Result<(), StoreError> {
+        Ok(())
     }
 }

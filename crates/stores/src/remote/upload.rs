@@ -11,8 +11,8 @@ use crate::{
     ObjectWriter, StoreError, StoreOperation, StoreRequest, answer::ProviderError,
     path::check_path, refusal::classify_error,
 };
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{FutureExt, future::BoxFuture};
 use opendal::{Buffer, ErrorKind};
 use std::sync::Arc;
 
@@ -144,25 +144,23 @@ impl BucketWriter {
     }
 }
 
+#[async_trait]
 impl ObjectWriter for BucketWriter {
-    fn write(&mut self, bytes: Bytes) -> BoxFuture<'_, Result<(), StoreError>> {
-        async move {
-            self.writer(StoreOperation::Write)?;
-            // Until it is done, so that a write that is cancelled leaves it so.
-            self.is_broken = true;
-            let result = self.add(bytes).await;
-            self.is_broken = result.is_err();
-            result
-        }
-        .boxed()
+    async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError> {
+        self.writer(StoreOperation::Write)?;
+        // Until it is done, so that a write that is cancelled leaves it so.
+        self.is_broken = true;
+        let result = self.add(bytes).await;
+        self.is_broken = result.is_err();
+        result
     }
 
-    fn finish(mut self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
-        async move { self.complete().await }.boxed()
+    async fn finish(mut self: Box<Self>) -> Result<(), StoreError> {
+        self.complete().await
     }
 
-    fn abort(mut self: Box<Self>) -> BoxFuture<'static, Result<(), StoreError>> {
-        async move { self.give_up().await }.boxed()
+    async fn abort(mut self: Box<Self>) -> Result<(), StoreError> {
+        self.give_up().await
     }
 }
 
