@@ -16,6 +16,7 @@ mod checksums;
 mod copy;
 mod mark;
 mod merge;
+mod names;
 mod partial;
 mod range;
 mod rekey;

@@ -2,7 +2,7 @@
 
 use super::{
     BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, Standing, TimelineId,
-    TimelineStart, read_blocks, succession::sort_by_last_live,
+    TimelineStart, names::HistoryNames, read_blocks, succession::sort_by_last_live,
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -15,7 +15,7 @@ use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
+use stores::{REQUESTS_PARALLEL, StoreError};
 use units::Revision;
 
 /// How far the time of a base may differ from the time at which history has its revision.
@@ -246,6 +246,19 @@ impl TimelineHistory {
 }
 
 impl HistoryCatalog {
+    /// Replaces the segments and verdicts of each timeline.
+    pub(super) fn with_names(mut self, names: &HistoryNames) -> Self {
+        for timeline in &mut self.timelines {
+            let id = timeline.start.id;
+            let segments = names.segments.iter().filter(|segment| segment.name.timeline == id);
+            let verdicts = names.verdicts.iter().filter(|(timeline, _)| *timeline == id);
+            timeline.segments = segments.copied().collect();
+            timeline.verdicts = verdicts.map(|(_, verdict)| *verdict).collect();
+        }
+        sort_by_last_live(&mut self.timelines, Timestamp::now());
+        self
+    }
+
     /// The timeline of that name.
     pub fn timeline(&self, id: TimelineId) -> Option<&TimelineHistory> {
         self.timelines.iter().find(|timeline| timeline.start.id == id)
@@ -272,13 +285,12 @@ impl Repository {
     pub(super) async fn build_catalog(
         &self,
         cluster: &ClusterName,
-        objects: &[StoredObject],
+        names: &HistoryNames,
     ) -> Result<HistoryCatalog, RepositoryError> {
         let folder = history_folder(cluster);
-        let names = objects.iter().filter_map(|object| object.path.strip_prefix(&folder));
-        let names: Vec<_> = names.filter(|name| !name.ends_with(".log")).collect();
         let stems_in = |kind: &str| -> Vec<&str> {
-            names.iter().filter_map(|name| name.strip_prefix(kind)?.strip_suffix(".json")).collect()
+            let others = names.others.iter().filter_map(|it| it.path.strip_prefix(&folder));
+            others.filter_map(|name| name.strip_prefix(kind)?.strip_suffix(".json")).collect()
         };
         let (numbers, mark_names, mut unreadable) =
             (stems_in("timelines/"), stems_in("marks/"), Vec::new());
@@ -289,16 +301,14 @@ impl Repository {
         let marks =
             self.read_all_json(&format!("{folder}marks/"), mark_names, &mut unreadable).await?;
 
-        let segments = parse_segments(&folder, objects);
-        let verdicts: Vec<_> = names.iter().filter_map(|name| Verdict::parse(name)).collect();
         let mut undescribed = Vec::new();
-        for id in segments.iter().rev().map(|segment| segment.name.timeline) {
+        for id in names.segments.iter().rev().map(|segment| segment.name.timeline) {
             if taken.insert(id.number) {
                 undescribed.push(id);
             }
         }
         for id in &undescribed {
-            match self.reconstruct_timeline(cluster, *id, &segments).await {
+            match self.reconstruct_timeline(cluster, *id, &names.segments).await {
                 Ok(start) => starts.push(("", start)),
                 Err(error @ RepositoryError::TimelineMissing { .. }) => unreadable.push(error),
                 Err(error) => return Err(error),
@@ -313,28 +323,14 @@ impl Repository {
             TimelineHistory {
                 start: start.clone(),
                 superseded: next.map(|(_, next)| next.id.began),
-                segments: segments
-                    .iter()
-                    .copied()
-                    .filter(|segment| segment.name.timeline == start.id)
-                    .collect(),
-                verdicts: verdicts
-                    .iter()
-                    .filter(|(id, _)| *id == start.id)
-                    .map(|(_, verdict)| *verdict)
-                    .collect(),
+                segments: Vec::new(),
+                verdicts: Vec::new(),
             }
         });
-        let mut timelines: Vec<_> = timelines.collect();
-        sort_by_last_live(&mut timelines, Timestamp::now());
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
-        Ok(HistoryCatalog {
-            timelines,
-            marks: marks.collect(),
-            unreadable,
-            undescribed,
-            next_number,
-        })
+        let (timelines, marks) = (timelines.collect(), marks.collect());
+        let catalog = HistoryCatalog { timelines, marks, unreadable, undescribed, next_number };
+        Ok(catalog.with_names(names))
     }
 
     async fn read_all_json<'s, T: DeserializeOwned>(
@@ -417,17 +413,6 @@ impl Repository {
         }
         Ok(())
     }
-}
-
-/// The segments among the objects of a history folder, sorted.
-pub(super) fn parse_segments(folder: &str, objects: &[StoredObject]) -> Vec<ListedSegment> {
-    let segments = objects.iter().filter_map(|object| {
-        let name = SegmentName::parse(object.path.strip_prefix(folder)?)?;
-        Some(ListedSegment { name, bytes: object.bytes })
-    });
-    let mut segments: Vec<_> = segments.collect();
-    segments.sort();
-    segments
 }
 
 impl SegmentName {

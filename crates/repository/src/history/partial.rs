@@ -5,17 +5,16 @@
 //! which includes the merged and overlapping segments that reach into it.
 
 use super::{
-    HistoryCatalog, ListedSegment, RevisionRange, SegmentName, TimelineId, catalog::parse_segments,
-    segment_name::format_time, succession::sort_by_last_live,
+    HistoryCatalog, ListedSegment, RevisionRange, SegmentName, TimelineId,
+    names::{HistoryNames, METADATA_START, RESPONSE_OBJECTS},
+    segment_name::format_time,
+    succession::sort_by_last_live,
 };
 use crate::{ClusterName, Repository, RepositoryError, layout::history_folder};
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use stores::{StoreError, StoredObject};
 use units::Revision;
-
-/// The most names that one request returns.
-const PAGE: usize = 1000;
 
 /// How many names are requested to find one segment. Verdicts sort between segments.
 const PROBE: usize = 8;
@@ -51,7 +50,7 @@ struct Pace {
 
 impl Pace {
     fn of_page(folder: &str, page: &[StoredObject]) -> Option<Self> {
-        let segments = parse_segments(folder, page.get(..PAGE)?);
+        let segments = HistoryNames::parse(folder, page.get(..RESPONSE_OBJECTS)?).segments;
         let last = segments.last()?.name;
         let first = segments.iter().find(|first| first.name.timeline == last.timeline)?.name;
         let pace = Self { first, last };
@@ -94,14 +93,14 @@ impl HistoryLister<'_> {
     /// Lists all of the history.
     pub async fn list_all(self) -> Result<HistoryCatalog, RepositoryError> {
         let Self { repository, cluster, folder, first_page, pace } = self;
-        let objects = match first_page.filter(|page| page.len() < PAGE) {
+        let objects = match first_page.filter(|page| page.len() < RESPONSE_OBJECTS) {
             Some(objects) => objects,
             None => {
                 let ends = pace.map(|pace| pace.guess_part_ends(&folder, Timestamp::now()));
                 repository.store().list_by_pages(&folder, &ends.unwrap_or_default()).await?
             }
         };
-        repository.build_catalog(cluster, &objects).await
+        repository.build_catalog(cluster, &HistoryNames::parse(&folder, &objects)).await
     }
 
     /// Lists the marks, and the segments and verdicts around these revisions. What is not listed
@@ -114,13 +113,14 @@ impl HistoryLister<'_> {
         let (folder, id) = (&self.folder, pace.first.timeline);
         // `0` sorts directly after `/`, and `marks/` and `timelines/` after all timelines.
         let after = format!("{folder}{id}0");
-        let Some(mut objects) = self.repository.store().list_page(folder, &after, PAGE).await?
+        let Some(mut objects) =
+            self.repository.store().list_page(folder, &after, RESPONSE_OBJECTS).await?
         else {
             return Ok(None);
         };
         if !first_page[0].path.starts_with(&format!("{folder}{id}/"))
-            || objects.len() == PAGE
-            || !parse_segments(folder, &objects).is_empty()
+            || objects.len() == RESPONSE_OBJECTS
+            || !HistoryNames::parse(folder, &objects).segments.is_empty()
         {
             return Ok(None);
         }
@@ -131,7 +131,10 @@ impl HistoryLister<'_> {
         }
         objects.sort_by(|a, b| a.path.cmp(&b.path));
         objects.dedup_by(|a, b| a.path == b.path);
-        let catalog = self.repository.build_catalog(self.cluster, &objects).await?;
+        let catalog = self
+            .repository
+            .build_catalog(self.cluster, &HistoryNames::parse(folder, &objects))
+            .await?;
         let is_plain = catalog.unreadable.is_empty() && catalog.undescribed.is_empty();
         let is_single = matches!(&catalog.timelines[..], [only] if only.start.id == id);
         Ok((is_plain && is_single).then_some(catalog))
@@ -145,7 +148,7 @@ impl HistoryLister<'_> {
         revisions: RevisionRange,
     ) -> Result<Option<Vec<ListedSegment>>, RepositoryError> {
         let Some(objects) = self.list_part(timeline, revisions).await? else { return Ok(None) };
-        let mut segments = parse_segments(&self.folder, &objects);
+        let mut segments = HistoryNames::parse(&self.folder, &objects).segments;
         segments.retain(|segment| segment.name.revisions.touches(revisions));
         let found: Vec<_> = segments.iter().map(|segment| segment.name.revisions).collect();
         let is_complete = revisions.last == Revision::MAX || revisions.subtract(&found).is_empty();
@@ -170,14 +173,14 @@ impl HistoryLister<'_> {
         let mut after = format!("{prefix}{start:020}");
         let mut objects: Vec<StoredObject> = Vec::new();
         loop {
-            let page = self.repository.store().list_page(&prefix, &after, PAGE).await?;
+            let page = self.repository.store().list_page(&prefix, &after, RESPONSE_OBJECTS).await?;
             // Pages overlap by one name, which shows that the store has skipped nothing.
             let seam = objects.pop();
             let Some(page) = page.filter(|page| seam.is_none() || page.first() == seam.as_ref())
             else {
                 return Ok(None);
             };
-            let is_last = page.get(PAGE - 1).is_none_or(|last| last.path >= end);
+            let is_last = page.get(RESPONSE_OBJECTS - 1).is_none_or(|last| last.path >= end);
             objects.extend(page);
             if is_last {
                 return Ok(Some(objects));
@@ -238,7 +241,8 @@ impl HistoryLister<'_> {
         let prefix = format!("{}{timeline}/", self.folder);
         let after = format!("{prefix}{first:020}");
         let page = self.repository.store().list_page(&prefix, &after, PROBE).await?;
-        Ok(parse_segments(&self.folder, &page.unwrap_or_default()).first().map(|first| first.name))
+        let names = HistoryNames::parse(&self.folder, &page.unwrap_or_default());
+        Ok(names.segments.first().map(|first| first.name))
     }
 }
 
@@ -249,7 +253,7 @@ impl Repository {
         cluster: &'a ClusterName,
     ) -> Result<HistoryLister<'a>, RepositoryError> {
         let folder = history_folder(cluster);
-        let first_page = self.store().list_page(&folder, "", PAGE).await?;
+        let first_page = self.store().list_page(&folder, "", RESPONSE_OBJECTS).await?;
         let pace = first_page.as_ref().and_then(|page| Pace::of_page(&folder, page));
         Ok(HistoryLister { repository: self, cluster, folder, first_page, pace })
     }
@@ -267,6 +271,42 @@ impl Repository {
         }
     }
 
+    /// Lists a long history from shortly before the cluster's current revision, which is enough to
+    /// resume it. Returns `None` if the history is short, or if no such segment is found.
+    pub async fn history_near_end(
+        &self,
+        cluster: &ClusterName,
+        cluster_id: &str,
+        (revision, now): (Revision, Timestamp),
+    ) -> Result<Option<HistoryCatalog>, RepositoryError> {
+        let HistoryLister { folder, first_page, .. } = self.start_history_listing(cluster).await?;
+        let store = self.store();
+        if first_page.is_none_or(|objects| objects.len() < RESPONSE_OBJECTS) {
+            return Ok(None);
+        }
+        let metadata = store.list_after(&folder, &format!("{folder}{METADATA_START}")).await?;
+        let described =
+            self.build_catalog(cluster, &HistoryNames::parse(&folder, &metadata)).await?;
+        let Some(timeline) = described.timeline_of_cluster(cluster_id) else { return Ok(None) };
+        let own = format!("{folder}{}/", timeline.start.id);
+        // The segments of an idle cluster differ only in their times.
+        let empty_at = |after| RevisionRange { after, last: after }.to_name();
+        let times = (1..8).map(|power| now - SignedDuration::from_mins(4_i64.pow(power)));
+        let idle = times.map(|time| format!("{own}{}-{}", empty_at(revision), format_time(time)));
+        let earlier = (0..16).map(|power| Revision(revision.0 - 4_i64.pow(power)));
+        let busy = earlier.filter(|it| it.0 > 0).map(|it| format!("{own}{}", empty_at(it)));
+        for after in idle.chain(busy).collect::<Vec<_>>() {
+            let next = store.list_page(&own, &after, 1).await?.unwrap_or_default();
+            if HistoryNames::parse(&folder, &next).count > 0 {
+                let objects = store.list_after(&folder, &after).await?;
+                return Ok(Some(
+                    self.build_catalog(cluster, &HistoryNames::parse(&folder, &objects)).await?,
+                ));
+            }
+        }
+        Ok(None)
+    }
+
     /// Adds the segments at the end of each timeline to a long catalog, and notices no other
     /// change. Lists everything again if the catalog is short, or if there is a new timeline.
     pub async fn poll_history(
@@ -274,7 +314,7 @@ impl Repository {
         cluster: &ClusterName,
         mut catalog: HistoryCatalog,
     ) -> Result<HistoryCatalog, RepositoryError> {
-        if catalog.timelines.iter().all(|timeline| timeline.segments.len() < PAGE) {
+        if catalog.timelines.iter().all(|timeline| timeline.segments.len() < RESPONSE_OBJECTS) {
             return self.history(cluster).await;
         }
         let folder = &history_folder(cluster);
@@ -283,7 +323,7 @@ impl Repository {
             let after = timeline.segments[..kept].last().map(|last| last.name.path(cluster));
             let prefix = format!("{folder}{}/", timeline.start.id);
             let objects = self.store().list_after(&prefix, &after.unwrap_or_default()).await?;
-            timeline.segments.splice(kept.., parse_segments(folder, &objects));
+            timeline.segments.splice(kept.., HistoryNames::parse(folder, &objects).segments);
             Ok::<_, StoreError>(())
         });
         try_join_all(polls.collect::<Vec<_>>()).await?;

@@ -6,62 +6,22 @@
 //! verdict.
 
 use super::{
-    HistoryCatalog, ListedSegment, RevisionRange, SegmentName, TimelineId, Verdict,
-    segment_name::format_time,
+    ListedSegment, RevisionRange, SegmentName, TimelineId,
+    names::{HistoryNames, METADATA_START, RESPONSE_OBJECTS},
 };
-use crate::{ClusterName, Repository, RepositoryError, layout::history_folder, listing::Listing};
-use jiff::{SignedDuration, Timestamp};
+use crate::{layout::history_folder, listing::Listing};
+use jiff::Timestamp;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use stores::{Store, StoreError, StoredObject};
 use units::Revision;
 
-/// How many objects a bucket lists in one response.
-const RESPONSE_OBJECTS: usize = 1000;
-
 /// A page leaves room in its response for verdicts that are added later.
 const PAGE_OBJECTS: usize = 980;
-
-/// Sorts after every timeline's directory, and before `marks/` and `timelines/`.
-const METADATA_START: &str = "m";
 
 /// The one of every four refreshes that looks for new results of verifications.
 const VERDICTS_TURN: u64 = 1;
 
-/// The objects in a history directory, by kind.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HistoryNames {
-    pub(super) segments: Vec<ListedSegment>,
-    /// How many stored segments `segments` stands for.
-    pub(super) count: usize,
-    pub(super) verdicts: Vec<(TimelineId, (Verdict, RevisionRange))>,
-    pub(super) others: Vec<StoredObject>,
-}
-
 impl HistoryNames {
-    pub(super) fn parse(folder: &str, objects: Vec<StoredObject>) -> Self {
-        let mut names = Self::default();
-        for object in objects {
-            let name = object.path.strip_prefix(folder).unwrap_or_default();
-            if let Some(name) = SegmentName::parse(name) {
-                names.segments.push(ListedSegment { name, bytes: object.bytes });
-            } else if let Some(verdict) = Verdict::parse(name) {
-                names.verdicts.push(verdict);
-            } else {
-                names.others.push(object);
-            }
-        }
-        Self { count: names.segments.len(), ..names }
-    }
-
-    pub(super) fn to_objects(&self, cluster: &ClusterName) -> Vec<StoredObject> {
-        let segments = self.segments.iter().map(|it| (it.name.path(cluster), it.bytes));
-        let verdicts =
-            self.verdicts.iter().map(|(id, (kind, range))| (kind.path(cluster, *id, *range), 0));
-        let objects =
-            segments.chain(verdicts).map(|(path, bytes)| StoredObject { path, bytes, etag: None });
-        objects.chain(self.others.iter().cloned()).collect()
-    }
-
     /// Replaces each run of segments with one. A run ends where a status depends on exact times:
     /// at a backup, at a verdict, and before the last segments of a timeline.
     fn join_segments(&mut self, listing: &Listing, is_last_page: bool) {
@@ -187,6 +147,7 @@ impl HistorySummary {
             all.others.extend_from_slice(&names.others);
             all.count += names.count;
         }
+        all.segments.sort();
         all
     }
 
@@ -249,7 +210,7 @@ impl HistorySummary {
                 rest = objects.last().map(|object| object.path.clone());
             }
             let digest = digest_objects(&objects);
-            let mut names = HistoryNames::parse(&folder, objects);
+            let mut names = HistoryNames::parse(&folder, &objects);
             names.join_segments(listing, rest.is_none() && next.is_none());
             pages.push(Page { after, names, digest, refresh: self.refreshes });
         }
@@ -263,39 +224,4 @@ pub(super) fn digest_objects(objects: &[StoredObject]) -> u64 {
         (path, bytes, etag).hash(&mut digest);
     }
     digest.finish()
-}
-
-impl Repository {
-    /// Lists a long history from shortly before the cluster's current revision, which is enough to
-    /// resume it. Returns `None` if the history is short, or if no such segment is found.
-    pub async fn history_near_end(
-        &self,
-        cluster: &ClusterName,
-        cluster_id: &str,
-        (revision, now): (Revision, Timestamp),
-    ) -> Result<Option<HistoryCatalog>, RepositoryError> {
-        let (store, folder) = (self.store(), history_folder(cluster));
-        let first = store.list_page(&folder, "", RESPONSE_OBJECTS).await?;
-        if first.is_none_or(|objects| objects.len() < RESPONSE_OBJECTS) {
-            return Ok(None);
-        }
-        let metadata = store.list_after(&folder, &format!("{folder}{METADATA_START}")).await?;
-        let described = self.build_catalog(cluster, &metadata).await?;
-        let Some(timeline) = described.timeline_of_cluster(cluster_id) else { return Ok(None) };
-        let own = format!("{folder}{}/", timeline.start.id);
-        // The segments of an idle cluster differ only in their times.
-        let empty_at = |after| RevisionRange { after, last: after }.to_name();
-        let times = (1..8).map(|power| now - SignedDuration::from_mins(4_i64.pow(power)));
-        let idle = times.map(|time| format!("{own}{}-{}", empty_at(revision), format_time(time)));
-        let earlier = (0..16).map(|power| Revision(revision.0 - 4_i64.pow(power)));
-        let busy = earlier.filter(|it| it.0 > 0).map(|it| format!("{own}{}", empty_at(it)));
-        for after in idle.chain(busy).collect::<Vec<_>>() {
-            let next = store.list_page(&own, &after, 1).await?.unwrap_or_default();
-            if HistoryNames::parse(&folder, next).count > 0 {
-                let objects = store.list_after(&folder, &after).await?;
-                return Ok(Some(self.build_catalog(cluster, &objects).await?));
-            }
-        }
-        Ok(None)
-    }
 }

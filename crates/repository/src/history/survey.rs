@@ -5,9 +5,9 @@
 //! read again only when a listing shows a change.
 
 use super::{
-    HistoryCatalog, HistoryStatus, TimelineHistory, TimelineId,
-    succession::sort_by_last_live,
-    summary::{HistoryNames, HistorySummary, digest_objects},
+    HistoryCatalog, HistoryStatus, TimelineId,
+    names::HistoryNames,
+    summary::{HistorySummary, digest_objects},
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -102,7 +102,7 @@ async fn list_names(
     }
     *summary = HistorySummary::default();
     let folder = history_folder(&listing.cluster);
-    Ok(HistoryNames::parse(&folder, repository.store().list(&folder).await?))
+    Ok(HistoryNames::parse(&folder, &repository.store().list(&folder).await?))
 }
 
 /// Returns the backups, and whether they were listed in full.
@@ -144,7 +144,7 @@ async fn describe(
     {
         return Ok(with_names(known, names));
     }
-    let catalog = repository.build_catalog(cluster, &names.to_objects(cluster)).await?;
+    let catalog = repository.build_catalog(cluster, names).await?;
     *described = (catalog.undescribed.is_empty() && catalog.unreadable.is_empty())
         .then(|| (digest, with_names(&catalog, &HistoryNames::default())));
     Ok(catalog)
@@ -152,21 +152,7 @@ async fn describe(
 
 /// Copies a catalog's descriptions and marks, with other segments and verdicts.
 fn with_names(catalog: &HistoryCatalog, names: &HistoryNames) -> HistoryCatalog {
-    let timelines = catalog.timelines.iter().map(|timeline| {
-        let id = timeline.start.id;
-        let segments = names.segments.iter().filter(|segment| segment.name.timeline == id);
-        let verdicts = names.verdicts.iter().filter(|(timeline, _)| *timeline == id);
-        let mut segments: Vec<_> = segments.copied().collect();
-        segments.sort();
-        TimelineHistory {
-            start: timeline.start.clone(),
-            superseded: timeline.superseded,
-            segments,
-            verdicts: verdicts.map(|(_, verdict)| *verdict).collect(),
-        }
-    });
-    let mut timelines: Vec<_> = timelines.collect();
-    sort_by_last_live(&mut timelines, Timestamp::now());
-    let (marks, next_number) = (catalog.marks.clone(), catalog.next_number);
-    HistoryCatalog { timelines, marks, next_number, ..HistoryCatalog::default() }
+    let (timelines, marks) = (catalog.timelines.clone(), catalog.marks.clone());
+    let next_number = catalog.next_number;
+    HistoryCatalog { timelines, marks, next_number, ..HistoryCatalog::default() }.with_names(names)
 }
