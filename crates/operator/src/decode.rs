@@ -18,6 +18,7 @@ use serde::{
     de::{DeserializeOwned, Error as _},
 };
 use serde_json::{Map, Value, json};
+use serde_path_to_error::{Path, Segment};
 use std::borrow::Cow;
 
 /// The condition that an object has, as `False`, while it cannot be decoded.
@@ -98,58 +99,40 @@ impl<'de, K: DeserializeOwned> Deserialize<'de> for Decoded<K> {
 fn decode_partially<T: DeserializeOwned>(mut value: Value) -> (Option<T>, Option<String>) {
     let mut first_error = None;
     for _ in 0..=REMOVED_FIELDS_MAX {
-        // With one field on each line, the position of an error identifies the field.
-        let text = format!("{value:#}");
-        let error = match serde_json::from_str(&text) {
+        let error = match serde_path_to_error::deserialize(&value) {
             Ok(decoded) => return (Some(decoded), first_error),
             Err(error) => error,
         };
-        let mut line = error.line().saturating_sub(usize::from(error.column() == 0));
-        let path = remove_at_line(&mut value, &mut line).unwrap_or_default();
-        let error = error.to_string();
-        let cause = error.rsplit_once(" at line ").map_or(&*error, |(cause, _)| cause);
-        let field = path.strip_prefix('.').unwrap_or("the object");
+        let (path, cause) = (error.path().to_string(), error.inner().to_string());
+        let field = if path == "." { "the object" } else { &path };
         first_error.get_or_insert_with(|| format!("{field:.200}: {cause:.300}"));
-        if path.is_empty() {
+        if remove_field(&mut value, error.path()).is_none() {
             break;
         }
     }
     (None, first_error)
 }
 
-/// Counts `line` down through the pretty-printed value, and removes the field where it reaches 0.
-/// Returns that field's path, which is empty for the value itself.
-fn remove_at_line(value: &mut Value, line: &mut usize) -> Option<String> {
-    let count_line = |line: &mut usize| {
-        *line = line.saturating_sub(1);
-        (*line == 0).then(String::new)
-    };
-    if let Some(path) = count_line(line) {
-        return Some(path);
+/// Removes a field or a list item. Returns `None` if the path does not lead to one.
+fn remove_field(mut value: &mut Value, path: &Path) -> Option<Value> {
+    let mut segments = path.iter();
+    let last = segments.next_back()?;
+    for segment in segments {
+        value = match segment {
+            Segment::Seq { index } => value.get_mut(*index)?,
+            Segment::Map { key } | Segment::Enum { variant: key } => value.get_mut(key)?,
+            Segment::Unknown => return None,
+        };
     }
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            for (name, field) in fields.iter_mut() {
-                let Some(below) = remove_at_line(field, line) else { continue };
-                let name = name.clone();
-                if below.is_empty() {
-                    fields.remove(&name);
-                }
-                return Some(format!(".{name}{below}"));
-            }
+    match (value, last) {
+        (Value::Array(items), &Segment::Seq { index }) if index < items.len() => {
+            Some(items.remove(index))
         }
-        Value::Array(items) if !items.is_empty() => {
-            for (index, item) in items.iter_mut().enumerate() {
-                let Some(below) = remove_at_line(item, line) else { continue };
-                if below.is_empty() {
-                    items.remove(index);
-                }
-                return Some(format!("[{index}]{below}"));
-            }
+        (Value::Object(fields), Segment::Map { key } | Segment::Enum { variant: key }) => {
+            fields.remove(key)
         }
-        _ => return None,
+        _ => None,
     }
-    count_line(line)
 }
 
 impl<K: Resource> Resource for Decoded<K> {
