@@ -71,18 +71,33 @@ pub enum DatabaseCheck {
 }
 
 /// A difference between a database and its WAL that is not damage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum Disagreement {
     /// `--force-new-cluster` dropped WAL entries that the database had applied. The database is used.
+    #[strum(
+        to_string = "etcd --force-new-cluster rewrote the WAL at entry {index}; the database is kept, because it has what etcd applied"
+    )]
     ForcedNewCluster { index: u64 },
     /// The cause is unknown. The database is used, because a replay would lose writes.
+    #[strum(
+        to_string = "the database and the WAL disagree, and the database is kept (writes only in the database: {only_in_database}; only in a replay of the WAL: {only_in_wal})"
+    )]
     DatabaseKept { only_in_database: u64, only_in_wal: u64 },
     /// The database failed a check against the WAL, but every other state has fewer writes.
+    #[strum(
+        to_string = "the database failed a check against the WAL and may lack writes, but is kept because every other state has fewer writes"
+    )]
     SuspectDatabaseKept,
     /// A replay is used on request, although the database contradicts it.
+    #[strum(
+        to_string = "the WAL was preferred to the database: writes that only the database has are dropped"
+    )]
     WalPreferred,
     /// A replay crosses `--force-new-cluster`, and no intact database confirms the result.
+    #[strum(
+        to_string = "the replay crosses etcd --force-new-cluster at WAL entry {index} and cannot be verified: if etcd dropped applied entries there, they and later conditional writes are missing"
+    )]
     UnconfirmedReplay { index: u64 },
 }
 
@@ -198,31 +213,6 @@ impl fmt::Display for BaseOrigin {
             Self::Backup(name) => write!(f, "the backup {name}"),
             Self::OtherMember(path) => write!(f, "another member's database, {}", path.display()),
             Self::Salvage => f.write_str("the readable pages of the damaged database"),
-        }
-    }
-}
-
-impl fmt::Display for Disagreement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ForcedNewCluster { index } => write!(
-                f,
-                "etcd --force-new-cluster rewrote the WAL at entry {index}; the database is kept, because it has what etcd applied"
-            ),
-            Self::DatabaseKept { only_in_database, only_in_wal } => write!(
-                f,
-                "the database and the WAL disagree, and the database is kept (writes only in the database: {only_in_database}; only in a replay of the WAL: {only_in_wal})"
-            ),
-            Self::SuspectDatabaseKept => f.write_str(
-                "the database failed a check against the WAL and may lack writes, but is kept because every other state has fewer writes",
-            ),
-            Self::WalPreferred => f.write_str(
-                "the WAL was preferred to the database: writes that only the database has are dropped",
-            ),
-            Self::UnconfirmedReplay { index } => write!(
-                f,
-                "the replay crosses etcd --force-new-cluster at WAL entry {index} and cannot be verified: if etcd dropped applied entries there, they and later conditional writes are missing"
-            ),
         }
     }
 }

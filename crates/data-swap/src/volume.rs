@@ -35,40 +35,30 @@ use crate::{
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use std::{
-    fmt,
     fs::{self, DirBuilder, File},
     os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
 };
 
 /// How far a run has come with a data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum SwapState {
     /// The run has left nothing in the data directory.
     Untouched,
     /// New data are complete and lie beside the old.
     Built,
     /// The old data are set aside, but the new ones are not in place yet.
+    #[strum(to_string = "being swapped")]
     Swapping,
     /// The new data are in place.
     Swapped,
     /// The new data are set aside, but the old ones are not back yet.
+    #[strum(to_string = "being rolled back")]
     Undoing,
     /// The old data are back in place.
+    #[strum(to_string = "rolled back")]
     RolledBack,
-}
-
-impl fmt::Display for SwapState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Untouched => "untouched",
-            Self::Built => "built",
-            Self::Swapping => "being swapped",
-            Self::Swapped => "swapped",
-            Self::Undoing => "being rolled back",
-            Self::RolledBack => "rolled back",
-        })
-    }
 }
 
 /// The exchange of the data in one volume by one run.

@@ -17,30 +17,23 @@ use crate::{
     unknown::{contains_unknown, remove_marks},
     yaml::LenientYamlError,
 };
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 /// What sets a setting of etcd.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
 pub enum SettingOrigin {
     /// A flag of the command line in the named unit, manifest or process.
+    #[strum(to_string = "flags in {0}")]
     Flag(String),
     /// An environment variable that the named file or unit sets.
+    #[strum(to_string = "variables in {0}")]
     Variable(String),
     /// etcd's own config file, by its path.
+    #[strum(to_string = "{0}")]
     File(String),
     /// Nothing: etcd's default holds.
+    #[strum(to_string = "etcd's default")]
     Default,
-}
-
-impl fmt::Display for SettingOrigin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Flag(place) => write!(f, "flags in {place}"),
-            Self::Variable(place) => write!(f, "variables in {place}"),
-            Self::File(path) => write!(f, "{path}"),
-            Self::Default => f.write_str("etcd's default"),
-        }
-    }
 }
 
 /// How etcd proves to clients who it is, and they to it. Paths are as etcd has them.

@@ -59,15 +59,19 @@ impl Candidate {
 }
 
 /// Why a member was chosen.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
 pub enum Why {
     /// There was no choice.
+    #[strum(to_string = "the only endpoint specified")]
     OnlyEndpoint,
     /// A follower in good health: the leader has enough to do.
+    #[strum(to_string = "a healthy follower")]
     Follower,
     /// The leader, in good health.
+    #[strum(to_string = "the leader; no follower is better")]
     Leader,
     /// Not in good health; for want of a better one.
+    #[strum(to_string = "no better member is available; it {0}")]
     LastResort(Flaw),
 }
 
@@ -108,17 +112,6 @@ pub enum Reason {
     Failed(LiveError),
     /// It answered, and better ones did too.
     Flawed(Flaw),
-}
-
-impl fmt::Display for Why {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OnlyEndpoint => f.write_str("the only endpoint specified"),
-            Self::Follower => f.write_str("a healthy follower"),
-            Self::Leader => f.write_str("the leader; no follower is better"),
-            Self::LastResort(flaw) => write!(f, "no better member is available; it {flaw}"),
-        }
-    }
 }
 
 impl fmt::Display for Flaw {

@@ -86,7 +86,7 @@ pub enum LiveError {
 }
 
 /// The requests of this crate, in the words of etcd's API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[expect(missing_docs, reason = "the names are etcd's")]
 pub enum Request {
     Authenticate,
@@ -95,6 +95,7 @@ pub enum Request {
     MemberAdd,
     MemberRemove,
     MemberPromote,
+    #[strum(to_string = "HashKV")]
     HashKv,
     Alarm,
     Compact,
@@ -109,35 +110,8 @@ pub enum Request {
     LeaseRevoke,
     LeaseTimeToLive,
     AuthStatus,
+    #[strum(to_string = "an HTTP request")]
     Http,
-}
-
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Authenticate => "Authenticate",
-            Self::Status => "Status",
-            Self::MemberList => "MemberList",
-            Self::MemberAdd => "MemberAdd",
-            Self::MemberRemove => "MemberRemove",
-            Self::MemberPromote => "MemberPromote",
-            Self::HashKv => "HashKV",
-            Self::Alarm => "Alarm",
-            Self::Compact => "Compact",
-            Self::Defragment => "Defragment",
-            Self::Range => "Range",
-            Self::Put => "Put",
-            Self::DeleteRange => "DeleteRange",
-            Self::Txn => "Txn",
-            Self::Snapshot => "Snapshot",
-            Self::Watch => "Watch",
-            Self::LeaseGrant => "LeaseGrant",
-            Self::LeaseRevoke => "LeaseRevoke",
-            Self::LeaseTimeToLive => "LeaseTimeToLive",
-            Self::AuthStatus => "AuthStatus",
-            Self::Http => "an HTTP request",
-        })
-    }
 }
 
 /// Why a server said no.

@@ -2,7 +2,6 @@
 //!
 //! Zero means "not said" in etcd's messages: a server that does not know a field leaves it out.
 
-use std::fmt;
 use units::Revision;
 
 use etcd_rpc::{AlarmType, ResponseHeader};
@@ -173,7 +172,8 @@ pub struct Alarm {
 }
 
 /// What is wrong with a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum AlarmKind {
     /// An alarm that is none.
     None,
@@ -181,16 +181,6 @@ pub enum AlarmKind {
     NoSpace,
     /// Its data differs from the other members'.
     Corrupt,
-}
-
-impl fmt::Display for AlarmKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::None => "NONE",
-            Self::NoSpace => "NOSPACE",
-            Self::Corrupt => "CORRUPT",
-        })
-    }
 }
 
 impl From<&etcd_rpc::AlarmMember> for Alarm {

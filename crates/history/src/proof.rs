@@ -23,7 +23,6 @@ use repository::{
     },
     listing::Listing,
 };
-use std::fmt;
 use units::Revision;
 
 /// How history is verified.
@@ -36,7 +35,8 @@ pub struct ProofOptions {
 }
 
 /// What was found of some revisions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum ProofOutcome {
     /// They have the hash that etcd had answered.
     Proved,
@@ -61,16 +61,6 @@ impl ProofReport {
         self.results.iter().find_map(|(_, revisions, outcome)| match outcome {
             ProofOutcome::Damaged(why) => Some((*revisions, why.as_str())),
             _ => None,
-        })
-    }
-}
-
-impl fmt::Display for ProofOutcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Proved => "proved",
-            Self::Unproved => "unproved",
-            Self::Damaged(_) => "damaged",
         })
     }
 }

@@ -1,7 +1,5 @@
 //! Detects the encoding of a value, decodes it, and adds what the API server adds when it reads.
 
-use std::fmt;
-
 use serde_json::{Value, json};
 
 use crate::json::{items_mut, object_mut, type_of};
@@ -9,13 +7,16 @@ use crate::protobuf::Envelope;
 use crate::{DecodeError, cbor, json, protobuf};
 
 /// How a value is stored, judged by its first bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Encoding {
     /// Protobuf in the Kubernetes envelope: built-in kinds.
     Protobuf,
     /// A JSON object: custom resources, CRDs and APIServices, or another application's value.
+    #[strum(to_string = "JSON")]
     Json,
     /// Self-described CBOR: custom resources.
+    #[strum(to_string = "CBOR")]
     Cbor,
     /// Encrypted at rest by the API server.
     Encrypted,
@@ -42,18 +43,6 @@ impl Encoding {
     /// Returns true if only an API server writes this encoding. Others write JSON and CBOR too.
     pub fn is_kubernetes(self) -> bool {
         matches!(self, Self::Protobuf | Self::Encrypted)
-    }
-}
-
-impl fmt::Display for Encoding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Protobuf => "protobuf",
-            Self::Json => "JSON",
-            Self::Cbor => "CBOR",
-            Self::Encrypted => "encrypted",
-            Self::Other => "other",
-        })
     }
 }
 

@@ -20,7 +20,6 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt,
     path::{Path, PathBuf},
 };
 use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
@@ -87,16 +86,19 @@ pub struct ListedBackup {
 }
 
 /// What sizes alone tell of a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
 pub enum State {
     /// All objects are there and as large as they should be.
+    #[strum(to_string = "whole")]
     Whole,
     /// An object is not there.
+    #[strum(to_string = "{object} is missing")]
     Missing {
         /// The name of the object.
         object: String,
     },
     /// An object has another size.
+    #[strum(to_string = "{object} has {listed} bytes instead of {expected}")]
     WrongSize {
         /// The name of the object.
         object: String,
@@ -176,18 +178,6 @@ impl OrphanFolder {
                 .objects
                 .iter()
                 .all(|entry| manifest_generation(object_name_of(&entry.path)).is_some())
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Whole => write!(f, "whole"),
-            Self::Missing { object } => write!(f, "{object} is missing"),
-            Self::WrongSize { object, listed, expected } => {
-                write!(f, "{object} has {listed} bytes instead of {expected}")
-            }
-        }
     }
 }
 

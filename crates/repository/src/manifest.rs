@@ -23,7 +23,6 @@ use crate::{
 use codec::{ContentDigest, Encoding, ExpectedObject, FRAME_BYTES};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use units::Revision;
 
 /// The format that this version writes, and the newest that it reads.
@@ -286,29 +285,22 @@ pub struct NeededKey {
 }
 
 /// What spoke against the member that a snapshot came from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum SourceDoubt {
     /// It had no leader, so others may have gone on without it.
+    #[strum(to_string = "the member had no leader and may have been partitioned")]
     NoLeader,
     /// It had not applied all that the others had.
+    #[strum(to_string = "the member was behind the others")]
     Behind,
     /// The cluster had found its data to differ from those of the others.
+    #[strum(to_string = "the member had a CORRUPT alarm")]
     Corrupt,
     /// Something that only a later version knows.
     #[serde(other)]
+    #[strum(to_string = "the member was unhealthy")]
     Unknown,
-}
-
-impl fmt::Display for SourceDoubt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NoLeader => "the member had no leader and may have been partitioned",
-            Self::Behind => "the member was behind the others",
-            Self::Corrupt => "the member had a CORRUPT alarm",
-            Self::Unknown => "the member was unhealthy",
-        })
-    }
 }
 
 /// HashKV at the snapshot's revision.

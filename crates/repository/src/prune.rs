@@ -106,15 +106,19 @@ pub struct PlannedOrphan {
 }
 
 /// What happens to a folder that is no backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum OrphanFate {
     /// It is deleted.
+    #[strum(to_string = "unfinished")]
     Remove,
     /// It stays: it is younger than the grace period.
+    #[strum(to_string = "within the grace period")]
     TooYoung,
     /// It stays: whoever holds the lease writes it, or did.
+    #[strum(to_string = "backup in progress")]
     Running,
     /// It stays: nothing is left but what keeps a writer from committing it.
+    #[strum(to_string = "abandoned; its marker blocks a stalled writer")]
     Closed,
 }
 
@@ -507,16 +511,5 @@ impl fmt::Display for PrunePlan {
             writeln!(f, "{:7} {id}  {error}", "keep")?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for OrphanFate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Remove => "unfinished",
-            Self::TooYoung => "within the grace period",
-            Self::Running => "backup in progress",
-            Self::Closed => "abandoned; its marker blocks a stalled writer",
-        })
     }
 }

@@ -151,41 +151,52 @@ pub struct RetentionDecision {
 }
 
 /// Why a backup is kept or removed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
 pub enum RetentionReason {
     /// Kept: the policy has no rule.
+    #[strum(to_string = "the policy has no rule")]
     NoRules,
     /// Kept: a pin holds it.
+    #[strum(to_string = "pinned by {name}")]
     Pinned {
         /// The pin's name.
         name: String,
     },
     /// Kept: the newest that counts.
+    #[strum(to_string = "the newest verified")]
     NewestVerified,
     /// Kept: the latest verified backup that is not a base for history.
+    #[strum(to_string = "the latest regular backup")]
     LatestRegular,
     /// Kept only because newer bases for history do not count against the rules.
+    #[strum(to_string = "history bases not counted")]
     BasesNotCounted,
     /// Kept: the one that was made last of those that count, although an earlier one has a higher revision.
+    #[strum(to_string = "the last that was made, though an earlier one is newer by revision")]
     LastMade,
     /// Kept by a rule, although backups with lower revisions were made since.
+    #[strum(to_string = "its revision {revision} is higher than that of later ones")]
     HigherRevision {
         /// Its revision.
         revision: Revision,
     },
     /// Kept: one of the newest so many.
+    #[strum(to_string = "floor: min-backups {min_backups}")]
     Floor {
         /// `min-backups`.
         min_backups: u32,
     },
     /// Kept: dated after now.
+    #[strum(to_string = "dated in the future: {started:.0}")]
     Future {
         /// The date.
         started: Timestamp,
     },
     /// Kept: unverified or damaged, but nothing newer is better.
+    #[strum(to_string = "nothing newer is verified")]
     NothingBetter,
     /// Kept: one of the newest.
+    #[strum(to_string = "last {rank} of {of}")]
     Last {
         /// Which, from 1.
         rank: u32,
@@ -193,6 +204,7 @@ pub enum RetentionReason {
         of: u32,
     },
     /// Kept: the newest of its hour, day, week, month or year.
+    #[strum(to_string = "{period} {rank} of {of}")]
     Newest {
         /// Of what.
         period: Period,
@@ -202,23 +214,31 @@ pub enum RetentionReason {
         of: u32,
     },
     /// Kept: not older than the newest by more than this.
+    #[strum(to_string = "within {0}")]
     Within(Within),
     /// History that is kept begins with it.
+    #[strum(to_string = "history goes on from it")]
     HistoryBase,
     /// The way to a mark begins with it, or that of a running restore.
+    #[strum(to_string = "the base of mark {name}")]
     Marked {
         /// The name of the mark.
         name: String,
     },
     /// Removed: it counts, but no rule wants it.
+    #[strum(to_string = "no rule keeps it")]
     NoRuleKeeps,
     /// Removed: it was never verified, and a newer one is.
+    #[strum(to_string = "never verified, and a newer one is")]
     Unverified,
     /// Removed: it is damaged, and a newer one is not.
+    #[strum(to_string = "damaged, and a newer one is not")]
     Damaged,
     /// Removed: it is of a member that was cut off or behind, and an earlier one has data that are as new.
+    #[strum(to_string = "of a member that was behind, and an earlier one is as new")]
     Doubtful,
     /// Removed: there is no room.
+    #[strum(to_string = "over max-total-size {max}")]
     OverSize {
         /// `max-total-size`.
         max: Size,
@@ -238,39 +258,6 @@ impl RetentionReason {
                 | Self::Future { .. }
                 | Self::NothingBetter
         )
-    }
-}
-
-impl fmt::Display for RetentionReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoRules => write!(f, "the policy has no rule"),
-            Self::Pinned { name } => write!(f, "pinned by {name}"),
-            Self::NewestVerified => write!(f, "the newest verified"),
-            Self::LatestRegular => write!(f, "the latest regular backup"),
-            Self::BasesNotCounted => write!(f, "history bases not counted"),
-            Self::LastMade => {
-                write!(f, "the last that was made, though an earlier one is newer by revision")
-            }
-            Self::HigherRevision { revision } => {
-                write!(f, "its revision {revision} is higher than that of later ones")
-            }
-            Self::Floor { min_backups } => write!(f, "floor: min-backups {min_backups}"),
-            Self::Future { started } => write!(f, "dated in the future: {started:.0}"),
-            Self::NothingBetter => write!(f, "nothing newer is verified"),
-            Self::Last { rank, of } => write!(f, "last {rank} of {of}"),
-            Self::Newest { period, rank, of } => write!(f, "{period} {rank} of {of}"),
-            Self::Within(within) => write!(f, "within {within}"),
-            Self::HistoryBase => write!(f, "history goes on from it"),
-            Self::Marked { name } => write!(f, "the base of mark {name}"),
-            Self::NoRuleKeeps => write!(f, "no rule keeps it"),
-            Self::Unverified => write!(f, "never verified, and a newer one is"),
-            Self::Damaged => write!(f, "damaged, and a newer one is not"),
-            Self::Doubtful => {
-                write!(f, "of a member that was behind, and an earlier one is as new")
-            }
-            Self::OverSize { max } => write!(f, "over max-total-size {max}"),
-        }
     }
 }
 

@@ -23,7 +23,8 @@ pub struct StoreRequest {
 }
 
 /// What a store is asked to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 #[non_exhaustive]
 pub enum StoreOperation {
     /// Make ready to use it.
@@ -33,16 +34,20 @@ pub enum StoreOperation {
     /// Create a small object, or begin one.
     Create,
     /// Add bytes to an object.
+    #[strum(to_string = "write to")]
     Write,
     /// Complete an object.
+    #[strum(to_string = "complete")]
     Finish,
     /// Give up an object.
+    #[strum(to_string = "abort the upload of")]
     Abort,
     /// Read an object.
     Read,
     /// List objects or folders.
     List,
     /// Ask for the size.
+    #[strum(to_string = "get the size of")]
     Size,
     /// Delete an object.
     Delete,
@@ -257,23 +262,6 @@ impl fmt::Display for StoreRequest {
             "" => write!(f, "{operation} {url}"),
             path => write!(f, "{operation} {path} in {url}"),
         }
-    }
-}
-
-impl fmt::Display for StoreOperation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Open => "open",
-            Self::Probe => "probe",
-            Self::Create => "create",
-            Self::Write => "write to",
-            Self::Finish => "complete",
-            Self::Abort => "abort the upload of",
-            Self::Read => "read",
-            Self::List => "list",
-            Self::Size => "get the size of",
-            Self::Delete => "delete",
-        })
     }
 }
 

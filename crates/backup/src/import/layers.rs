@@ -25,7 +25,6 @@ use advice::{Advice, advise};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use snapshot::kine;
 use std::{
-    fmt,
     fs::File,
     io::{self, BufReader, Cursor, Read, Seek, Write},
     path::Path,
@@ -49,7 +48,8 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 const ZIP_ENTRIES_MAX: usize = 1000;
 
 /// A format that a snapshot can be wrapped in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 #[non_exhaustive]
 pub enum Layer {
     /// A zip archive with one entry.
@@ -59,6 +59,7 @@ pub enum Layer {
     /// zlib.
     Zlib,
     /// LZW of Go's.
+    #[strum(to_string = "LZW")]
     Lzw,
     /// zstd.
     Zstd,
@@ -66,20 +67,6 @@ pub enum Layer {
     Tar,
     /// age.
     Age,
-}
-
-impl fmt::Display for Layer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Zip => "zip",
-            Self::Gzip => "gzip",
-            Self::Zlib => "zlib",
-            Self::Lzw => "LZW",
-            Self::Zstd => "zstd",
-            Self::Tar => "tar",
-            Self::Age => "age",
-        })
-    }
 }
 
 /// What was around a snapshot.

@@ -72,23 +72,38 @@ pub enum CaptureEvent {
 }
 
 /// A part of a capture that can fail while the others go on.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[expect(missing_docs, reason = "the text of each variant says what it is")]
 pub enum CaptureActivity {
+    #[strum(to_string = "continue the capture")]
     Resume,
+    #[strum(to_string = "watch {0}")]
     Watch(String),
+    #[strum(to_string = "confirm that nothing was missed")]
     AskRevision,
+    #[strum(to_string = "query lease TTLs")]
     AskLease,
+    #[strum(to_string = "query the hashes that verify history")]
     AskHash,
+    #[strum(to_string = "detect changes to users and roles")]
     AskAuth,
+    #[strum(to_string = "read the cluster's members and status")]
     AskCluster,
+    #[strum(to_string = "write to the spool")]
     Spool,
+    #[strum(to_string = "store segments")]
     Upload,
+    #[strum(to_string = "list the repository")]
     List,
+    #[strum(to_string = "create a base backup")]
     Base,
+    #[strum(to_string = "create a base backup from history")]
     OfflineBase,
+    #[strum(to_string = "fill a gap")]
     Fill,
+    #[strum(to_string = "merge segments")]
     Merge,
+    #[strum(to_string = "recreate deleted history metadata")]
     Recreate,
 }
 
@@ -212,27 +227,5 @@ impl fmt::Display for CaptureEvent {
             Self::Failed { activity, why, .. } => write!(f, "cannot {activity}: {why}"),
             Self::Recovered(activity) => write!(f, "can {activity} again"),
         }
-    }
-}
-
-impl fmt::Display for CaptureActivity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Watch(endpoint) => return write!(f, "watch {endpoint}"),
-            Self::Resume => "continue the capture",
-            Self::AskRevision => "confirm that nothing was missed",
-            Self::AskLease => "query lease TTLs",
-            Self::AskHash => "query the hashes that verify history",
-            Self::AskAuth => "detect changes to users and roles",
-            Self::AskCluster => "read the cluster's members and status",
-            Self::Spool => "write to the spool",
-            Self::Upload => "store segments",
-            Self::List => "list the repository",
-            Self::Base => "create a base backup",
-            Self::OfflineBase => "create a base backup from history",
-            Self::Fill => "fill a gap",
-            Self::Merge => "merge segments",
-            Self::Recreate => "recreate deleted history metadata",
-        })
     }
 }

@@ -1,20 +1,24 @@
 //! Hours, days, weeks, months and years of a calendar.
 
 use jiff::{Zoned, civil};
-use std::fmt;
 
 /// A stretch of the calendar of which the newest backup is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 pub enum Period {
     /// An hour of the clock on the wall; the one that daylight saving repeats is two.
+    #[strum(to_string = "hourly")]
     Hour,
     /// A day.
+    #[strum(to_string = "daily")]
     Day,
     /// From Monday to Sunday.
+    #[strum(to_string = "weekly")]
     Week,
     /// A month.
+    #[strum(to_string = "monthly")]
     Month,
     /// A year.
+    #[strum(to_string = "yearly")]
     Year,
 }
 
@@ -39,16 +43,4 @@ impl Period {
 fn monday(date: civil::Date) -> civil::Date {
     let past = i64::from(date.weekday().to_monday_zero_offset());
     date.checked_sub(jiff::Span::new().days(past)).unwrap_or(civil::Date::MIN)
-}
-
-impl fmt::Display for Period {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Hour => "hourly",
-            Self::Day => "daily",
-            Self::Week => "weekly",
-            Self::Month => "monthly",
-            Self::Year => "yearly",
-        })
-    }
 }
