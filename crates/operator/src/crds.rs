@@ -11,6 +11,7 @@
 //! update ([`check_crd`]), as the API server would silently drop the fields that it lacks.
 
 mod missing_fields;
+#[cfg(test)]
 mod reference;
 mod tidy;
 
@@ -18,8 +19,6 @@ use crate::api::{BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdRestore, coreo
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt, ResourceExt};
 use serde_json::{Value, json};
-
-pub use reference::build_page as reference_page;
 
 /// The annotation with the schema version of a definition.
 pub const SCHEMA_ANNOTATION: &str = "lifeboat.dev/schema";

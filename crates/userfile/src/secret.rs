@@ -22,11 +22,6 @@ impl Secret {
         if line.is_empty() { Err(TextDefect::EmptyFirstLine.into()) } else { Ok(Self::new(line)) }
     }
 
-    /// Reads a file of which every line may be secret, such as one of keys.
-    pub fn read_whole(path: &Path) -> io::Result<Self> {
-        Ok(Self::new(read_text(path)?.as_str()))
-    }
-
     /// The secret itself.
     pub fn reveal(&self) -> &str {
         self.0.expose_secret()

@@ -49,7 +49,7 @@ const FOREIGN: [(&str, &str); 3] = [
 ];
 
 /// Builds the whole page.
-pub fn build_page() -> String {
+pub(super) fn build_page() -> String {
     let mut page = ReferencePage { text: ABOUT.to_owned(), shared: Vec::new() };
     for definition in definitions(ValidationRules::Structural) {
         page.add_kind(&definition);

@@ -195,7 +195,7 @@ fn the_files_of_the_base_and_of_the_chart_are_what_is_printed() {
 
 #[test]
 fn the_reference_says_what_the_definitions_say() {
-    let page = reference_page();
+    let page = super::reference::build_page();
     for row in [
         "| `cluster` | [Cluster](#cluster), **required** |",
         "| `source.store.cluster` | string, **required** |",
