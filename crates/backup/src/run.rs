@@ -33,7 +33,7 @@ pub use way::refuse_to_expose;
 
 use crate::{
     error::{BackupError, TargetError},
-    event::{self, Event, Watcher},
+    event::{Event, Watcher},
     facts::Facts,
     hashkv::HashKvPolicy,
     include::{self, IncludeError},
@@ -380,7 +380,7 @@ impl RunningBackup<'_> {
     ) -> BackupReport {
         let mut results: Vec<_> = self.job.targets.iter().map(|_| None).collect();
         for (repository, error) in refused {
-            let why = event::one_line(&error);
+            let why = one_line(&error);
             self.watcher.tell(Event::RepositoryFailed { repository, why });
             let result = Err(error);
             done(repository, &result);

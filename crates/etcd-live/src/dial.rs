@@ -106,7 +106,7 @@ impl DialError {
     }
 }
 
-pub(crate) fn seconds(duration: Duration) -> impl fmt::Display {
+pub(crate) fn seconds(duration: Duration) -> String {
     format!("{} s", duration.as_secs_f64())
 }
 

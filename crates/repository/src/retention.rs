@@ -34,7 +34,7 @@ pub use period::Period;
 use crate::{BackupId, Newness};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::{Deserialize, Serialize};
-use std::{cmp::Reverse, collections::BTreeSet, fmt};
+use std::{cmp::Reverse, collections::BTreeSet};
 use units::Revision;
 
 /// How many backups of a cluster are kept, and for how long. A rule that is 0 or absent keeps none.

@@ -2,7 +2,7 @@
 
 use super::{Job, Source, deliver::PackedFiles, source::PreparedSource};
 use crate::{
-    event::{self, Event, Watcher},
+    event::{Event, Watcher},
     import::{BootstrapKeys, LeftOut},
     room,
 };
@@ -54,7 +54,7 @@ pub(super) async fn add_files(
             Some(PackedFiles { file, paths })
         }
         (Err(error), packed) => {
-            let why = event::one_line(&*error);
+            let why = one_line(&*error);
             watcher.tell(Event::NotImported(LeftOut::Unreadable { archive: name, why }));
             packed
         }

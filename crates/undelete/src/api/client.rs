@@ -1,6 +1,6 @@
 //! Requests for objects of any kind, as JSON.
 
-use std::{error::Error, fmt::Write as _, path::Path, time::Duration};
+use std::{fmt::Write as _, path::Path, time::Duration};
 
 use etcd_schema::go_json;
 use http::{Method, Request, header::CONTENT_TYPE};
