@@ -29,14 +29,13 @@ pub struct ResealRequest<'a> {
     pub bandwidth: Option<&'a Bandwidth>,
 }
 
-/// Creates the new object; what is stored then. `progress` is called with the bytes read so far.
+/// Creates the new object; what is stored then.
 pub async fn reseal(
     store: &Store,
     resealing: &ResealRequest<'_>,
-    progress: impl Fn(u64) + Send + 'static,
 ) -> Result<ContentDigest, CodecError> {
     let mut writer = store.writer(resealing.to).await?;
-    match reseal_into(store, resealing, &mut *writer, progress).await {
+    match reseal_into(store, resealing, &mut *writer).await {
         Ok(stored) => {
             writer.finish().await?;
             Ok(stored)
@@ -53,7 +52,6 @@ async fn reseal_into(
     store: &Store,
     resealing: &ResealRequest<'_>,
     writer: &mut dyn ObjectWriter,
-    progress: impl Fn(u64) + Send + 'static,
 ) -> Result<ContentDigest, CodecError> {
     let stream = store.reader(resealing.from).await?;
     let (feeder, inlet) = bridge::open_inlet();
@@ -63,7 +61,7 @@ async fn reseal_into(
     let (expected, recipients) = (resealing.expected.clone(), resealing.recipients.clone());
     let job = CodecThread::spawn(move || {
         let thread = ResealThread { object, expected, identities, recipients };
-        let stored = thread.run(inlet, &mut outlet, progress)?;
+        let stored = thread.run(inlet, &mut outlet)?;
         outlet.finish().map_err(|source| CodecError::Write { object: thread.object, source })?;
         Ok(stored)
     });
@@ -83,12 +81,7 @@ struct ResealThread {
 }
 
 impl ResealThread {
-    fn run(
-        &self,
-        input: impl Read,
-        output: impl Write,
-        progress: impl Fn(u64),
-    ) -> Result<ContentDigest, CodecError> {
+    fn run(&self, input: impl Read, output: impl Write) -> Result<ContentDigest, CodecError> {
         let sealed = |error| CodecError::sealed(&self.object, error);
         let mut found = DigestingStream::new(input);
         let mut sealer =
@@ -101,7 +94,6 @@ impl ResealThread {
                 })?,
             };
             let mut piece = vec![0; PIECE_BYTES];
-            let mut done = 0;
             loop {
                 let bytes = match opener.read(&mut piece) {
                     Ok(0) => break,
@@ -112,8 +104,6 @@ impl ResealThread {
                 sealer
                     .write_all(piece.get(..bytes).unwrap_or_default())
                     .map_err(|source| CodecError::Write { object: self.object.clone(), source })?;
-                done += bytes as u64;
-                progress(done);
             }
         }
         check_digest(

@@ -251,7 +251,7 @@ impl Archive {
         for (_, lost) in &plan.old_revisions {
             expected.retain(|revision| !(lost.first().0..=lost.last.0).contains(revision));
         }
-        assert!(plan.execute(repository, drop).await.unwrap().is_complete());
+        assert!(plan.execute(repository).await.unwrap().is_complete());
         assert_eq!(self.list_restorable().await, expected);
         repository
             .backups(cluster)
@@ -545,7 +545,6 @@ async fn open_history_is_not_copied_beside_encrypted_backups() {
         holder,
         terms,
         clock,
-        progress: Arc::new(drop),
     };
     let copy = HistoryCopy {
         from: &from.access.repository,

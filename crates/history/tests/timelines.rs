@@ -112,7 +112,7 @@ impl Scene {
         let HistoryAccess { repository, cluster, .. } = &self.access;
         let policy = Policy { keep_last: 1, ..Policy::default() };
         let plan = PrunePlan::new(repository, cluster, &policy, at(9000), PruneOptions::default());
-        assert!(plan.await.unwrap().execute(repository, drop).await.unwrap().is_complete());
+        assert!(plan.await.unwrap().execute(repository).await.unwrap().is_complete());
     }
 
     async fn choose(&self, point: &str) -> Choice {

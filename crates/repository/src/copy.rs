@@ -53,7 +53,7 @@ pub enum CopyStorage {
     },
 }
 
-/// How backups are copied, and who is told of the progress.
+/// How backups are copied.
 #[derive(Clone)]
 pub struct CopyOptions {
     /// How the copies are stored.
@@ -70,23 +70,6 @@ pub struct CopyOptions {
     pub terms: Terms,
     /// The clock that the lease goes by.
     pub clock: Arc<dyn Clock>,
-    /// Is told how far it is.
-    pub progress: Arc<dyn Fn(CopyProgress) + Send + Sync>,
-}
-
-/// How far it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyProgress {
-    /// The backup being copied.
-    pub id: BackupId,
-    /// Which of those chosen, from 1.
-    pub number: usize,
-    /// How many were chosen.
-    pub of: usize,
-    /// Bytes of the present object that are done: stored bytes, or content if it is stored anew.
-    pub bytes_done: u64,
-    /// The size of the present object.
-    pub bytes: u64,
 }
 
 /// What became of one backup.
@@ -220,10 +203,9 @@ pub async fn copy(
     ids.dedup();
 
     let mut report = CopyReport::default();
-    let of = ids.len();
     for (done, id) in ids.iter().copied().enumerate() {
         let copied = match unreadable.remove(&id) {
-            None => copier.copy(id, &there, done + 1, of).await,
+            None => copier.copy(id, &there).await,
             Some(error) => Err(error.into()),
         };
         let outcome = match copied {
@@ -255,22 +237,13 @@ struct Copier<'a> {
 
 /// One object to copy.
 struct ObjectCopy<'a> {
-    id: BackupId,
-    number: usize,
-    of: usize,
     from: String,
     to: String,
     expected: &'a ExpectedObject,
 }
 
 impl Copier<'_> {
-    async fn copy(
-        &self,
-        id: BackupId,
-        there: &Listing,
-        number: usize,
-        of: usize,
-    ) -> Result<CopyOutcome, CopyError> {
+    async fn copy(&self, id: BackupId, there: &Listing) -> Result<CopyOutcome, CopyError> {
         let original = self.originals.get(id);
         let original = original
             .ok_or_else(|| CopyError::NoSuchBackup { cluster: self.cluster.clone(), id })?;
@@ -293,7 +266,7 @@ impl Copier<'_> {
             WriterLease::acquire(self.to.store(), self.cluster, holder, *terms, clock.clone())
                 .await?
                 .with_repository_id(self.to.id());
-        let copied = self.copy_under(&lease, original, number, of).await;
+        let copied = self.copy_under(&lease, original).await;
         // Should it fail, the next writer waits until the lease ends, no more. A run that failed is closed here.
         let _ = lease.release(None).await;
         copied
@@ -315,8 +288,6 @@ impl Copier<'_> {
         &self,
         lease: &WriterLease,
         original: &ListedBackup,
-        number: usize,
-        of: usize,
     ) -> Result<CopyOutcome, CopyError> {
         let id = original.id();
         if !self.clear_remains(id).await? {
@@ -326,7 +297,7 @@ impl Copier<'_> {
         if begun != id {
             return Err(LeaseError::Taken { cluster: self.cluster.clone(), id }.into());
         }
-        let mut manifest = lease.keep(self.store_objects(original, number, of)).await??;
+        let mut manifest = lease.keep(self.store_objects(original)).await??;
         manifest.fence = lease.fence();
         lease.commit(&manifest).await?;
         let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
@@ -355,12 +326,7 @@ impl Copier<'_> {
     }
 
     /// Stores all objects, and says what the manifest will say.
-    async fn store_objects(
-        &self,
-        original: &ListedBackup,
-        number: usize,
-        of: usize,
-    ) -> Result<Manifest, CopyError> {
+    async fn store_objects(&self, original: &ListedBackup) -> Result<Manifest, CopyError> {
         let manifest = &original.manifest;
         let folder = backup_folder(self.cluster, manifest.id);
         let (compression, encryption) = match &self.options.storage {
@@ -373,7 +339,7 @@ impl Copier<'_> {
             let name = object_name(kind, FIRST_GENERATION, encryption.is_some());
             let from = format!("{folder}{}", object.name);
             let to = format!("{folder}{name}");
-            let part = ObjectCopy { id: manifest.id, number, of, from, to, expected };
+            let part = ObjectCopy { from, to, expected };
             self.store_object(part).await.map(|stored| ManifestObject { name, stored })
         };
         let object = store(ObjectKind::Db, &manifest.object, &manifest.expected_db()).await?;
@@ -441,7 +407,6 @@ impl Copier<'_> {
                 bandwidth.take(piece.len()).await;
             }
             writer.write(piece).await?;
-            self.report_progress(part, bytes, expected.bytes);
         }
         let found: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
         if (&found, bytes) != (&expected.sha256, expected.bytes) {
@@ -459,12 +424,6 @@ impl Copier<'_> {
         identities: &Identities,
     ) -> Result<ContentDigest, CopyError> {
         let (reader, writer) = io::pipe().map_err(CopyError::Pipe)?;
-        let tell = {
-            let (progress, expected) = (self.options.progress.clone(), part.expected);
-            let ObjectCopy { id, number, of, .. } = *part;
-            let bytes = expected.content.bytes;
-            move |bytes_done| progress(CopyProgress { id, number, of, bytes_done, bytes })
-        };
         let download = async {
             let (from, expected) = (&part.from, part.expected);
             let decoded =
@@ -474,7 +433,7 @@ impl Copier<'_> {
         };
         let bandwidth = self.options.bandwidth.clone().or_else(|| encoding.bandwidth.clone());
         let encoding = Encoding { bandwidth, ..encoding.clone() };
-        let upload = codec::upload(self.to.store(), &part.to, reader, &encoding, tell);
+        let upload = codec::upload(self.to.store(), &part.to, reader, &encoding, |_| {});
         match futures::join!(download, upload) {
             (Ok(_), Ok(uploaded)) => Ok(uploaded.finish().await?.stored),
             (Ok(_), Err(error)) => Err(error.into()),
@@ -485,11 +444,6 @@ impl Copier<'_> {
             // The reason is at the end that was not hung up on.
             (Err(CodecError::Write { .. }), Err(error)) | (Err(error), Err(_)) => Err(error.into()),
         }
-    }
-
-    fn report_progress(&self, part: &ObjectCopy<'_>, bytes_done: u64, bytes: u64) {
-        let ObjectCopy { id, number, of, .. } = *part;
-        (self.options.progress)(CopyProgress { id, number, of, bytes_done, bytes });
     }
 
     async fn copy_pins(&self, id: BackupId, report: &mut CopyReport) {

@@ -1,6 +1,6 @@
 //! Pruning: what the policy does not keep goes, and so do the remains of backups that never became one.
 //!
-//! Planned in full, printable, then executed. A kill at any instant leaves what the next run completes.
+//! Planned in full, then executed. A kill at any instant leaves what the next run completes.
 //!
 //! * A backup goes manifest first, so nothing is ever claimed that is not whole; a note of damage goes last, so a
 //!   damaged backup never looks sound meanwhile. Manifests of earlier generations go before the one that counts.
@@ -31,7 +31,7 @@ use crate::{
 };
 use futures::stream::{self, StreamExt};
 use jiff::{SignedDuration, Timestamp};
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 use stores::{StoreError, StoredObject};
 use sweep::{CLOSED_DOOR_KEPT, Sweep, SweepTask, superseded_objects};
 
@@ -139,17 +139,6 @@ pub struct PruneReport {
     pub failed: Vec<RepositoryError>,
     /// Folders that were not tried, because the store could not be reached any more.
     pub untried: usize,
-}
-
-/// How far it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PruneProgress {
-    /// How many folders are done.
-    pub done: usize,
-    /// How many folders there are to delete.
-    pub of: usize,
-    /// Bytes that are free now.
-    pub bytes_freed: u64,
 }
 
 impl PruneReport {
@@ -289,11 +278,7 @@ impl PrunePlan {
 
     /// Decides anew, then deletes what both say. One folder that fails does not keep the others. As all manifests were
     /// just read, the index of them is brought up to date too.
-    pub async fn execute(
-        self,
-        repository: &Repository,
-        progress: impl Fn(PruneProgress),
-    ) -> Result<PruneReport, PruneError> {
+    pub async fn execute(self, repository: &Repository) -> Result<PruneReport, PruneError> {
         // A reconstructed description may rest on a backup that is about to be deleted. A full
         // store must be pruned all the same.
         let _ = repository.recreate_history_metadata(&self.listing.cluster, &self.history).await;
@@ -301,12 +286,8 @@ impl PrunePlan {
             repository.update_index(&self.listing.cluster, &self.listing.backups, self.now).await;
             return Ok(PruneReport::default());
         }
-        let Self { backups, orphans, old_history, policy, options, now, listing, .. } = self;
-        let planned: BTreeSet<BackupId> = {
-            let backups = backups.iter().filter(|p| !p.decision.keep).map(|p| p.decision.id);
-            let orphans = orphans.iter().filter(|o| o.fate == OrphanFate::Remove).map(|o| o.id);
-            backups.chain(orphans).collect()
-        };
+        let planned: BTreeSet<BackupId> = self.removals().collect();
+        let Self { backups, old_history, policy, options, now, listing, .. } = self;
         let again = repository.backups_again(listing).await?;
         let mut again = Self::of(repository, again, &policy, now, options).await?;
         again.samples_locked = self.samples_locked;
@@ -320,7 +301,7 @@ impl PrunePlan {
         // Segments go in parallel, so a concurrent verification sees gaps. Pruning does not depend on
         // these notes, and one that is left behind goes with a later run.
         let _ = write_notes(repository, &again.interim_notes).await;
-        let mut report = again.delete(repository, &planned, progress).await;
+        let mut report = again.delete(repository, &planned).await;
         if !is_noted {
             report.failed.extend(again.note_gaps(repository).await.err());
         }
@@ -364,17 +345,11 @@ impl PrunePlan {
         )
     }
 
-    async fn delete(
-        &self,
-        repository: &Repository,
-        planned: &BTreeSet<BackupId>,
-        progress: impl Fn(PruneProgress),
-    ) -> PruneReport {
+    async fn delete(&self, repository: &Repository, planned: &BTreeSet<BackupId>) -> PruneReport {
         // The oldest first, should this be cut.
         let jobs: Vec<_> = self.jobs(planned).into_iter().rev().collect();
-        let of = jobs.len();
         let sweep = &Sweep::new(repository, &self.listing.cluster, self.now);
-        let (mut report, mut done) = (PruneReport::default(), 0);
+        let mut report = PruneReport::default();
         let is_sampled = |job: &SweepTask<'_>| self.samples_locked && job.is_segment();
         let groups: Vec<_> = jobs.chunk_by(|a, b| is_sampled(a) == is_sampled(b)).collect();
         for mut rest in groups {
@@ -386,9 +361,7 @@ impl PrunePlan {
                 let mut swept = stream::iter(swept).buffer_unordered(self.options.parallel.max(1));
                 let locked_before = report.locked.len();
                 while let Some(part) = swept.next().await {
-                    done += 1;
                     report.add(part);
-                    progress(PruneProgress { done, of, bytes_freed: report.bytes_freed });
                 }
                 // Locks expire in the order of the segments. Ever rarer samples still find the end
                 // of a legal hold on the oldest ones.
@@ -492,24 +465,4 @@ fn plan_orphan(
         OrphanFate::Remove
     };
     PlannedOrphan { id: orphan.id, bytes: orphan.stored_bytes(), age, fate }
-}
-
-impl fmt::Display for PrunePlan {
-    /// A line each: what happens, to what, why.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for PlannedBackup { decision: RetentionDecision { id, keep, reasons }, .. } in &self.backups
-        {
-            let verdict = if *keep { "keep" } else { "remove" };
-            let reasons: Vec<_> = reasons.iter().map(RetentionReason::to_string).collect();
-            writeln!(f, "{verdict:7} {id}  {}", reasons.join(", "))?;
-        }
-        for PlannedOrphan { id, age, fate, .. } in &self.orphans {
-            let verdict = if *fate == OrphanFate::Remove { "remove" } else { "keep" };
-            writeln!(f, "{verdict:7} {id}  no backup, {} h old: {fate}", age.as_hours())?;
-        }
-        for (id, error) in &self.unreadable {
-            writeln!(f, "{:7} {id}  {error}", "keep")?;
-        }
-        Ok(())
-    }
 }

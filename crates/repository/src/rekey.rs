@@ -88,8 +88,7 @@ pub struct RekeyedBackup {
     pub locked: Vec<String>,
 }
 
-/// Encrypts a backup to `recipients` and to nobody else. `progress` is called with the bytes of each object
-/// done.
+/// Encrypts a backup to `recipients` and to nobody else.
 pub async fn rekey(
     store: &Store,
     cluster: &ClusterName,
@@ -97,7 +96,6 @@ pub async fn rekey(
     identities: &Identities,
     recipients: &Recipients,
     bandwidth: Option<&Bandwidth>,
-    progress: impl Fn(u64) + Clone + Send + 'static,
 ) -> Result<RekeyedBackup, RekeyError> {
     if recipients.is_empty() {
         return Err(RekeyError::NoRecipients);
@@ -110,7 +108,7 @@ pub async fn rekey(
     }
     let generation = folder.next_generation()?;
     let anew = NewGeneration { folder: &folder, generation, identities, recipients, bandwidth };
-    let manifest = anew.write(current, progress).await?;
+    let manifest = anew.write(current).await?;
     let locked = folder.delete_older_than(generation).await?;
     Ok(RekeyedBackup { manifest, is_rewritten: true, locked })
 }
@@ -197,20 +195,13 @@ struct NewGeneration<'a> {
 
 impl NewGeneration<'_> {
     /// Writes the objects, then their manifest.
-    async fn write(
-        &self,
-        current: Manifest,
-        progress: impl Fn(u64) + Clone + Send + 'static,
-    ) -> Result<Manifest, RekeyError> {
+    async fn write(&self, current: Manifest) -> Result<Manifest, RekeyError> {
         let expected = current.expected_db();
-        let object = self
-            .reseal_object(ObjectKind::Db, &current.object.name, expected, progress.clone())
-            .await?;
+        let object = self.reseal_object(ObjectKind::Db, &current.object.name, expected).await?;
         let include = match (&current.include, current.expected_include()) {
             (Some(include), Some(expected)) => {
                 let kind = ObjectKind::Include;
-                let object =
-                    self.reseal_object(kind, &include.object.name, expected, progress).await?;
+                let object = self.reseal_object(kind, &include.object.name, expected).await?;
                 Some(IncludedFiles { object, ..include.clone() })
             }
             _ => None,
@@ -230,7 +221,6 @@ impl NewGeneration<'_> {
         kind: ObjectKind,
         from: &str,
         expected: ExpectedObject,
-        progress: impl Fn(u64) + Send + 'static,
     ) -> Result<ManifestObject, RekeyError> {
         let name = object_name(kind, self.generation, true);
         let (from, to) = (self.folder.path(from), self.folder.path(&name));
@@ -243,7 +233,7 @@ impl NewGeneration<'_> {
             bandwidth: self.bandwidth,
         };
         let store = self.folder.store;
-        let stored = codec::reseal(store, &resealing, progress).await?;
+        let stored = codec::reseal(store, &resealing).await?;
         // The older one is deleted on the word of the store; so hear it.
         codec::prove_stored(store, &to, &stored).await?;
         Ok(ManifestObject { name, stored })

@@ -7,6 +7,7 @@ mod history;
 mod listing_common;
 
 use codec::{Encoding, Identities, Recipients};
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use listing_common::{Place, days_ago, now, place};
 use repository::{
@@ -14,7 +15,7 @@ use repository::{
     checks::DamageNote,
     copy::{CopyError, CopyOptions, CopyOutcome, CopyReport, CopyStorage, copy},
     keep::Pin,
-    lease::{self, Holder, SystemClock, Terms, WriterLease},
+    lease::{self, Clock, Holder, SystemClock, Terms, WriterLease},
     listing::{Listing, State},
     manifest::{Compression, Encryption, IncludedFiles, ManifestObject, ObjectKind, object_name},
 };
@@ -30,7 +31,31 @@ fn options(storage: CopyStorage) -> CopyOptions {
         holder: Holder::named("the copier"),
         terms: Terms::default(),
         clock: Arc::new(SystemClock::default()),
-        progress: Arc::new(|_| {}),
+    }
+}
+
+/// Runs `hook` whenever the time is read, which a copy first does after it has listed the backups.
+fn after_listing(hook: impl Fn() + Send + Sync + 'static) -> Arc<dyn Clock> {
+    Arc::new(HookedClock { clock: SystemClock::default(), hook: Box::new(hook) })
+}
+
+struct HookedClock {
+    clock: SystemClock,
+    hook: Box<dyn Fn() + Send + Sync>,
+}
+
+impl Clock for HookedClock {
+    fn now(&self) -> Timestamp {
+        (self.hook)();
+        self.clock.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.clock.monotonic()
+    }
+
+    fn sleep(&self, wait: Duration) -> BoxFuture<'static, ()> {
+        self.clock.sleep(wait)
     }
 }
 
@@ -320,7 +345,7 @@ async fn a_backup_that_is_pruned_while_others_are_copied_is_told_as_pruned() {
             (from.backup(days_ago(3)), from.backup(days_ago(2)), from.backup(days_ago(1)));
         let folder = from.store.url().trim_start_matches("file://").to_owned();
         let folder = format!("{folder}/{}", from.folder(pruned));
-        let progress = Arc::new(move |_| {
+        let clock = after_listing(move || {
             // The second time it is gone already.
             let _ = match all_of_it {
                 true => std::fs::remove_dir_all(&folder),
@@ -328,7 +353,7 @@ async fn a_backup_that_is_pruned_while_others_are_copied_is_told_as_pruned() {
                     .and_then(|()| std::fs::remove_file(format!("{folder}db.zst"))),
             };
         });
-        let options = CopyOptions { progress, ..options(CopyStorage::AsIs) };
+        let options = CopyOptions { clock, ..options(CopyStorage::AsIs) };
         let report = run(&from, &to, &[old, pruned, new], &options).await;
         assert!(report.is_complete(), "{report:?}");
         assert!(matches!(outcome(&report, pruned), CopyOutcome::Pruned), "{report:?}");
@@ -343,8 +368,8 @@ async fn an_original_that_has_its_manifest_but_not_its_object_is_a_failure() {
     let (old, new) = (from.backup(days_ago(2)), from.backup(days_ago(1)));
     let folder = from.store.url().trim_start_matches("file://").to_owned();
     let object = format!("{folder}/{}db.zst", from.folder(new));
-    let progress = Arc::new(move |_| drop(std::fs::remove_file(&object)));
-    let options = CopyOptions { progress, ..options(CopyStorage::AsIs) };
+    let clock = after_listing(move || drop(std::fs::remove_file(&object)));
+    let options = CopyOptions { clock, ..options(CopyStorage::AsIs) };
     let report = run(&from, &to, &[old, new], &options).await;
     assert!(matches!(outcome(&report, new), CopyOutcome::Failed(_)), "{report:?}");
 }

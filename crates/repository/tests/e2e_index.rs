@@ -49,7 +49,7 @@ async fn prune(repository: &Repository, keep: u16, day: i64) -> String {
     let plan =
         PrunePlan::new(repository, &cluster(), &policy, days_ago(-day), PruneOptions::default())
             .await;
-    assert!(plan.unwrap().execute(repository, |_| {}).await.unwrap().is_complete());
+    assert!(plan.unwrap().execute(repository).await.unwrap().is_complete());
     let [index] = repository.store().list("prod/index/").await.unwrap().try_into().unwrap();
     index.path
 }

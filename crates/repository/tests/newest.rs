@@ -68,7 +68,7 @@ async fn after_prune(place: &Place, rules: serde_json::Value) -> Vec<BackupId> {
     let options = PruneOptions::default();
     let plan =
         PrunePlan::new(&place.repository, &place.cluster, &policy(rules), now(), options).await;
-    assert!(plan.unwrap().execute(&place.repository, |_| {}).await.unwrap().is_complete());
+    assert!(plan.unwrap().execute(&place.repository).await.unwrap().is_complete());
     let mut ids: Vec<_> = list(place).await.backups.iter().map(|backup| backup.id()).collect();
     ids.sort();
     ids
@@ -177,7 +177,6 @@ async fn somebody_can_say_that_a_cluster_began_anew() {
         holder: Holder::named("the copier"),
         terms: Terms::default(),
         clock: Arc::new(SystemClock::default()),
-        progress: Arc::new(|_| {}),
     };
     copy(&place.repository, &other.repository, &place.cluster, &[second], &options).await.unwrap();
     assert_eq!(newest(&other).await, second, "a copy goes by it too");

@@ -15,7 +15,7 @@ use repository::{
     keep::Pin,
     lease::{self, BackupRun, Holder, SystemClock, Terms, WriterLease},
     listing::{Listing, State},
-    prune::{OrphanFate, PruneError, PruneOptions, PrunePlan, PruneProgress, PruneReport},
+    prune::{OrphanFate, PruneError, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -34,7 +34,7 @@ async fn plan_at(place: &Place, policy: &Policy, now: Timestamp) -> PrunePlan {
 }
 
 async fn prune(place: &Place, policy: &Policy) -> PruneReport {
-    plan(place, policy).await.execute(&place.repository, |_| {}).await.unwrap()
+    plan(place, policy).await.execute(&place.repository).await.unwrap()
 }
 
 async fn list(place: &Place) -> Listing {
@@ -57,12 +57,13 @@ async fn what_the_policy_does_not_keep_goes_with_everything_in_its_folder() {
         all.push(place.backup(days_ago(day)));
     }
     let plan = plan(&place, &last(2)).await;
-    let printed = plan.to_string();
+    let reasons = plan.backups.iter().flat_map(|planned| &planned.decision.reasons);
+    let printed: String = reasons.map(ToString::to_string).collect();
     assert!(printed.contains("last 2 of 2") && printed.contains("no rule keeps it"), "{printed}");
     let to_free = plan.bytes_to_free();
     assert_eq!(ids(&list(&place).await).len(), 5, "a plan deletes nothing");
 
-    let report = plan.execute(&place.repository, |_| {}).await.unwrap();
+    let report = plan.execute(&place.repository).await.unwrap();
     assert!(report.is_complete());
     assert_eq!(report.removed, [all[4], all[3], all[2]]);
     assert_eq!(report.bytes_freed, to_free);
@@ -80,7 +81,7 @@ async fn a_pin_set_after_the_plan_still_holds() {
     let plan = plan(&place, &last(1)).await;
     let pin = Pin::new(old, None, None, now());
     place.repository.pin(&place.cluster, &"late".parse().unwrap(), &pin).await.unwrap();
-    let report = plan.execute(&place.repository, |_| {}).await.unwrap();
+    let report = plan.execute(&place.repository).await.unwrap();
     assert!(report.removed.is_empty());
     assert_eq!(ids(&list(&place).await).len(), 2);
 }
@@ -110,7 +111,7 @@ async fn nothing_goes_when_the_newest_is_gone_or_damaged_since_the_plan() {
             place.store.delete(&(place.folder(new) + "manifest.json")).await.unwrap();
         }
         let before = place.paths().await;
-        let error = plan.execute(&place.repository, |_| {}).await.unwrap_err();
+        let error = plan.execute(&place.repository).await.unwrap_err();
         assert!(matches!(error, PruneError::Changed { id, .. } if id == new), "{error}");
         assert_eq!(place.paths().await, before);
     }
@@ -153,7 +154,7 @@ async fn remains_of_broken_backups_go_after_the_grace_period_and_their_doors_sta
     assert!(late.unwrap_err().is_exists());
     let later = now() + SignedDuration::from_hours(24 * 30);
     let plan = plan_at(&place, &Policy::default(), later).await;
-    let report = plan.execute(&place.repository, |_| {}).await.unwrap();
+    let report = plan.execute(&place.repository).await.unwrap();
     assert_eq!(report.removed, [young, old]);
     assert!(!place.paths().await.iter().any(|path| path.starts_with(&place.folder(old))));
 }
@@ -175,7 +176,7 @@ async fn the_run_of_whoever_holds_the_lease_stays_however_old_its_name() {
 
     let plan = plan(&place, &last(1)).await;
     assert_eq!(plan.orphans[0].fate, OrphanFate::Running);
-    assert!(plan.execute(&place.repository, |_| {}).await.unwrap().removed.is_empty());
+    assert!(plan.execute(&place.repository).await.unwrap().removed.is_empty());
     let mut manifest = listing_common::manifest(&place.cluster, id, b"half");
     manifest.fence = lease.fence();
     lease.commit(&manifest).await.unwrap();
@@ -192,7 +193,7 @@ async fn an_orphan_that_is_committed_after_the_plan_is_a_backup() {
     assert_eq!(plan.orphans[0].fate, OrphanFate::Remove);
     let manifest = listing_common::manifest(&place.cluster, late, b"half");
     place.put(late, "manifest.json", &serde_json::to_vec(&manifest).unwrap());
-    assert!(plan.execute(&place.repository, |_| {}).await.unwrap().removed.is_empty());
+    assert!(plan.execute(&place.repository).await.unwrap().removed.is_empty());
     assert_eq!(list(&place).await.get(late).unwrap().state, State::Whole);
 }
 
@@ -219,7 +220,7 @@ async fn what_the_store_locks_is_reported_and_left_whole_and_the_rest_goes() {
     let store = Store::new(Locking { store: place.store.clone(), locked: locked.to_vec() });
     let repository = Repository::open(store).await.unwrap();
     let plan = plan(&place, &last(1)).await;
-    let report = plan.execute(&repository, |_| {}).await.unwrap();
+    let report = plan.execute(&repository).await.unwrap();
     assert_eq!(report.removed, [free]);
     assert_eq!((report.locked.len(), report.failed.len()), (2, 0), "{report:?}");
     assert!(!report.is_complete());
@@ -241,13 +242,9 @@ async fn a_store_that_is_gone_is_not_asked_for_every_object() {
     }
     let (store, faults) = faulty(place.store.clone());
     let repository = Repository::open(store).await.unwrap();
-    let cut = |progress: PruneProgress| {
-        // The first is deleted; then the cable is pulled.
-        if progress.done == 1 {
-            faults.cut_at(faults.operations() + 1);
-        }
-    };
-    let report = plan(&place, &last(1)).await.execute(&repository, cut).await.unwrap();
+    // The cable is pulled after the listing and a few deletions.
+    faults.cut_at(faults.operations() + 40);
+    let report = plan(&place, &last(1)).await.execute(&repository).await.unwrap();
     assert!(report.untried > 50, "{} untried", report.untried);
     assert!(!report.is_complete());
 }
@@ -259,10 +256,7 @@ async fn two_that_prune_at_once_do_not_disturb_each_other() {
         place.backup(days_ago(day));
     }
     let (one, two) = (plan(&place, &last(2)).await, plan(&place, &last(3)).await);
-    let (one, two) = futures::join!(
-        one.execute(&place.repository, |_| {}),
-        two.execute(&place.repository, |_| {})
-    );
+    let (one, two) = futures::join!(one.execute(&place.repository), two.execute(&place.repository));
     assert!(one.unwrap().is_complete() && two.unwrap().is_complete());
     assert_eq!(ids(&list(&place).await).len(), 2);
 }
@@ -319,7 +313,7 @@ async fn a_prune_that_is_cut_at_any_operation_is_completed_by_the_next() {
     let options = PruneOptions::default();
     let run = async |repository: &Repository, place: &Place| {
         let plan = PrunePlan::new(repository, &place.cluster, &last(2), now(), options).await?;
-        plan.execute(repository, |_| {}).await
+        plan.execute(repository).await
     };
     let before = faults.operations();
     assert!(run(&repository, &clean).await.unwrap().is_complete());

@@ -65,7 +65,7 @@ impl Folder {
 
 async fn put(store: &Store, path: &str, content: &[u8], encoding: &Encoding) -> ExpectedObject {
     let input = io::Cursor::new(content.to_vec());
-    let uploaded = codec::upload(store, path, input, encoding, |_| ()).await.unwrap();
+    let uploaded = codec::upload(store, path, input, encoding).await.unwrap();
     let ObjectEnds { content, stored } = uploaded.finish().await.unwrap();
     ExpectedObject { content, stored, recipients: encoding.recipients.keys() }
 }
@@ -76,7 +76,7 @@ async fn get(
     expected: &ExpectedObject,
     identities: &Identities,
 ) -> Result<Vec<u8>, CodecError> {
-    let output = codec::download(store, path, expected, identities, Vec::new(), |_| ()).await?;
+    let output = codec::download(store, path, expected, identities, Vec::new()).await?;
     assert_eq!(output.ends.content, expected.content);
     Ok(output.output)
 }
@@ -161,7 +161,7 @@ async fn listed(store: &Store) -> Vec<String> {
 async fn rekeyed(store: &Store, from: usize, to: usize) -> Result<bool, RekeyError> {
     let (cluster, id) = names();
     let recipients = identities(to).recipients();
-    let rekeyed = rekey(store, &cluster, id, &identities(from), &recipients, None, |_| ()).await?;
+    let rekeyed = rekey(store, &cluster, id, &identities(from), &recipients, None).await?;
     assert!(rekeyed.locked.is_empty());
     Ok(rekeyed.is_rewritten)
 }
@@ -204,9 +204,8 @@ async fn what_is_no_backup_is_not_rekeyed() {
     assert!(matches!(error, RekeyError::NoBackup { .. }), "{error}");
     let (cluster, id) = names();
     let nobody = Recipients::none();
-    let error = rekey(&folder.store, &cluster, id, &identities(0), &nobody, None, |_| ())
-        .await
-        .unwrap_err();
+    let error =
+        rekey(&folder.store, &cluster, id, &identities(0), &nobody, None).await.unwrap_err();
     assert!(matches!(error, RekeyError::NoRecipients), "{error}");
 }
 

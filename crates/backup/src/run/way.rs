@@ -261,7 +261,7 @@ impl<'j> TargetRun<'_, 'j> {
         let repository = Repository::open(self.target.store.clone()).await?;
         let plan =
             PrunePlan::new(&repository, cluster, policy, now, PruneOptions::default()).await?;
-        plan.execute(&repository, |_| {}).await
+        plan.execute(&repository).await
     }
 }
 

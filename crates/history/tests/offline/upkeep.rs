@@ -31,7 +31,7 @@ impl Archive {
         let policy = Policy { keep_last, ..Policy::default() };
         let plan =
             PrunePlan::new(repository, cluster, &policy, Timestamp::now(), PruneOptions::default());
-        assert!(plan.await.unwrap().execute(repository, drop).await.unwrap().is_complete());
+        assert!(plan.await.unwrap().execute(repository).await.unwrap().is_complete());
     }
 }
 

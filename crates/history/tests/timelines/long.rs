@@ -205,7 +205,7 @@ async fn a_scheduled_prune_samples_locked_segments_and_waits_a_day() {
     let other = Policy::default();
     assert_eq!(find(&policy, now + 7200), Some(old));
     assert_eq!([find(&policy, now + 86_400), find(&policy, 0), find(&other, now)], [None; 3]);
-    assert_eq!(plan().await.execute(repository, drop).await.unwrap().locked.len(), old);
+    assert_eq!(plan().await.execute(repository).await.unwrap().locked.len(), old);
 
     // A hold on the oldest segments does not keep the rest.
     faults.lock(|path| path.contains("Z/000000000000000000"));

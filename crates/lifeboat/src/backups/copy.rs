@@ -158,7 +158,6 @@ impl CopyArgs {
             holder: Holder::this_process(),
             terms: Terms { patience: WRITER_PATIENCE, ..Terms::default() },
             clock: Arc::new(SystemClock::default()),
-            progress: Arc::new(|_| {}),
         })
     }
 

@@ -176,7 +176,7 @@ impl PruneArgs {
         let old_revisions = plan.old_revisions.clone();
         let report = match self.dry_run {
             true => None,
-            false => Some(plan.execute(repository, |_| {}).await?),
+            false => Some(plan.execute(repository).await?),
         };
         if let Some(report) = &report {
             decisions.iter_mut().for_each(|decision| decision.look_up(report));

@@ -134,16 +134,9 @@ async fn rekey_backups(
     let mut rows = Vec::new();
     for id in ids {
         let bandwidth = encoding.bandwidth.as_ref();
-        let rekeyed = rekey(
-            repository.store(),
-            cluster,
-            id,
-            identities,
-            &encoding.recipients,
-            bandwidth,
-            |_| {},
-        )
-        .await?;
+        let rekeyed =
+            rekey(repository.store(), cluster, id, identities, &encoding.recipients, bandwidth)
+                .await?;
         let result = if rekeyed.is_rewritten { "rekeyed" } else { "present" };
         let locked = rekeyed.locked.clone();
         let done = DoneJson { cluster, name: id, result, locked };

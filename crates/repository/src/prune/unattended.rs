@@ -52,7 +52,7 @@ impl UnattendedPruner {
         let segments: usize = plan.history.timelines.iter().map(|it| it.segments.len()).sum();
         let (at, policy) = (plan.now, plan.policy.clone());
         self.lock().remove(&name);
-        let report = PrunePlan { samples_locked: true, ..plan }.execute(repository, drop).await?;
+        let report = PrunePlan { samples_locked: true, ..plan }.execute(repository).await?;
         if segments >= LONG_HISTORY_SEGMENTS && report.failed.is_empty() {
             self.lock().insert(name, LastPrune { at, policy, locked: report.count_locked() });
         }
