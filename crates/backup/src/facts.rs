@@ -67,7 +67,7 @@ pub(crate) fn etcd_of(
         total_key: survey.pairs(),
         live_keys,
         hash_kv: hashkv::of_snapshot(hash_kv),
-        members: survey.members.iter().map(member_of_snapshot).collect(),
+        members: survey.members.iter().map(describe_member).collect(),
         doubt: None,
         encryption_keys: Some(counts.into_counts().map(needed).collect()),
     })
@@ -85,14 +85,7 @@ impl ClusterAnswers {
         let list = connection.members().await.ok();
         let is_proxy = list.as_ref().is_some_and(|it| connection.check_member(status, it).is_err());
         let members = match list {
-            Some(list) if list.lists_proxies() => {
-                let stored = snapshot.members.iter().cloned().map(|member| {
-                    let etcd_schema::Member { id, name, peer_urls, client_urls, is_learner } =
-                        member;
-                    etcd_live::Member { id, name, peer_urls, client_urls, is_learner }
-                });
-                stored.collect()
-            }
+            Some(list) if list.lists_proxies() => snapshot.members.clone(),
             list => list.unwrap_or_default().members,
         };
         Self {
@@ -108,7 +101,7 @@ impl ClusterAnswers {
         etcd.version = Some(self.version);
         etcd.cluster_id = Some(self.cluster_id.to_string());
         if !self.members.is_empty() {
-            etcd.members = self.members.iter().map(member_of_cluster).collect();
+            etcd.members = self.members.iter().map(describe_member).collect();
         }
     }
 }
@@ -128,18 +121,8 @@ pub(crate) fn doubt_of(member: &Candidate) -> Option<SourceDoubt> {
     }
 }
 
-/// Converts a snapshot's member to the form that a manifest has.
-pub fn member_of_snapshot(member: &etcd_schema::Member) -> Member {
-    Member {
-        id: member.id.to_string(),
-        name: member.name.clone(),
-        peer_urls: member.peer_urls.clone(),
-        client_urls: member.client_urls.clone(),
-        learner: member.is_learner,
-    }
-}
-
-pub(crate) fn member_of_cluster(member: &etcd_live::Member) -> Member {
+/// A member as a manifest records it.
+pub fn describe_member(member: &etcd_schema::Member) -> Member {
     Member {
         id: member.id.to_string(),
         name: member.name.clone(),

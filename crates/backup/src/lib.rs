@@ -28,7 +28,7 @@ pub mod verify;
 
 pub use error::{BackupError, TargetError};
 pub use event::{Event, Watcher};
-pub use facts::{Facts, member_of_snapshot};
+pub use facts::{Facts, describe_member};
 pub use hashkv::HashKvPolicy;
 pub use names::NameDoubt;
 pub use objects::check_objects;

@@ -9,9 +9,7 @@ use std::error::Error;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -23,8 +21,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Uri};
-use tower::Service;
+use tonic::transport::Channel;
 
 use crate::endpoint::{Endpoint, Scheme, Target};
 use crate::options::{ConnectOptions, KEEPALIVE_TIME_MIN};
@@ -150,6 +147,10 @@ impl Dialer {
                 .http2_keep_alive_interval(self.options.keepalive_time.max(KEEPALIVE_TIME_MIN))
                 .keep_alive_timeout(self.options.keepalive_timeout)
                 .keep_alive_while_idle(false);
+        let connector = tower::service_fn(move |_| {
+            let connecting = connector.clone().connect();
+            async { connecting.await.map_err(|error| DialFailure(Arc::new(error))) }
+        });
         match timeout(after, connecting.connect_with_connector(connector)).await {
             Err(_) => Err(Arc::new(DialError::TimedOut { after })),
             Ok(Ok(channel)) => Ok(channel),
@@ -245,21 +246,6 @@ impl Connector {
                 None => DialError::Handshake(error),
             }),
         }
-    }
-}
-
-impl Service<Uri> for Connector {
-    type Response = Stream;
-    type Error = DialFailure;
-    type Future = Pin<Box<dyn Future<Output = Result<Stream, DialFailure>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), DialFailure>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async { connector.connect().await.map_err(|error| DialFailure(Arc::new(error))) })
     }
 }
 

@@ -5,7 +5,7 @@
 use units::Revision;
 
 use etcd_rpc::{AlarmType, ResponseHeader};
-use etcd_schema::{ClusterId, MemberId};
+use etcd_schema::{ClusterId, Member, MemberId};
 
 /// Who answered, and where its history stood.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -108,21 +108,6 @@ pub struct Members {
     pub header: Header,
     /// In ascending order of their ids.
     pub members: Vec<Member>,
-}
-
-/// One member of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
-    /// Its id.
-    pub id: MemberId,
-    /// Its name; empty until it has started for the first time.
-    pub name: String,
-    /// Where it listens for the other members.
-    pub peer_urls: Vec<String>,
-    /// Where it listens for clients; empty until it has started for the first time.
-    pub client_urls: Vec<String>,
-    /// It has no vote yet.
-    pub is_learner: bool,
 }
 
 impl From<etcd_rpc::MemberListResponse> for Members {

@@ -157,7 +157,6 @@ pub struct SnapshotStream {
     peer: Peer,
     messages: Streaming<SnapshotResponse>,
     stall_timeout: Duration,
-    version: String,
     progress: Progress,
     state: State,
 }
@@ -194,7 +193,6 @@ impl SnapshotStream {
             peer,
             messages,
             stall_timeout,
-            version: first.version,
             state: State::First(first.remaining_bytes, first.blob),
         })
     }
@@ -207,11 +205,6 @@ impl SnapshotStream {
     /// Bytes of the database handed out so far.
     pub fn received(&self) -> u64 {
         self.progress.received()
-    }
-
-    /// The storage version that the server names, such as `3.6.0`; empty before etcd 3.6.
-    pub fn version(&self) -> &str {
-        &self.version
     }
 
     /// The endpoint that sends.

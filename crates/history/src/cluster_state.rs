@@ -87,14 +87,7 @@ impl ClusterState {
 
     /// Returns the manifest's description of the cluster with the sampled members and version.
     pub(crate) fn update_manifest(&self, etcd: &manifest::Etcd) -> manifest::Etcd {
-        let members = self.parse_members().into_iter().map(|member| manifest::Member {
-            id: member.id.to_string(),
-            name: member.name,
-            peer_urls: member.peer_urls,
-            client_urls: member.client_urls,
-            learner: member.is_learner,
-        });
-        let members: Vec<_> = members.collect();
+        let members: Vec<_> = self.parse_members().iter().map(backup::describe_member).collect();
         manifest::Etcd {
             version: Some(self.version.clone()),
             members: if members.is_empty() { etcd.members.clone() } else { members },

@@ -222,7 +222,7 @@ impl NewClusterArgs {
         pinned: Option<PinnedPoint>,
     ) -> Result<PlannedCluster, Failure> {
         let members: Vec<_> =
-            point.snapshot.survey().members.iter().map(backup::member_of_snapshot).collect();
+            point.snapshot.survey().members.iter().map(backup::describe_member).collect();
         let planned = self.plan_cluster(Some(&members))?;
         if planned.has_former_members {
             info_line!("note: using the members from the snapshot: {}", planned.initial_cluster());

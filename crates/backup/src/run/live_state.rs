@@ -1,6 +1,6 @@
 //! What a running cluster reports around a volume snapshot, and the checks that follow from it.
 
-use crate::{error::BackupError, facts::member_of_cluster, run::volume::VolumeError};
+use crate::{error::BackupError, facts::describe_member, run::volume::VolumeError};
 use data_dir::{Replayed, StoppedMember};
 use etcd_live::{Candidate, Connector, Endpoint, LiveError};
 use etcd_schema::ClusterId;
@@ -54,7 +54,7 @@ impl LiveState {
         reads.sort_by_key(|read| read.as_ref().map_or(i64::MAX, |(header, _)| header.revision.0));
         let (header, connection) = reads.swap_remove(0)?;
         let members =
-            connection.real_members().await?.members.iter().map(member_of_cluster).collect();
+            connection.real_members().await?.members.iter().map(describe_member).collect();
         let (cluster_id, revision, term) = (header.cluster_id, header.revision, header.raft_term);
         Ok(Self { at, cluster_id, version, members, revision, index, term })
     }

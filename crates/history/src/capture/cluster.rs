@@ -142,10 +142,7 @@ impl Recording<'_> {
         // The revision is read last, so that nothing in the sample is newer.
         let Status { header, version, storage_version, errors, db_size, db_size_quota, .. } =
             connection.status().await?;
-        let members = members.into_iter().map(|it| {
-            let etcd_live::Member { id, name, peer_urls, client_urls, is_learner } = it;
-            Member { id, peer_urls, is_learner, name, client_urls }.encode()
-        });
+        let members = members.iter().map(Member::encode);
         let mut alarms: Vec<_> = errors.iter().filter_map(|error| parse_alarm(error)).collect();
         alarms.sort_by_key(|it| (it.member_id, it.alarm));
         Ok((header.cluster_id == self.cluster_id).then(|| ClusterState {
