@@ -108,19 +108,9 @@ pub struct ObjectFindings {
 /// Reads a backup back, and says what is wrong with it: nothing, if it is sound.
 ///
 /// A backup that is pruned meanwhile looks like one whose objects are gone: whoever finds that lists again.
+///
+/// The Kubernetes objects of an intact database are checked as `scope` specifies.
 pub async fn verify_backup(
-    store: &Store,
-    manifest: &Manifest,
-    identities: &Identities,
-    spool_dir: &Path,
-    watcher: &Watcher,
-) -> Result<Vec<BackupProblem>, VerifyError> {
-    let scope = &ObjectScope::Skip;
-    Ok(verify_with_objects(store, manifest, identities, scope, spool_dir, watcher).await?.0)
-}
-
-/// Like [`verify_backup`], and checks the Kubernetes objects of an intact database.
-pub async fn verify_with_objects(
     store: &Store,
     manifest: &Manifest,
     identities: &Identities,

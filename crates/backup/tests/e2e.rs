@@ -72,8 +72,10 @@ fn manifests(report: BackupReport) -> Vec<Manifest> {
 fn is_sound(target: &Target, manifest: &Manifest, identities: &Identities) {
     let dir = std::env::temp_dir();
     let watcher = Watcher::none();
-    let problems = verify::verify_backup(&target.store, manifest, identities, &dir, &watcher);
-    let problems = block_on(problems).unwrap();
+    let scope = &verify::ObjectScope::Skip;
+    let problems =
+        verify::verify_backup(&target.store, manifest, identities, scope, &dir, &watcher);
+    let (problems, _) = block_on(problems).unwrap();
     assert!(problems.is_empty(), "{problems:?}");
 }
 

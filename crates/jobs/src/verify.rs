@@ -16,7 +16,7 @@ use crate::Failure;
 use advice::{Explain, Means};
 use backup::{
     Watcher,
-    verify::{ObjectScope, verify_stored, verify_with_objects},
+    verify::{ObjectScope, verify_stored, verify_backup},
 };
 use codec::Identities;
 use history::{HistoryAccess, HistoryError, ProofOptions};
@@ -120,7 +120,7 @@ impl<'a> VerifyRequest<'a> {
                     .map(|found| (found, BackupVerdict::Checksummed))
             } else {
                 let Self { objects, spool_dir, .. } = self;
-                verify_with_objects(store, manifest, identities, objects, spool_dir, watcher)
+                verify_backup(store, manifest, identities, objects, spool_dir, watcher)
                     .await
                     .map(|(found, objects)| (found, BackupVerdict::Verified(objects)))
             };

@@ -1,15 +1,17 @@
 //! One repository's share of a run: objects, then the manifest.
 
-use super::{Job, TargetResult, TargetWriter, newest, way};
+use super::{
+    TargetResult, TargetWriter, newest,
+    way::{self, TargetRun},
+};
 use crate::{
     error::TargetError,
-    event::{Event, Watcher},
+    event::Event,
     facts::Facts,
-    spool::{AttemptFate, SpoolReader, TailError},
+    spool::{AttemptFate, TailError},
 };
 use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
 use etcd_live::one_line;
-use jiff::Timestamp;
 use repository::{
     Manifest,
     layout::object_path,
@@ -24,10 +26,7 @@ use std::{
     fs::File,
     io::{self, Read},
     os::unix::fs::FileExt,
-    sync::{
-        Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Mutex, PoisonError, atomic::Ordering},
 };
 
 /// How often a commit is tried: each time, what the one before has come to is found out first.
@@ -55,17 +54,10 @@ impl CommitProgress {
     }
 }
 
-/// All that one repository needs.
+/// One attempt to store the backup in a repository whose lease is held.
 pub(super) struct Delivery<'r, 'j> {
-    pub(super) job: &'j Job,
-    pub(super) watcher: &'j Watcher,
+    pub(super) way: &'r TargetRun<'r, 'j>,
     pub(super) writer: &'r TargetWriter<'j>,
-    pub(super) reader: SpoolReader,
-    pub(super) facts: &'r OnceLock<Facts>,
-    pub(super) packed: Option<&'r PackedFiles>,
-    pub(super) started: Timestamp,
-    pub(super) has_new_cluster_id: &'r AtomicBool,
-    pub(super) commit: &'r CommitProgress,
 }
 
 impl Delivery<'_, '_> {
@@ -78,7 +70,7 @@ impl Delivery<'_, '_> {
         };
         if let Ok(manifest) = &delivered {
             let manifest = Box::new(manifest.clone());
-            self.watcher.tell(Event::Committed { repository, manifest });
+            self.way.watcher.tell(Event::Committed { repository, manifest });
         }
         delivered
     }
@@ -94,11 +86,13 @@ impl Delivery<'_, '_> {
     async fn store_db(&self) -> Result<ObjectEnds, TargetError> {
         let mut failures = 0;
         loop {
-            let Some(tail) = self.reader.tail().await else { return Err(TargetError::NoSnapshot) };
+            let Some(tail) = self.way.reader.tail().await else {
+                return Err(TargetError::NoSnapshot);
+            };
             let attempt = tail.attempt();
             let uploaded = self.upload(ObjectKind::Db, tail.digested()).await;
-            let error = match (uploaded, self.reader.fate_so_far(attempt)) {
-                (Ok(uploaded), _) => match self.reader.wait_for_fate(attempt).await {
+            let error = match (uploaded, self.way.reader.fate_so_far(attempt)) {
+                (Ok(uploaded), _) => match self.way.reader.wait_for_fate(attempt).await {
                     AttemptFate::Proved => match self.complete(ObjectKind::Db, uploaded).await {
                         Ok(ends) => return Ok(ends),
                         Err(error) => error,
@@ -123,7 +117,7 @@ impl Delivery<'_, '_> {
 
     /// The tar is complete and nobody's verdict is waited for, so it is stored at once.
     async fn store_include(&self) -> Result<Option<ObjectEnds>, TargetError> {
-        let Some(packed) = self.packed else { return Ok(None) };
+        let Some(packed) = self.way.packed else { return Ok(None) };
         let mut failures = 0;
         loop {
             let file = packed.file.try_clone().map_err(TargetError::Reopen)?;
@@ -143,7 +137,7 @@ impl Delivery<'_, '_> {
     }
 
     async fn wait_or_fail(&self, error: TargetError, failures: u32) -> Result<(), TargetError> {
-        let options = &self.job.options;
+        let options = &self.way.job.options;
         let makes_room = options.make_room.contains_key(&self.writer.target.name);
         let cannot_pass = !error.is_retryable() || makes_room && way::is_full(&error);
         if failures >= options.uploads_max || cannot_pass {
@@ -151,7 +145,7 @@ impl Delivery<'_, '_> {
         }
         let again_in = options.back_off.saturating_mul(1 << (failures - 1).min(16));
         let repository = self.writer.index;
-        self.watcher.tell(Event::UploadFailed { repository, why: one_line(&error), again_in });
+        self.way.watcher.tell(Event::UploadFailed { repository, why: one_line(&error), again_in });
         options.clock.sleep(again_in).await;
         Ok(())
     }
@@ -162,7 +156,7 @@ impl Delivery<'_, '_> {
         input: Box<dyn DigestedRead>,
     ) -> Result<PendingUpload, TargetError> {
         let target = self.writer.target;
-        let (repository, watcher) = (self.writer.index, self.watcher.clone());
+        let (repository, watcher) = (self.writer.index, self.way.watcher.clone());
         let progress = move |bytes| {
             if kind == ObjectKind::Db {
                 watcher.tell(Event::Uploaded { repository, bytes });
@@ -204,13 +198,13 @@ impl Delivery<'_, '_> {
     }
 
     fn facts(&self) -> &Facts {
-        self.facts.get().expect("facts are told before the spool is proved")
+        self.way.facts.get().expect("facts are told before the spool is proved")
     }
 
     fn path(&self, kind: ObjectKind) -> String {
         let TargetWriter { target, id, .. } = self.writer;
         let name = object_name(kind, FIRST_GENERATION, target.encoding.is_encrypted());
-        object_path(&self.job.cluster, *id, &name)
+        object_path(&self.way.job.cluster, *id, &name)
     }
 
     fn build_manifest(&self, db: ObjectEnds, include: Option<ObjectEnds>) -> Manifest {
@@ -221,7 +215,7 @@ impl Delivery<'_, '_> {
             name: object_name(kind, FIRST_GENERATION, is_encrypted),
             stored,
         };
-        let include = include.zip(self.packed).map(|(ends, packed)| IncludedFiles {
+        let include = include.zip(self.way.packed).map(|(ends, packed)| IncludedFiles {
             object: object(ObjectKind::Include, ends.stored),
             tar: ends.content,
             paths: packed.paths.clone(),
@@ -230,14 +224,14 @@ impl Delivery<'_, '_> {
             format: FORMAT,
             generation: FIRST_GENERATION,
             id: *id,
-            cluster: self.job.cluster.clone(),
+            cluster: self.way.job.cluster.clone(),
             fence: lease.fence(),
             source,
-            started: self.started,
-            finished: self.job.options.clock.now(),
-            scheduled_for: self.job.options.scheduled_for,
-            history_base: self.job.options.history_base,
-            tool: self.job.options.tool.clone(),
+            started: self.way.started,
+            finished: self.way.job.options.clock.now(),
+            scheduled_for: self.way.job.options.scheduled_for,
+            history_base: self.way.job.options.history_base,
+            tool: self.way.job.options.tool.clone(),
             etcd,
             db: db.content,
             object: object(ObjectKind::Db, db.stored),
@@ -252,18 +246,20 @@ impl Delivery<'_, '_> {
     async fn register(&self) {
         let Some(cluster_id) = &self.facts().etcd.cluster_id else { return };
         let TargetWriter { index, repository, .. } = self.writer;
-        let now = self.job.options.clock.now();
-        let (cluster, store) = (&self.job.cluster, repository.store());
+        let now = self.way.job.options.clock.now();
+        let (cluster, store) = (&self.way.job.cluster, repository.store());
         let registered = repository.register(cluster, cluster_id, now).await;
         match registered {
-            Ok(ClusterRegistration::New) => self.has_new_cluster_id.store(true, Ordering::Relaxed),
+            Ok(ClusterRegistration::New) => {
+                self.way.has_new_cluster_id.store(true, Ordering::Relaxed)
+            }
             Ok(ClusterRegistration::Differs { first }) => {
                 // A restored cluster has another id; that was told when its first backup was made.
                 if newest::is_newest_of_cluster(store, cluster, cluster_id).await.unwrap_or(false) {
                     return;
                 }
                 let found = cluster_id.clone();
-                self.watcher.tell(Event::OtherCluster { repository: *index, first, found });
+                self.way.watcher.tell(Event::OtherCluster { repository: *index, first, found });
             }
             // That this cannot be done now is no reason to have no backup.
             Ok(ClusterRegistration::Known) | Err(_) => {}
@@ -274,13 +270,13 @@ impl Delivery<'_, '_> {
     async fn commit(&self, manifest: &Manifest) -> Result<(), TargetError> {
         let unconfirmed =
             |source| TargetError::Unconfirmed { name: manifest.id.to_string(), source };
-        self.commit.record(Some(Err(unconfirmed(None))));
+        self.way.commit.record(Some(Err(unconfirmed(None))));
         match self.commit_with_retries(manifest).await {
             Err(LeaseError::Store { source, .. }) if source.is_unreachable() => {
                 Err(unconfirmed(Some(source)))
             }
             answered => {
-                self.commit.record(answered.is_ok().then(|| Ok(manifest.clone())));
+                self.way.commit.record(answered.is_ok().then(|| Ok(manifest.clone())));
                 Ok(answered?)
             }
         }
@@ -294,7 +290,7 @@ impl Delivery<'_, '_> {
                 Err(LeaseError::Store { source, .. })
                     if source.is_retryable() && tries < COMMITS_MAX =>
                 {
-                    self.job.options.clock.sleep(self.job.options.back_off).await;
+                    self.way.job.options.clock.sleep(self.way.job.options.back_off).await;
                 }
                 committed => return committed,
             }

@@ -60,14 +60,17 @@ impl<'j> TargetRun<'_, 'j> {
     /// Goes it to its end, and tells what came of it.
     pub(super) async fn run(self) -> Result<Manifest, TargetError> {
         let made = self.make_backup().await;
+        let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         match &made {
             // A capture reports neither warning, and each takes many requests.
-            Ok(_) if self.job.options.history_base => self.refresh_index().await,
-            Ok(manifest) => {
+            Ok((repository, _)) if self.job.options.history_base => {
+                repository.refresh_index(cluster, now).await;
+            }
+            Ok((repository, manifest)) => {
                 futures::join!(
-                    self.warn_if_revision_fell(),
-                    self.warn_if_name_is_doubtful(manifest),
-                    self.refresh_index()
+                    self.warn_if_revision_fell(repository),
+                    self.warn_if_name_is_doubtful(repository, manifest),
+                    repository.refresh_index(cluster, now)
                 );
             }
             // The whole run has failed, and says why.
@@ -77,28 +80,14 @@ impl<'j> TargetRun<'_, 'j> {
                 self.watcher.tell(Event::RepositoryFailed { repository, why });
             }
         }
-        made
-    }
-
-    /// The index is only a cache, so a failure is ignored.
-    async fn refresh_index(&self) {
-        let store = &self.target.store;
-        if !store.is_directory()
-            && let Ok(repository) = Repository::open(store.clone()).await
-        {
-            repository.refresh_index(&self.job.cluster, self.job.options.clock.now()).await;
-        }
+        made.map(|(_, manifest)| manifest)
     }
 
     /// An etcd's revision only rises. If it fell, the cluster began anew, or this is an old copy of its data. That this
     /// cannot be seen, as the credentials allow to write only, is no failure.
-    async fn warn_if_revision_fell(&self) {
+    async fn warn_if_revision_fell(&self, repository: &Repository) {
         let now = self.job.options.clock.now();
-        let fallen = async {
-            let repository = Repository::open(self.target.store.clone()).await?;
-            repository.fallen_revision(&self.job.cluster, now).await
-        };
-        if let Ok(Some(fallen)) = fallen.await {
+        if let Ok(Some(fallen)) = repository.fallen_revision(&self.job.cluster, now).await {
             self.watcher.tell(Event::RevisionFell { repository: self.index, fallen });
         }
     }
@@ -108,7 +97,7 @@ impl<'j> TargetRun<'_, 'j> {
     ///
     /// To compare the names, the ids of all other clusters are read. That would be dear at each backup where there are hundreds
     /// of them, and tells nothing new after the first one of a name, and the first one that tells the cluster's id.
-    async fn warn_if_name_is_doubtful(&self, manifest: &Manifest) {
+    async fn warn_if_name_is_doubtful(&self, repository: &Repository, manifest: &Manifest) {
         let (store, cluster) = (&self.target.store, &self.job.cluster);
         let doubt = async {
             let is_new = newest::is_only_backup(store, cluster, manifest.id).await?;
@@ -116,8 +105,7 @@ impl<'j> TargetRun<'_, 'j> {
                 return Ok(None);
             }
             let cluster_id = manifest.etcd.cluster_id.as_deref();
-            let beside =
-                Repository::open(store.clone()).await?.list_other_clusters(cluster).await?;
+            let beside = repository.list_other_clusters(cluster).await?;
             Ok::<_, TargetError>(NameDoubt::find(cluster, cluster_id, is_new, beside))
         };
         if let Ok(Some(doubt)) = doubt.await {
@@ -125,7 +113,7 @@ impl<'j> TargetRun<'_, 'j> {
         }
     }
 
-    async fn make_backup(&self) -> Result<Manifest, TargetError> {
+    async fn make_backup(&self) -> Result<(Repository, Manifest), TargetError> {
         let mut writer = match select(pin!(self.begin()), pin!(self.reader.given_up())).await {
             Either::Left((writer, _)) => writer?,
             Either::Right(_) => return Err(TargetError::NoSnapshot),
@@ -149,22 +137,11 @@ impl<'j> TargetRun<'_, 'j> {
         let given_up = scheduled_for.filter(|_| delivered.is_err() && last_try);
         // What cannot be given back now ends by itself.
         let _ = writer.lease.release(given_up).await;
-        delivered
+        Ok((writer.repository, delivered?))
     }
 
     async fn deliver(&self, writer: &TargetWriter<'j>) -> Result<Manifest, TargetError> {
-        let delivery = Delivery {
-            job: self.job,
-            watcher: self.watcher,
-            writer,
-            reader: self.reader.clone(),
-            facts: self.facts,
-            packed: self.packed,
-            started: self.started,
-            has_new_cluster_id: &self.has_new_cluster_id,
-            commit: self.commit,
-        };
-        delivery.run().await
+        Delivery { way: self, writer }.run().await
     }
 
     fn run_of(&self, id: BackupId) -> BackupRun {

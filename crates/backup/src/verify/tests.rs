@@ -41,7 +41,9 @@ fn backup() -> (TempDir, Store, Manifest) {
 
 fn problems(store: &Store, manifest: &Manifest) -> Vec<BackupProblem> {
     let (none, dir) = (Identities::none(), std::env::temp_dir());
-    block_on(verify_backup(store, manifest, &none, &dir, &Watcher::none())).unwrap()
+    block_on(verify_backup(store, manifest, &none, &ObjectScope::Skip, &dir, &Watcher::none()))
+        .unwrap()
+        .0
 }
 
 #[test]
@@ -82,8 +84,15 @@ fn an_object_that_is_gone_is_a_problem_and_a_store_that_is_gone_is_none() {
     let (store, faults) = stores::testing::faulty(store);
     faults.cut_at(1);
     let (none, dir) = (Identities::none(), std::env::temp_dir());
-    let error =
-        block_on(verify_backup(&store, &manifest, &none, &dir, &Watcher::none())).unwrap_err();
+    let error = block_on(verify_backup(
+        &store,
+        &manifest,
+        &none,
+        &ObjectScope::Skip,
+        &dir,
+        &Watcher::none(),
+    ))
+    .unwrap_err();
     assert_eq!(error.kind(), FailureKind::StoreUnreachable);
 }
 
