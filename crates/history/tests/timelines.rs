@@ -103,7 +103,10 @@ impl Scene {
         let HistoryAccess { repository, cluster, .. } = &self.access;
         for _ in 0..2 {
             for timeline in repository.history(cluster).await.unwrap().timelines {
-                repository.merge_segments(cluster, &timeline, at(9000)).await.unwrap();
+                repository
+                    .merge_segments(cluster, &timeline, at(9000), async |_| Vec::new())
+                    .await
+                    .unwrap();
             }
         }
     }

@@ -1,6 +1,5 @@
 //! Label selectors, in the syntax of `kubectl --selector`.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde_json::Value;
@@ -8,7 +7,6 @@ use serde_json::Value;
 /// A label selector such as `app=web,tier in (a,b),!canary`. An empty one matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
-    text: String,
     requirements: Vec<(String, Test)>,
 }
 
@@ -69,13 +67,7 @@ impl FromStr for LabelSelector {
         let requirements = parts
             .map(|part| requirement(part.trim()).ok_or_else(|| SelectorError(part.to_owned())))
             .collect::<Result<_, _>>()?;
-        Ok(Self { text: text.trim().to_owned(), requirements })
-    }
-}
-
-impl fmt::Display for LabelSelector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        Ok(Self { requirements })
     }
 }
 

@@ -11,11 +11,10 @@
 use crate::{
     BackupId, ClusterName,
     listing::{Listing, Target},
-    repository::{FORMAT, Repository, RepositoryError, create_json},
+    repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
 };
 use jiff::Timestamp;
 use serde::Serialize;
-use stores::StoreError;
 
 #[derive(Serialize)]
 struct AnewNote {
@@ -70,10 +69,8 @@ impl Repository {
         at: Timestamp,
     ) -> Result<(), RepositoryError> {
         let path = format!("{}{id}.json", notes_folder(cluster));
-        match create_json(self.store(), &path, &AnewNote { format: FORMAT, id, by, at }).await {
-            Ok(()) | Err(StoreError::Exists { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        let note = AnewNote { format: FORMAT, id, by, at };
+        Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
     /// The backups with which the cluster began anew, as somebody has said.

@@ -17,7 +17,7 @@ use crate::{
     BackupId, ClusterName,
     history::ChecksummedRange,
     layout::backup_folder,
-    repository::{FORMAT, Repository, RepositoryError, create_json, read_json},
+    repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json, read_json},
 };
 use futures::stream::{self, StreamExt};
 use jiff::{SignedDuration, Timestamp};
@@ -227,10 +227,7 @@ impl Repository {
         damage: &DamageNote,
     ) -> Result<(), RepositoryError> {
         let path = format!("{}{DAMAGED}", backup_folder(cluster, id));
-        match create_json(self.store(), &path, damage).await {
-            Ok(()) | Err(StoreError::Exists { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(create_json(self.store(), &path, damage).await.or_else(accept_existing)?)
     }
 
     /// What was noted of the damage of a backup.

@@ -186,11 +186,6 @@ impl WriterLease {
         self.fence.load(Ordering::Acquire)
     }
 
-    /// The cluster it is for.
-    pub fn cluster(&self) -> &ClusterName {
-        &self.cluster
-    }
-
     /// The newest slot of the schedule that is done, or was given up, by any writer.
     pub async fn last_scheduled(&self) -> Option<Timestamp> {
         self.claim.lock().await.last_scheduled

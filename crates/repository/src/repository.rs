@@ -366,11 +366,6 @@ impl Repository {
         &self.marker.id
     }
 
-    /// When its marker was created.
-    pub fn created(&self) -> Timestamp {
-        self.marker.created
-    }
-
     /// Returns the URL that shows deleted or overwritten backups of a cluster, or without one any
     /// such objects, if the bucket has some. Costs a request.
     pub async fn find_hidden(&self, cluster: Option<&ClusterName>) -> Option<String> {
@@ -519,8 +514,8 @@ mod tests {
         let made = Repository::open_or_create(store.clone(), now()).await.unwrap();
         let again = Repository::open_or_create(store.clone(), Timestamp::now()).await.unwrap();
         let opened = Repository::open(store).await.unwrap();
-        assert_eq!((made.id(), made.created()), (again.id(), again.created()));
-        assert_eq!((made.id(), made.created()), (opened.id(), now()));
+        assert_eq!((made.id(), made.marker.created), (again.id(), again.marker.created));
+        assert_eq!((made.id(), made.marker.created), (opened.id(), now()));
         assert_eq!(made.id().len(), 32);
     }
 

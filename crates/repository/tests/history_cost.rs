@@ -155,7 +155,7 @@ async fn an_hour_of_uploads_surveys_and_merges_takes_few_billed_requests() {
         let survey = bucket.surveyor.survey(&repository, cluster, SurveyDetail::Names, now);
         let timeline = &survey.await.unwrap().catalog.timelines[0];
         let find_copy = async |name| copies.get(&Some(name)).cloned().unwrap_or_default();
-        repository.merge_segments_with_copies(cluster, timeline, now, find_copy).await.unwrap();
+        repository.merge_segments(cluster, timeline, now, find_copy).await.unwrap();
     }
     let log = faults.log();
     let billed = log[warm_up..].iter().filter(|line| !line.starts_with("delete")).count();
@@ -178,7 +178,7 @@ async fn a_merge_trusts_neither_a_wrong_copy_nor_a_damaged_result() {
     let merge = async || {
         let timeline = repository.history(cluster).await.unwrap().timelines.remove(0);
         let wrong = async |_| vec![make_block(9)];
-        repository.merge_segments_with_copies(cluster, &timeline, at(40), wrong).await.unwrap();
+        repository.merge_segments(cluster, &timeline, at(40), wrong).await.unwrap();
         bucket.world.ending(".log")
     };
     let whole = [0, 1, 2].map(make_block);
@@ -221,7 +221,7 @@ async fn a_merge_from_copies_does_not_bring_back_deleted_segments() {
     let timeline = repository.history(cluster).await.unwrap().timelines.remove(0);
     bucket.delete(0..3).await;
     let copy = async |name: SegmentName| vec![make_block(name.revisions.after.0 - 10)];
-    repository.merge_segments_with_copies(cluster, &timeline, at(40), copy).await.unwrap();
+    repository.merge_segments(cluster, &timeline, at(40), copy).await.unwrap();
     assert_eq!(bucket.world.ending(".log"), []);
 }
 

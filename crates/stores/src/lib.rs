@@ -65,14 +65,10 @@ pub trait StoreBackend: Send + Sync + 'static {
     fn is_create_only(&self) -> bool;
     /// Whether this is a view of object versions, which refuses every write.
     fn is_read_only(&self) -> bool {
-        false
+        self.check_writable().is_err()
     }
     /// Fails as a write would if this is [read-only](Self::is_read_only), without a request.
     fn check_writable(&self) -> Result<(), StoreError> {
-        if self.is_read_only() {
-            let at = StoreRequest::new(self.url(), StoreOperation::Create, "");
-            return Err(StoreError::ReadOnly { at });
-        }
         Ok(())
     }
     /// Finds out, by trying, what [`is_create_only`](Self::is_create_only) says from then on.

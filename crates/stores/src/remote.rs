@@ -123,8 +123,8 @@ impl StoreBackend for BucketStore {
         self.shared.verdict.get().copied().unwrap_or(true)
     }
 
-    fn is_read_only(&self) -> bool {
-        self.shared.connection.view.is_some()
+    fn check_writable(&self) -> Result<(), StoreError> {
+        self.shared.check_writable(&self.shared.at(StoreOperation::Create, ""))
     }
 
     async fn probe(&self) -> Result<bool, StoreError> {

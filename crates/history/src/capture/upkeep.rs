@@ -435,9 +435,7 @@ impl<'c> Recording<'c> {
     ) -> Result<(), HistoryError> {
         for timeline in &catalog.timelines {
             let find_copy = async |name| self.capture.copies.take(name).await;
-            repository
-                .merge_segments_with_copies(cluster, timeline, Timestamp::now(), find_copy)
-                .await?;
+            repository.merge_segments(cluster, timeline, Timestamp::now(), find_copy).await?;
         }
         self.capture.copies.trim(Timestamp::now());
         Ok(())

@@ -10,7 +10,6 @@
 
 use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal, members_of, one_line};
 
-use super::health::check_endpoint;
 use crate::context::{CommandContext, InvokedAs};
 use crate::output;
 use crate::report::{Exit, Failure};
@@ -87,13 +86,13 @@ impl MemberHealth {
 
 impl UrlHealth {
     async fn check(connector: &Connector, endpoint: Endpoint) -> Self {
-        let checked = check_endpoint(connector, endpoint.clone()).await;
-        match &checked.result {
+        let health = async { connector.connect(&endpoint).await?.health().await }.await;
+        match &health {
             Err(error) if answers_no_reads(error) => {
                 Self::check_by_status(connector, endpoint).await
             }
             Err(error) if cannot_be_asked(error) => Self::failed(&endpoint, error),
-            _ if checked.fault().is_none() => Self::Healthy(endpoint),
+            Ok(health) if health.alarms.is_empty() => Self::Healthy(endpoint),
             _ => Self::Unhealthy(endpoint),
         }
     }

@@ -27,10 +27,10 @@ const HEADERS: [&str; 4] = ["endpoint", "health", "took", "error"];
 pub(super) struct EndpointHealthArgs {}
 
 /// What the check of one endpoint found.
-pub(super) struct CheckedEndpoint {
-    pub(super) endpoint: Endpoint,
-    pub(super) took: Duration,
-    pub(super) result: Result<Health, LiveError>,
+struct CheckedEndpoint {
+    endpoint: Endpoint,
+    took: Duration,
+    result: Result<Health, LiveError>,
     state: EndpointState,
     /// Whether the other endpoints list it as a member, but it serves another cluster.
     is_foreign: bool,
@@ -38,7 +38,7 @@ pub(super) struct CheckedEndpoint {
 
 impl CheckedEndpoint {
     /// Why the endpoint is not healthy.
-    pub(super) fn fault(&self) -> Option<String> {
+    fn fault(&self) -> Option<String> {
         match &self.result {
             Err(error) => Some(one_line(error)),
             Ok(_) if self.is_foreign => Some("it belongs to a different cluster".to_owned()),
@@ -110,7 +110,7 @@ fn diagnose(checked: &mut [CheckedEndpoint], invoked_as: InvokedAs) -> Vec<Strin
     causes.map(|fault| format!("{} ({})", fault.summary, fault.evidence.join("; "))).collect()
 }
 
-pub(super) async fn check_endpoint(connector: &Connector, endpoint: Endpoint) -> CheckedEndpoint {
+async fn check_endpoint(connector: &Connector, endpoint: Endpoint) -> CheckedEndpoint {
     let begun = Instant::now();
     let (result, state) = match connector.connect(&endpoint).await {
         Ok(connection) => tokio::join!(connection.health(), EndpointState::read(&connection)),

@@ -70,35 +70,14 @@ fn multiply_decimal(number: &str, unit: u64) -> Option<u64> {
 /// Writes a duration as Go prints it: the largest fitting unit below a second, else hours, minutes
 /// and seconds; no trailing zeros.
 pub(crate) fn format_go_duration(duration: Duration) -> String {
-    let nanos = u64::try_from(duration.as_nanos()).unwrap_or(NANOS_MAX);
-    match nanos {
-        0 => "0s".to_owned(),
-        1..NANOS_PER_MICRO => format!("{nanos}ns"),
-        NANOS_PER_MICRO..NANOS_PER_MILLI => format_decimal(nanos, NANOS_PER_MICRO) + "µs",
-        NANOS_PER_MILLI..NANOS_PER_SECOND => format_decimal(nanos, NANOS_PER_MILLI) + "ms",
-        _ => format_clock(nanos),
-    }
-}
-
-fn format_clock(nanos: u64) -> String {
-    let seconds = nanos / NANOS_PER_SECOND;
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
-    let rest = format_decimal(nanos % (60 * NANOS_PER_SECOND), NANOS_PER_SECOND);
+    let (hours, minutes) = (duration.as_secs() / 3600, duration.as_secs() / 60 % 60);
+    // A float prints its shortest form, which is exact for these eleven digits.
+    let seconds = (duration.as_nanos() % Duration::from_mins(1).as_nanos()) as f64 / 1e9;
     match (hours, minutes) {
-        (0, 0) => format!("{rest}s"),
-        (0, _) => format!("{minutes}m{rest}s"),
-        _ => format!("{hours}h{minutes}m{rest}s"),
-    }
-}
-
-/// Writes `nanos / unit` with as many decimals as it needs.
-fn format_decimal(nanos: u64, unit: u64) -> String {
-    let places = usize::try_from(unit.ilog10()).expect("at most 9");
-    let (whole, part) = (nanos / unit, nanos % unit);
-    let digits = format!("{part:0places$}");
-    match digits.trim_end_matches('0') {
-        "" => whole.to_string(),
-        fraction => format!("{whole}.{fraction}"),
+        _ if duration.is_zero() => "0s".to_owned(),
+        (0, 0) => format!("{duration:?}"),
+        (0, _) => format!("{minutes}m{seconds}s"),
+        _ => format!("{hours}h{minutes}m{seconds}s"),
     }
 }
 

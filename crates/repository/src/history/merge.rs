@@ -19,18 +19,9 @@ const SETTLE_SECONDS: i64 = 60;
 
 impl Repository {
     /// Makes one pass over a timeline. Damaged segments are left as they are, for a verification to find.
-    pub async fn merge_segments(
-        &self,
-        cluster: &ClusterName,
-        timeline: &TimelineHistory,
-        now: Timestamp,
-    ) -> Result<(), RepositoryError> {
-        self.merge_segments_with_copies(cluster, timeline, now, async |_| Vec::new()).await
-    }
-
-    /// Like [`merge_segments`](Self::merge_segments), but a part is not downloaded if `find_copy`
+    /// A part is not downloaded if `find_copy`
     /// returns the blocks that match its name.
-    pub async fn merge_segments_with_copies(
+    pub async fn merge_segments(
         &self,
         cluster: &ClusterName,
         timeline: &TimelineHistory,

@@ -84,7 +84,8 @@ async fn merges_keep_every_block_and_every_hole_wherever_they_are_cut_off() {
         for operations in 0..20 {
             let timeline = list().await;
             faults.cut_at(faults.operations() + operations);
-            let _ = repository.merge_segments(cluster, &timeline, at(now)).await;
+            let _ =
+                repository.merge_segments(cluster, &timeline, at(now), async |_| Vec::new()).await;
             faults.heal();
             let (timeline, mut stored) = (list().await, Vec::new());
             for segment in &timeline.segments {

@@ -53,14 +53,6 @@ impl LeaseError {
         let (cluster, by) = (cluster.clone(), claim.holder.to_string());
         Self::Held { cluster, by, until: claim.expires_at.min(latest) }
     }
-
-    /// Whether the same may succeed later.
-    pub fn is_retryable(&self) -> bool {
-        matches!(
-            self,
-            Self::Held { .. } | Self::Lost { .. } | Self::Fenced { .. } | Self::Store { .. }
-        )
-    }
 }
 
 impl Explain for LeaseError {

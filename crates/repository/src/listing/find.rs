@@ -72,7 +72,7 @@ pub enum FindError {
     #[error("none of the backups of {cluster} can be read: {}", format_items(ids))]
     Unreadable { cluster: ClusterName, ids: Vec<BackupId> },
     /// None that would do can be relied on.
-    #[error("no usable backup of {cluster}: {}", format_items(skipped))]
+    #[error("no usable backup of {cluster}: {}", format_skipped(skipped))]
     NoneFit { cluster: ClusterName, skipped: Vec<(BackupId, UnfitReason)> },
     /// None has that name.
     #[error("no backup of {cluster} is named {name}")]
@@ -274,25 +274,13 @@ impl fmt::Display for UnfitReason {
     }
 }
 
-/// What an error can list.
-trait ListedItem {
-    fn show(&self) -> String;
+fn format_skipped(skipped: &[(BackupId, UnfitReason)]) -> String {
+    let items: Vec<_> = skipped.iter().map(|(id, reason)| format!("{id} ({reason})")).collect();
+    format_items(&items)
 }
 
-impl ListedItem for BackupId {
-    fn show(&self) -> String {
-        self.to_string()
-    }
-}
-
-impl ListedItem for (BackupId, UnfitReason) {
-    fn show(&self) -> String {
-        format!("{} ({})", self.0, self.1)
-    }
-}
-
-fn format_items(items: &[impl ListedItem]) -> String {
-    let shown: Vec<_> = items.iter().take(NAMES_SHOWN_MAX).map(ListedItem::show).collect();
+fn format_items(items: &[impl fmt::Display]) -> String {
+    let shown: Vec<_> = items.iter().take(NAMES_SHOWN_MAX).map(ToString::to_string).collect();
     let more = items.len().saturating_sub(NAMES_SHOWN_MAX);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     shown.join(", ") + &more

@@ -65,7 +65,7 @@ async fn list_timeline(place: &Place) -> TimelineHistory {
 async fn merge_once(place: &Place) {
     place
         .repository
-        .merge_segments(&place.cluster, &list_timeline(place).await, now())
+        .merge_segments(&place.cluster, &list_timeline(place).await, now(), async |_| Vec::new())
         .await
         .unwrap();
 }
