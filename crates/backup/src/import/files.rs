@@ -8,6 +8,7 @@ use super::{ImportError, LayerError, LeftOut, layers::ArchiveEntry, names::NameL
 use crate::{
     fetch::FetchError,
     include::{UnpackedFiles, unpack_files},
+    room,
 };
 use codec::Identities;
 use etcd_launch::Platform;

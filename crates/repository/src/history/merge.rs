@@ -19,8 +19,7 @@ const SETTLE_SECONDS: i64 = 60;
 
 impl Repository {
     /// Makes one pass over a timeline. Damaged segments are left as they are, for a verification to find.
-    /// A part is not downloaded if `find_copy`
-    /// returns the blocks that match its name.
+    /// A part is not downloaded if `find_copy` returns the blocks that match its name.
     pub async fn merge_segments(
         &self,
         cluster: &ClusterName,
