@@ -16,7 +16,7 @@ use crate::Failure;
 use advice::{Explain, Means};
 use backup::{
     Watcher,
-    verify::{ObjectScope, verify_stored, verify_backup},
+    verify::{ObjectScope, verify_backup, verify_stored},
 };
 use codec::Identities;
 use history::{HistoryAccess, HistoryError, ProofOptions};

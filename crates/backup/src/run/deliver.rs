@@ -251,7 +251,7 @@ impl Delivery<'_, '_> {
         let registered = repository.register(cluster, cluster_id, now).await;
         match registered {
             Ok(ClusterRegistration::New) => {
-                self.way.has_new_cluster_id.store(true, Ordering::Relaxed)
+                self.way.has_new_cluster_id.store(true, Ordering::Relaxed);
             }
             Ok(ClusterRegistration::Differs { first }) => {
                 // A restored cluster has another id; that was told when its first backup was made.

@@ -224,7 +224,7 @@ fn show_event(bar: &Mutex<Option<ByteProgress>>, event: &SaveEvent<'_>) {
         SaveEvent::FailedOver { error, next } => {
             *bar = None;
             stderr_line!("warning: {error}");
-            for error in advice::error_chain(error).skip(1) {
+            for error in advice::error_chain(*error).skip(1) {
                 stderr_line!("warning: caused by: {error}");
             }
             stderr_line!("retrying with {next}");
