@@ -317,7 +317,8 @@ impl NewClusterArgs {
         match (&self.initial_cluster_token, &self.all_members) {
             (Some(token), _) => Ok(token.clone()),
             (None, None) => Ok("etcd-cluster".to_owned()),
-            (None, Some(_)) => make_token(),
+            // etcd takes two clusters with the same URLs and token for one.
+            (None, Some(_)) => Ok(format!("lifeboat-{}", durable::random_id(16))),
         }
     }
 
@@ -337,18 +338,6 @@ impl NewClusterArgs {
     }
 }
 
-/// Makes a token that no other restore has, as etcd takes two clusters with the same URLs and token for one.
-fn make_token() -> Result<String, Failure> {
-    let mut random = [0; 8];
-    rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty()).map_err(|e| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot generate a random cluster token: {e}"),
-            "pass --initial-cluster-token",
-        )
-    })?;
-    Ok(format!("lifeboat-{:016x}", u64::from_ne_bytes(random)))
-}
 
 impl RestoreSummary {
     fn new(

@@ -65,7 +65,7 @@ impl Folder {
 
 async fn put(store: &Store, path: &str, content: &[u8], encoding: &Encoding) -> ExpectedObject {
     let input = io::Cursor::new(content.to_vec());
-    let uploaded = codec::upload(store, path, input, encoding).await.unwrap();
+    let uploaded = codec::upload(store, path, input, encoding, |_| ()).await.unwrap();
     let ObjectEnds { content, stored } = uploaded.finish().await.unwrap();
     ExpectedObject { content, stored, recipients: encoding.recipients.keys() }
 }
@@ -76,7 +76,7 @@ async fn get(
     expected: &ExpectedObject,
     identities: &Identities,
 ) -> Result<Vec<u8>, CodecError> {
-    let output = codec::download(store, path, expected, identities, Vec::new()).await?;
+    let output = codec::download(store, path, expected, identities, Vec::new(), |_| ()).await?;
     assert_eq!(output.ends.content, expected.content);
     Ok(output.output)
 }

@@ -49,7 +49,8 @@ impl Room {
     /// Fails unless the file system of `path` has `needed` bytes free.
     pub fn require(path: &Path, needed: u64) -> Result<Self, RestoreError> {
         let path = existing(path)?;
-        let room = Self { available: free_in(&path)?, path, needed };
+        let available = durable::free_space_at(&path).map_err(io_error("inspect", &path))?;
+let room = Self { available, path, needed };
         room.check()?;
         Ok(room)
     }

@@ -283,7 +283,7 @@ impl Past {
         if matches!(error.kind(), FailureKind::StoreUnreachable | FailureKind::Spool) {
             return Err(error);
         }
-        let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |e| e.source());
+        let causes = advice::error_chain(&error);
         let why = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
         self.options.notices.emit(Notice::Doubt(format!("skipped {what}: {why}")));
         Ok(())
