@@ -42,6 +42,12 @@ impl PartialEq for Secret {
 
 impl Eq for Secret {}
 
+impl From<Secret> for SecretString {
+    fn from(secret: Secret) -> Self {
+        secret.0
+    }
+}
+
 /// Blanks that people see, and those that they do not.
 fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')
