@@ -338,7 +338,6 @@ impl NewClusterArgs {
     }
 }
 
-
 impl RestoreSummary {
     fn new(
         planned: PlannedCluster,

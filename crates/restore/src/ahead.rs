@@ -50,7 +50,7 @@ impl Room {
     pub fn require(path: &Path, needed: u64) -> Result<Self, RestoreError> {
         let path = existing(path)?;
         let available = durable::free_space_at(&path).map_err(io_error("inspect", &path))?;
-let room = Self { available, path, needed };
+        let room = Self { available, path, needed };
         room.check()?;
         Ok(room)
     }
