@@ -95,8 +95,9 @@ impl Drill {
         let usable = choices.len();
         choices.retain(|(backup, _)| fits(backup));
         if let (skipped @ 1.., Some((major, minor))) = (usable - choices.len(), wanted) {
-            recorder
-                .warn(format!("backups skipped because they are not of etcd {major}.{minor}: {skipped}"));
+            recorder.warn(format!(
+                "backups skipped because they are not of etcd {major}.{minor}: {skipped}"
+            ));
         }
         for stretch in catalog.stretches(&listing) {
             for (index, base) in stretch.bases.iter().copied().enumerate() {

@@ -9,7 +9,7 @@ use crate::{
     interrupt::Interrupt,
     output::{self, Format},
     progress::ByteProgress,
-    report::{Exit, Failure},
+    report::Failure,
     revision_bump::check_bump,
     undone::{UndoneLookup, UndoneSummary},
 };
@@ -179,7 +179,7 @@ impl NewClusterArgs {
             learners: &self.learners,
             has_etcdutl_defaults: self.has_etcdutl_defaults,
         };
-        let token = self.choose_token()?;
+        let token = self.choose_token();
         let NewCluster { cluster, name, has_former_members, notes } =
             members.plan(former, &token)?;
         let (given, destination) = (self.target_version.as_ref(), self.destination(&name));
@@ -313,12 +313,12 @@ impl NewClusterArgs {
         Some(PinnedPoint { drift: Drift::RaisedBump, at, bump })
     }
 
-    fn choose_token(&self) -> Result<String, Failure> {
+    fn choose_token(&self) -> String {
         match (&self.initial_cluster_token, &self.all_members) {
-            (Some(token), _) => Ok(token.clone()),
-            (None, None) => Ok("etcd-cluster".to_owned()),
+            (Some(token), _) => token.clone(),
+            (None, None) => "etcd-cluster".to_owned(),
             // etcd takes two clusters with the same URLs and token for one.
-            (None, Some(_)) => Ok(format!("lifeboat-{}", durable::random_id(16))),
+            (None, Some(_)) => format!("lifeboat-{}", durable::random_id(16)),
         }
     }
 

@@ -18,7 +18,6 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    hash::{BuildHasher, RandomState},
     path::PathBuf,
 };
 use units::Revision;
@@ -208,9 +207,7 @@ impl RevisionBump {
 impl RecoveryPlan {
     /// Makes an id for a new run. Ids sort by time.
     pub(crate) fn new_run_id(now: Timestamp) -> String {
-        // The standard library seeds each `RandomState` randomly.
-        let random = RandomState::new().hash_one(now) & 0xffff;
-        format!("{}-{random:04x}", now.strftime("%Y%m%dt%H%M%S"))
+        format!("{}-{}", now.strftime("%Y%m%dt%H%M%S"), durable::random_id(4))
     }
 
     /// The member that the run replaces, if it is a replacement.

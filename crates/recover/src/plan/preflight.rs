@@ -4,13 +4,13 @@ use super::{
     RecoveryPlan,
     other_runs::{HeldHosts, find_other_runs},
 };
+use etcd_schema::EtcdRelease;
 use hosts::{
     discover::host_of_url,
     facts::{self, EtcdDirectory, HostFacts},
     quote_path,
     spec::{ResolvedHost, Service},
 };
-use etcd_schema::EtcdRelease;
 use restore::TargetVersion;
 use std::{
     collections::{BTreeMap, BTreeSet},
