@@ -124,6 +124,8 @@ pub(crate) struct PlaceSettings {
 struct PlaceFigures {
     backup_seconds: Option<f64>,
     verified_backups: u64,
+    /// Whether the last verification met encrypted data without a key, such as another writer's.
+    was_checksums_only: bool,
     damaged_ranges: u64,
     recovery_seconds: Option<f64>,
     pruned_backups: u64,
@@ -305,6 +307,7 @@ impl StatusBoard {
         found: &VerifyReport,
     ) {
         self.update(cluster, repository, |state| {
+            state.figures.was_checksums_only = found.is_checksums_only;
             state.figures.verified_backups += found.sound;
             state.figures.damaged_ranges += found.damaged_history.len() as u64;
             state.damaged += found.damaged.len() as u64;

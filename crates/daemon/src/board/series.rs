@@ -80,7 +80,7 @@ fn add_checks(each: &mut Places<'_>) {
     each.gauge(
         "verification_checksums_only",
         "1 if backups are encrypted and the daemon has no key to verify their contents",
-        |it| Some(it.settings.is_keyless),
+        |it| Some(it.settings.is_keyless || it.figures.was_checksums_only),
     );
     each.time(
         "drill_last_success_timestamp_seconds",

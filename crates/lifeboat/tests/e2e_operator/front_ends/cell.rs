@@ -89,7 +89,6 @@ impl<'a> Cell<'a> {
             "clusters": [cluster],
             "repositories": [{
                 "name": "repo", "url": self.repository, "identities": self.identity.as_slice(),
-                "recipients": Vec::from_iter(self.fixtures.recipient(self.row)),
             }],
             "http": { "listen": "127.0.0.1:0" },
         });
