@@ -98,7 +98,7 @@ impl VerifyRequest<'_> {
         match &self.scope {
             VerifyScope::Newest => backups.extend(listing.backups.first()),
             VerifyScope::Chosen(choice) => {
-                backups.extend(choose_backup(&listing, *choice, started)?)
+                backups.extend(choose_backup(&listing, *choice, started)?);
             }
             VerifyScope::Backup(id) | VerifyScope::Suspect(id) => {
                 backups.push(listing.get(*id).ok_or(SelectError::Missing(*id))?);

@@ -72,7 +72,12 @@ fn the_process_that_holds_a_lock_is_named() {
             [("exec flock -F m1/member/snap/db sleep 86399", "sleep"), (&other_etcd, "etcd")]
         {
             scene.stop(0);
-            let stray = Stray(scene.command(line).stderr(Stdio::null()).spawn().unwrap());
+            let stray = Stray(
+                testbed::end_with_test(&mut scene.command(line))
+                    .stderr(Stdio::null())
+                    .spawn()
+                    .unwrap(),
+            );
             let pid = stray.0.id();
             let has_lock =
                 || scene.shell(&format!("grep -q FLOCK /proc/{pid}/fdinfo/*")).code == Some(0);

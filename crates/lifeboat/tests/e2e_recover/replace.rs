@@ -208,10 +208,7 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     let spec = |last: usize| write_spec_on(&scene, &[0, 1, last]);
     scene.save(&scene.cluster.connection_flags());
     let mut restore = lifeboat().command(["recover", "run"]);
-    restore
-        .arg(spec(2))
-        .args(["--yes", "--even-though-healthy", "--agent"])
-        .arg(&scene.agent);
+    restore.arg(spec(2)).args(["--yes", "--even-though-healthy", "--agent"]).arg(&scene.agent);
     restore.arg("--backup").arg(scene.snapshot()).arg("--state-dir").arg(&scene.state_dir);
     Run::of(restore.stdin(Stdio::null())).ok();
     client.write_sample();
