@@ -2037,13 +2037,14 @@ spec:
                 type: string
               conditions:
                 description: '`Ready`: restorable backups are being stored on schedule.
-                  `Retained`: retention was applied after the last backup. `RevisionFallen`:
-                  the latest backup has a lower revision than an earlier one. `Recording`:
-                  history can restore the latest changes. `CaptureDeployed`: with
-                  `runAs: Job`, a Deployment captures history; if false, the operator
-                  does. `DrillPassed`, `VerificationPassed`: the result of the last
-                  run. `ClusterNameShared`: the store has another cluster''s backups
-                  under this name.'
+                  `Protected`: the verdict of `lifeboat status`. `Retained`: retention
+                  was applied after the last backup. `RevisionFallen`: etcd''s revision
+                  is below one in an earlier backup or in history. `Recording`: history
+                  can restore the latest changes. `CaptureDeployed`: with `runAs:
+                  Job`, a Deployment captures history; if false, the operator does.
+                  `DrillPassed`, `VerificationPassed`: the result of the last run.
+                  `ClusterNameShared`: the store has another cluster''s backups under
+                  this name.'
                 items:
                   description: A condition of the object.
                   properties:
@@ -2873,7 +2874,7 @@ spec:
                 type: integer
               history:
                 description: The selected point, if the store has history for the
-                  cluster.
+                  cluster or the point has warnings.
                 properties:
                   asked:
                     description: The requested point. Changing it triggers a new selection.

@@ -1864,7 +1864,7 @@ spec:
                   `KeyMissing,DrillFailed`.
                 type: string
               conditions:
-                description: "`Ready`: restorable backups are being stored on schedule. `Retained`: retention was applied after the last backup. `RevisionFallen`: the latest backup has a lower revision than an earlier one. `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`, `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another cluster's backups under this name."
+                description: "`Ready`: restorable backups are being stored on schedule. `Protected`: the verdict of `lifeboat status`. `Retained`: retention was applied after the last backup. `RevisionFallen`: etcd's revision is below one in an earlier backup or in history. `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`, `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another cluster's backups under this name."
                 items:
                   description: A condition of the object.
                   properties:
@@ -2661,7 +2661,9 @@ spec:
                 format: int64
                 type: integer
               history:
-                description: The selected point, if the store has history for the cluster.
+                description: >-
+                  The selected point, if the store has history for the cluster or the point has
+                  warnings.
                 properties:
                   asked:
                     description: The requested point. Changing it triggers a new selection.
