@@ -77,5 +77,5 @@ pub use s3::S3;
 pub use s3_client::{Answer, Identity, signed_request};
 pub use tls::Certificates;
 pub use wait::{PATIENCE, until};
-pub use watchdog::end_with_test;
+pub use watchdog::{after_exit, end_with_test};
 pub use workload::Workload;

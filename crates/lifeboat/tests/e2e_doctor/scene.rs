@@ -7,7 +7,7 @@ use std::{
     fs,
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
-    process::Command,
+    process::{Child, Command},
     sync::atomic::{AtomicBool, Ordering},
 };
 use tempfile::TempDir;
@@ -55,6 +55,8 @@ pub(crate) struct Scene {
     /// More for the section `etcd` of the cluster file, as in `owner: '1234:1234',`.
     pub(crate) etcd_settings: String,
     directory: TempDir,
+    /// Kills the members, which run in sessions of their own.
+    watchdog: Child,
 }
 
 impl Scene {
@@ -83,7 +85,9 @@ impl Scene {
             wrapper: String::new(),
         };
         let members = (1..=members).map(member).collect();
+        let kill_all = r#"for file in "$1"/*.command; do sh "${file%.command}" kill; done"#;
         Self {
+            watchdog: testbed::after_exit(kill_all).arg(directory.path()).spawn().unwrap(),
             members,
             scheme: "http",
             client_flags: Vec::new(),
@@ -296,9 +300,7 @@ impl Scene {
 
 impl Drop for Scene {
     fn drop(&mut self) {
-        for index in 0..self.members.len() {
-            let _ = Command::new("sh").args([&self.service(index), "kill"]).output();
-        }
+        let _ = self.watchdog.wait(); // closes its input first
     }
 }
 
