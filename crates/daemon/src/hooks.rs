@@ -300,7 +300,7 @@ mod tests {
         let board = Arc::new(StatusBoard::default());
         let (hooks, tasks) = Hooks::start(&[hook], &board);
         hooks.tell(event);
-        hooks.tell(event);
+        hooks.tell(&HookMessage { event: HookEvent::Success.name(), ..event.clone() });
         drop(hooks);
         for task in tasks {
             task.await.unwrap();

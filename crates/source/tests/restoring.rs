@@ -13,7 +13,12 @@ use source::{
     DEFAULT_CLUSTER, DEFAULT_NAME, LoadedPoint, LowBump, MemberNote, MemberRequest, Notice,
     Notices, ReadOptions, RepositoryPoint, RequestedBump, RestoreRequest, SourceError,
 };
-use std::{path::Path, sync::mpsc};
+use std::{
+    fs,
+    path::Path,
+    sync::mpsc,
+    time::{Duration, SystemTime},
+};
 use stores::Store;
 use units::Revision;
 
@@ -25,8 +30,14 @@ struct Site(tempfile::TempDir);
 impl Site {
     async fn with(files: &[&str]) -> Self {
         let site = Self(tempfile::tempdir().unwrap());
+        let copies = tempfile::tempdir().unwrap();
+        let mut time = SystemTime::now() - Duration::from_hours(1);
         for file in files {
-            let path = Path::new("../../fixtures/3.5.30").join(file);
+            // A backup of a file is dated by the file's modification time.
+            let path = copies.path().join(file);
+            fs::copy(Path::new("../../fixtures/3.5.30").join(file), &path).unwrap();
+            time += Duration::from_mins(1);
+            fs::File::open(&path).unwrap().set_modified(time).unwrap();
             let (digest, identities) = (DigestRule::Required, Identities::none());
             let (store, encoding) = (site.store(), Encoding::default());
             let job = backup::Job {
