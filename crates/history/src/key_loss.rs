@@ -76,10 +76,9 @@ impl HistoryAccess {
     ) -> Result<(u64, Option<KeyLoss>), HistoryError> {
         let base = &chosen.backup.manifest;
         let keys = trend.current().keys;
-        // All backups are listed only if a sample of them does not rule a loss out.
-        let sample = self.repository.sample_earlier_manifests(base, LOOKBACK).await;
-        let is_similar = |backup: &Manifest| !is_most_lost(keys, backup.etcd.live_keys);
-        if !trend.has_lost_most() && sample.is_ok_and(|sample| sample.iter().all(is_similar)) {
+        if !trend.has_lost_most()
+            && !self.repository.has_earlier_revision(&self.cluster, base.id).await?
+        {
             return Ok((keys, None));
         }
         let listing = self.repository.backups_by_index(&self.cluster).await?;

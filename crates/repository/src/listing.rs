@@ -30,7 +30,6 @@ mod find;
 mod index;
 pub mod order;
 pub(crate) mod rollback;
-mod sample;
 mod window;
 
 pub use find::{FindError, FoundBackup, Target, UnfitReason};

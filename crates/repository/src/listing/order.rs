@@ -144,6 +144,17 @@ impl Repository {
         }
         Ok(self.backups(cluster).await?.fallen_revision(now))
     }
+
+    /// Whether a backup before `base` has another revision, judging by the names alone.
+    pub async fn has_earlier_revision(
+        &self,
+        cluster: &ClusterName,
+        base: BackupId,
+    ) -> Result<bool, RepositoryError> {
+        let names = self.store().folders(&backups_folder(cluster)).await?;
+        let mut ids = names.iter().filter_map(|name| name.parse::<BackupId>().ok());
+        Ok(ids.any(|id| id.started() <= base.started() && id.at_least() != base.at_least()))
+    }
 }
 
 impl ListedBackup {
