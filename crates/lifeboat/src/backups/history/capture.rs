@@ -97,6 +97,8 @@ impl CaptureArgs {
         let (connector, endpoints) = if let Some(config) = &config {
             let configured = find_configured_cluster(config, &cluster)?;
             backup_options = settings::backup_options(config, configured);
+            // Unlike `serve`, this command never deletes backups, even if the store is full.
+            backup_options.make_room.clear();
             connect_as_configured(configured)?
         } else {
             let connector = Connector::new(context.connection.connect_options()?)?;
