@@ -14,7 +14,7 @@ use crate::{
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use captures::Captures;
-use etcd_live::{TlsRenewal, one_line};
+use etcd_live::one_line;
 use futures::{
     FutureExt,
     future::{join, join_all},
@@ -181,7 +181,6 @@ struct Daemon {
     settings: Settings,
     board: Arc<StatusBoard>,
     clock: Arc<dyn Clock>,
-    certificates: TlsRenewal,
     runners: BTreeMap<ClusterName, RunningCluster>,
     captures: Captures,
     slots: BackupSlots,
@@ -190,7 +189,7 @@ struct Daemon {
     aborts: Vec<AbortHandle>,
     hooks: Vec<JoinHandle<()>>,
     /// The work of these settings, and of those before them that may still be at it.
-    jobs: Vec<Arc<dyn DaemonJobs>>,
+    jobs: Vec<Arc<LiveJobs>>,
     /// The longest timeout of a volume snapshot command, in these settings or earlier ones.
     release_timeout: Duration,
     http: Option<HttpTask>,
@@ -203,7 +202,7 @@ struct Reload {
     access: Option<Access>,
     site: Option<Site>,
     plans: Vec<ClusterPlan>,
-    jobs: Arc<dyn DaemonJobs>,
+    jobs: Arc<LiveJobs>,
 }
 
 struct HttpTask {
@@ -222,15 +221,13 @@ impl Daemon {
         let board = Arc::new(StatusBoard::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let plans = plan_clusters(&settings)?;
-        let certificates = TlsRenewal::new(|text| tracing::warn!("etcd TLS: {text}"));
-        let jobs = Arc::new(LiveJobs::new(&settings, clock.clone(), certificates.clone())?);
+        let jobs = Arc::new(LiveJobs::new(&settings, clock.clone(), None)?);
         let http = HttpTask::start(&settings, &board).await?;
         let console = start_console(&settings, path).await?;
         let mut daemon = Self {
             settings,
             board,
             clock,
-            certificates,
             runners: BTreeMap::new(),
             captures: Captures::default(),
             slots: BackupSlots::empty(),
@@ -250,7 +247,7 @@ impl Daemon {
     }
 
     /// Starts runners; each waits until the one before it of the same cluster has come to its end.
-    fn run(&mut self, plans: Vec<ClusterPlan>, jobs: Arc<dyn DaemonJobs>) {
+    fn run(&mut self, plans: Vec<ClusterPlan>, jobs: Arc<LiveJobs>) {
         let (hooks, tasks) = Hooks::start(&self.settings.hooks, &self.board);
         self.hooks.retain(|task| !task.is_finished());
         self.hooks.extend(tasks);
@@ -391,8 +388,11 @@ impl Daemon {
         let settings = Settings::load_for_daemon(path)?;
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
-        let jobs =
-            Arc::new(LiveJobs::new(&settings, self.clock.clone(), self.certificates.clone())?);
+        let jobs = Arc::new(LiveJobs::new(
+            &settings,
+            self.clock.clone(),
+            self.jobs.last().map(Arc::as_ref),
+        )?);
         let site = self.console.as_ref().zip(settings.console.as_ref()).map(|(server, console)| {
             server.prepare(console, describe_repositories(&settings, path, console))
         });

@@ -61,16 +61,21 @@ fn connect(
 impl LiveJobs {
     /// Reads the keys and credentials that the settings name. Reaches nothing yet.
     ///
-    /// `certificates` outlives the settings, so that a reload keeps the last usable certificates.
+    /// A reload keeps the `previous` jobs' last usable certificates and their summaries of history.
     pub fn new(
         settings: &Settings,
         clock: Arc<dyn Clock>,
-        certificates: TlsRenewal,
+        previous: Option<&Self>,
     ) -> Result<Self, AccessError> {
+        let certificates = match previous {
+            Some(previous) => previous.certificates.clone(),
+            None => TlsRenewal::new(|text| tracing::warn!("etcd TLS: {text}")),
+        };
         let (known, holder) = (Arc::new(KnownRepositories::load()), Holder::this_process());
         let mut places = BTreeMap::new();
         for repository in &settings.repositories {
-            let place = ConfiguredRepository::new(settings, repository, known.clone())?;
+            let previous = previous.and_then(|it| it.places.get(&repository.name));
+            let place = ConfiguredRepository::new(settings, repository, known.clone(), previous)?;
             places.insert(repository.name.clone(), Arc::new(place));
         }
         let mut backup_options = BTreeMap::new();

@@ -17,7 +17,7 @@ pub(super) struct ConfiguredRepository {
     pub(super) name: String,
     /// Whether no identities are configured. Unusable ones must fail a verification instead.
     pub(super) is_keyless: bool,
-    pub(super) readers: BTreeMap<ClusterName, FactsReader>,
+    pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
     access: RepositoryAccess,
     /// The URL and the endpoint, because one URL is another place at another endpoint.
     address: String,
@@ -38,17 +38,22 @@ impl ConfiguredRepository {
         settings: &Settings,
         section: &RepositorySettings,
         known: Arc<KnownRepositories>,
+        previous: Option<&Arc<Self>>,
     ) -> Result<Self, AccessError> {
         let repository = section.name.clone();
         let log = WhileWaiting::tell(move |waiting| tracing::warn!(repository, "{waiting}"));
         let endpoint = section.options.get("endpoint").map_or("", String::as_str);
         let own = settings.clusters.iter().filter(|it| it.repositories.contains(&section.name));
+        let address = format!("{} {endpoint}", section.url).trim_end().to_owned();
+        let previous = previous.filter(|it| it.address == address);
+        let reader =
+            |name| previous.and_then(|it| it.readers.get(name).cloned()).unwrap_or_default();
         Ok(Self {
             name: section.name.clone(),
             is_keyless: is_keyless(settings, section),
-            readers: own.map(|it| (it.name.clone(), FactsReader::default())).collect(),
+            readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
             access: RepositoryAccess::open(section, log)?,
-            address: format!("{} {endpoint}", section.url).trim_end().to_owned(),
+            address,
             known,
             overwrite_warning: Once::new(),
         })
