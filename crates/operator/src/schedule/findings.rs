@@ -110,12 +110,14 @@ impl ScheduleActions<'_> {
             return None;
         }
         let (mut last, expected) = (inspections.take(schedule), expect(schedule, status));
+        let uses_own_identity = store.is_some_and(|it| has_own_identity(schedule, it));
         let changes = self.digest_changes(status, store);
-        let age_max = if last.is_protected { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
+        let is_settled = last.is_protected || schedule.spec.suspend;
+        let age_max = if is_settled { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
         if must_list || last.changes != changes || now.duration_since(last.listed) > age_max {
             // Waiting for a store that is known to be down would delay the `Ready` condition.
             let down = store.and_then(|it| find_false(&it.status.as_ref()?.conditions, READY));
-            let listed = match down.filter(|_| !must_list) {
+            let listed = match down.filter(|_| !must_list && !uses_own_identity) {
                 Some(down) => Err(Failure::settings(down.message.clone(), "")),
                 None => self.inspect(&last.reader, &expected, status, now).await,
             };
@@ -138,7 +140,7 @@ impl ScheduleActions<'_> {
         if !last.has_failed {
             self.report_fallen_revision(verdict.find(FindingKind::RevisionFell), status, now).await;
         }
-        let is_unknown = last.has_failed && store.is_some_and(|it| has_own_identity(schedule, it));
+        let is_unknown = last.has_failed && uses_own_identity;
         inspections.put(schedule, Inspection { is_protected: verdict.protected, ..last });
         (!is_unknown).then_some(verdict)
     }
