@@ -208,7 +208,10 @@ impl BackupArgs {
         let mut options =
             Options { spool_dir: settings::spool_folder(config), ..Options::default() };
         if let Some((config, cluster)) = config.zip(configured) {
-            options.make_room = settings::backup_options(config, cluster).make_room;
+            // `--repo` may name a repository that the cluster does not list.
+            let mut cluster = cluster.clone();
+            cluster.repositories = config.repositories.iter().map(|it| it.name.clone()).collect();
+            options.make_room = settings::backup_options(config, &cluster).make_room;
         }
         let options = self.options(options);
         let source = self.source(context, &cluster, repos.first(), &options.spool_dir)?;
