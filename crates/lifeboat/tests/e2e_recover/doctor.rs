@@ -75,7 +75,7 @@ fn doctor_explains_a_failed_unit_on_its_host_and_over_ssh() {
     let command = finding["cure"][0]["command"].as_str().unwrap();
     let script = format!(r#"lifeboat() {{ "$0" "$@"; }}; {command} --yes"#);
     let mut cure = Tool::new("sh").command(["-c", &script]);
-    Run::of(cure.arg(&scene.agent).env("LIFEBOAT_STATE_DIR", &scene.state_dir)).ok();
+    Run::of(cure.arg(stripped_binary()).env("LIFEBOAT_STATE_DIR", &scene.state_dir)).ok();
     scene.write_generation("cured");
     assert_healthy();
 }
