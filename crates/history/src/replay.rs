@@ -204,8 +204,9 @@ fn finish_point(
     let (mut warnings, has_old_auth) = (summary.damage, summary.auth_changed > base.started);
     warnings.extend(size_warning);
     if let Some(change) = latest.and_then(|state| state.describe_change(&base.etcd)) {
+        let version = if etcd_version == base.etcd.version { " and etcd version" } else { "" };
         warnings.push(format!(
-            "at this point the cluster had {change}, unlike in backup {}, which provides the default members",
+            "the default members{version} are those of backup {}, but at this point the cluster had {change}",
             base.id
         ));
     }
