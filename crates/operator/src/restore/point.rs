@@ -30,8 +30,10 @@ pub(super) async fn resolve_point(
     let (status, now) = (restore.status.clone().unwrap_or_default(), Timestamp::now());
     let is_confirmed = status.phase == Some(RestorePhase::Checking);
     let kept = status.history.filter(|kept| {
+        // Without history, nothing protects the chosen backup from retention.
+        let is_pinned = is_confirmed && kept.recorded_revision > Revision::UNSET;
         kept.asked == asked
-            && (is_confirmed
+            && (is_pinned
                 || now.duration_since(kept.chosen_at.0).unsigned_abs() < SOURCE_REFRESH_INTERVAL)
     });
     let at = kept.as_ref().map_or(&asked.at, |kept| &kept.point);
