@@ -368,7 +368,8 @@ fn ssh_options(ssh: &SshSettings) -> Vec<String> {
     let config = ssh.config.iter().map(|file| ("-F", file.display().to_string()));
     let port = ssh.port.map(|port| ("-p", port.to_string()));
     let options = ssh.options.iter().map(|option| ("-o", option.clone()));
-    config.chain(port).chain(options).flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
+    // ssh uses the first value, so a host's `Port=` option overrides an inherited `port`.
+    config.chain(options).chain(port).flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
 }
 
 fn ssh_destination(ssh: &SshSettings, host: &str) -> String {
@@ -395,7 +396,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]",
         let place = |what: &str| remote.arguments.iter().position(|argument| argument == what);
         assert!(place("ConnectTimeout=1") < place("ConnectTimeout=10"));
         assert!(place("BatchMode=yes").is_some());
-        assert_eq!(ssh_command_line(host), "ssh -p 2222 -o ConnectTimeout=1 admin@h");
+        assert_eq!(ssh_command_line(host), "ssh -o ConnectTimeout=1 -p 2222 admin@h");
     }
 
     /// A folder as a process leaves it that is killed, of an age in seconds.
@@ -441,7 +442,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
         let failed =
             |stderr: &str| remote.check_status(ExitStatus::from_raw(255 << 8), stderr.as_bytes());
         let refused = failed("ssh: connect to host h port 2222: Connection refused").unwrap_err();
-        let command = "`ssh -F /etc/ssh/rescue -p 2222 -o ProxyJump=b admin@h true`";
+        let command = "`ssh -F /etc/ssh/rescue -o ProxyJump=b -p 2222 admin@h true`";
         assert!(refused.advice().text(|_| None).contains(command), "{refused:?}");
         assert!(refused.looks_permanent() && refused.is_temporary());
         let silent = failed("ssh: connect to host h port 2222: Connection timed out").unwrap_err();
