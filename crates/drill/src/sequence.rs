@@ -27,7 +27,8 @@ impl Drill {
         };
         // Without a key count, history was not read, and may show another version.
         let mut binary = None;
-        if point.etcd_version.is_some() && point.keys.is_some() {
+        if point.etcd_version.is_some() && (point.keys.is_some() || !point.chosen.replays_changes())
+        {
             binary =
                 Some(self.choose_etcd(point.etcd_version.as_deref(), scratch, recorder).await?);
         }
