@@ -609,7 +609,10 @@ impl BackupArgs {
             match source.prefetch {
                 Some(prefetch) => prefetch.finish().await,
                 None => {
-                    Ok(source.point.load(spool, |bytes| Show::reading(bytes).watcher()).await?)
+                    let known = source.chosen.bytes;
+                    let watch =
+                        |bytes| Show::reading(if bytes == 0 { known } else { bytes }).watcher();
+                    Ok(source.point.load(spool, watch).await?)
                 }
             }
         }))

@@ -21,7 +21,7 @@ pub(super) async fn resolve_point(source: OpenedSource) -> Result<Box<Repository
     let ResolvedPoint::Repository(point) = point else { unreachable!("it is a repository") };
     let (chosen, at) = (&point.chosen, &point.requested);
     if let Some(replay) = &chosen.replay {
-        stderr_line!("the point {at} is {}", replay.describe(at, Timestamp::now()));
+        stderr_line!("using {}", replay.describe(at, Timestamp::now()));
     }
     identity_failure.map_or(Ok(point), Err)
 }

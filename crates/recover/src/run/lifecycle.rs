@@ -84,6 +84,8 @@ impl RecoveryRun<'_> {
             RunState::RolledBack => {
                 // The host of a replaced member may have been unreachable during the rollback.
                 if self.plan.replace.is_some() {
+                    self.fleet
+                        .report_remark("the rollback is complete; unlocking the hosts".into());
                     self.release_hosts(RunOutcome::TakenBack).await?;
                 }
                 Ok(RollbackStage::Complete)
