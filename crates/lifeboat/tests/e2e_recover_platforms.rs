@@ -228,7 +228,7 @@ fn a_procedure_names_the_key_and_the_files_and_reports_the_point_once() {
         assert!(text.contains(wanted), "{text}");
     }
     let run = print("--backup repo --at revision:20");
-    assert_eq!(run.stderr.matches("revision:20 is").count(), 1, "{run}");
+    assert_eq!(run.stderr.matches("using revision 16").count(), 1, "{run}");
 
     let restore = commands(&plan(dir, "microk8s --backup full")).remove(0).1;
     let again = shell(dir, &format!("{restore}\n{restore}")).code_is(5).stderr_has(&["warning: "]);
