@@ -45,13 +45,30 @@ impl FairQueue {
         limit: Duration,
         work: impl Future<Output = T>,
     ) -> T {
-        let (permit, mut work) = (self.acquire(namespace).await, pin!(work));
-        if let Ok(done) = timeout(limit, &mut work).await {
-            return done;
-        }
-        drop(permit);
-        work.await
+        run_with_permit(self.acquire(namespace).await, limit, work).await
     }
+
+    /// The same, but returns `None` instead of waiting for a permit.
+    pub(crate) async fn try_run<T>(
+        &self,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        Some(run_with_permit(self.try_acquire()?, limit, work).await)
+    }
+}
+
+async fn run_with_permit<T>(
+    permit: SemaphorePermit<'_>,
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> T {
+    let mut work = pin!(work);
+    if let Ok(done) = timeout(limit, &mut work).await {
+        return done;
+    }
+    drop(permit);
+    work.await
 }
 
 #[cfg(test)]
@@ -69,6 +86,14 @@ mod tests {
         };
         futures::join!(join_all(["a", "a", "a", "b"].map(work)), async { drop(busy) });
         assert_eq!(*order.lock().unwrap(), "abaa");
+    }
+
+    #[tokio::test]
+    async fn work_that_must_not_wait_is_skipped_while_the_queue_is_busy() {
+        let (queue, limit) = (FairQueue::new(1), Duration::from_secs(60));
+        let nested = queue.try_run(limit, queue.try_run(limit, async {}));
+        assert_eq!(nested.await, Some(None));
+        assert_eq!(queue.try_run(limit, async {}).await, Some(()));
     }
 
     #[tokio::test]

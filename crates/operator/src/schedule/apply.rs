@@ -80,15 +80,16 @@ impl ScheduleActions<'_> {
                 }
             }
         }
-        let status = &mut decision.status;
+        let status = &decision.status;
         let must_list = if decision.retains {
             !has_retention_failed(status)
         } else {
             store.as_ref().is_ok_and(|it| self.may_share_name(it, status))
         };
-        let protection = self.judge_protection(status, store.as_deref().ok(), must_list, now).await;
+        let protection =
+            self.judge_protection(&mut decision, store.as_deref().ok(), must_list, now).await;
         self.report_verdict(
-            status,
+            &mut decision.status,
             store.as_deref(),
             not_created.as_ref(),
             protection.as_ref(),

@@ -1,7 +1,7 @@
 //! Lists a schedule's repository, has `status` judge it, and reports the findings.
 
 use super::{
-    REVISION_FALLEN,
+    REVISION_FALLEN, ScheduleDecision, TURN,
     apply::ScheduleActions,
     capture::choose_capture_options,
     has_revision_fallen, open_repository, parse_cluster_name, parse_times,
@@ -14,6 +14,7 @@ use crate::{
     backup::stored::STORED,
     conditions::{self, find_false, find_true},
     failure::Failure,
+    fair_queue::FairQueue,
     help::in_objects,
 };
 use advice::advise;
@@ -40,10 +41,15 @@ const LISTING_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// The same while the cluster is not protected, so that a remedy shows soon.
 const UNPROTECTED_LISTING_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
 
+/// How many workers may be busy with a first listing, which reads all history, or with repeating
+/// a failed one. The other workers remain free to start backups.
+const SLOW_LISTINGS_MAX: usize = 4;
+
 /// The last listing for each schedule.
 pub(super) struct Inspections {
     schedules: Store<EtcdBackupSchedule>,
     last: Mutex<HashMap<ObjectRef<EtcdBackupSchedule>, Inspection>>,
+    slow_listings: FairQueue,
 }
 
 #[derive(Default)]
@@ -52,7 +58,7 @@ struct Inspection {
     place: (Option<String>, String, String),
     reader: FactsReader,
     evidence: Evidence,
-    listed: Timestamp,
+    listed: Option<Timestamp>,
     /// The result of `digest_changes` at that time.
     changes: u64,
     has_failed: bool,
@@ -61,7 +67,16 @@ struct Inspection {
 
 impl Inspections {
     pub(super) fn new(schedules: Store<EtcdBackupSchedule>) -> Self {
-        Self { schedules, last: Mutex::default() }
+        Self { schedules, last: Mutex::default(), slow_listings: FairQueue::new(SLOW_LISTINGS_MAX) }
+    }
+
+    /// Spreads the retries of postponed listings, so that their rate does not grow with the number
+    /// of schedules.
+    fn choose_retry_delay(&self, schedule: &EtcdBackupSchedule, now: Timestamp) -> SignedDuration {
+        let mut digest = DefaultHasher::new();
+        (schedule.uid(), now).hash(&mut digest);
+        let position = digest.finish() % (self.schedules.len() as u64 + 1);
+        SignedDuration::from_millis(1000 + 50 * position.cast_signed())
     }
 
     fn take(&self, schedule: &EtcdBackupSchedule) -> Inspection {
@@ -96,15 +111,16 @@ impl ScheduleActions<'_> {
     }
 
     /// Returns the verdict on the cluster. There is none before the schedule has stored anything,
-    /// or if only its Jobs can read the store.
+    /// while its first listing is postponed, or if only its Jobs can read the store.
     pub(super) async fn judge_protection(
         &self,
-        status: &mut EtcdBackupScheduleStatus,
+        decision: &mut ScheduleDecision,
         store: Option<&BackupStore>,
         must_list: bool,
         now: Timestamp,
     ) -> Option<ClusterStatus> {
         let Self { schedule, inspections, .. } = *self;
+        let status = &mut decision.status;
         let (cluster, capture) = (parse_cluster_name(schedule).ok()?, describe_capture(status));
         if !must_list && status.last_success_time.is_none() && capture.latest.is_none() {
             return None;
@@ -114,17 +130,26 @@ impl ScheduleActions<'_> {
         let changes = self.digest_changes(status, store);
         let is_settled = last.is_protected || schedule.spec.suspend;
         let age_max = if is_settled { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
-        if must_list || last.changes != changes || now.duration_since(last.listed) > age_max {
+        let is_outdated = last.listed.is_none_or(|at| now.duration_since(at) > age_max);
+        if must_list || last.changes != changes || is_outdated {
             // Waiting for a store that is known to be down would delay the `Ready` condition.
             let down = store.and_then(|it| find_false(&it.status.as_ref()?.conditions, READY));
+            let may_postpone = !must_list && (last.listed.is_none() || last.has_failed);
             let listed = match down.filter(|_| !must_list && !uses_own_identity) {
-                Some(down) => Err(Failure::settings(down.message.clone(), "")),
-                None => self.inspect(&last.reader, &expected, status, now).await,
+                Some(down) => Some(Err(Failure::settings(down.message.clone(), ""))),
+                None if may_postpone => {
+                    let listing = Box::pin(self.inspect(&last.reader, &expected, status, now));
+                    inspections.slow_listings.try_run(TURN, listing).await
+                }
+                None => Some(self.inspect(&last.reader, &expected, status, now).await),
             };
-            (last.listed, last.changes, last.has_failed) = (now, changes, listed.is_err());
+            if let Some(listed) = &listed {
+                (last.listed, last.changes, last.has_failed) =
+                    (Some(now), changes, listed.is_err());
+            }
             match listed {
-                Ok(evidence) => last.evidence = evidence,
-                Err(Failure { message, remedy, .. }) => {
+                Some(Ok(evidence)) => last.evidence = evidence,
+                Some(Err(Failure { message, remedy, .. })) => {
                     tracing::warn!(
                         schedule = schedule.name_any(),
                         error = message,
@@ -132,13 +157,21 @@ impl ScheduleActions<'_> {
                     );
                     last.evidence.record_error(message, advise!("{}").about(remedy));
                 }
+                None => {
+                    decision.wake_in(inspections.choose_retry_delay(schedule, now), now);
+                    // An earlier error remains the verdict until a listing succeeds.
+                    if !last.has_failed {
+                        return None;
+                    }
+                }
             }
         }
         last.evidence.capture = capture;
         let store_name = &schedule.spec.template.spec.store_name;
         let verdict = judge(&cluster, store_name, &last.evidence, &expected, now);
         if !last.has_failed {
-            self.report_fallen_revision(verdict.find(FindingKind::RevisionFell), status, now).await;
+            let fallen = verdict.find(FindingKind::RevisionFell);
+            self.report_fallen_revision(fallen, &mut decision.status, now).await;
         }
         let is_unknown = last.has_failed && uses_own_identity;
         inspections.put(schedule, Inspection { is_protected: verdict.protected, ..last });

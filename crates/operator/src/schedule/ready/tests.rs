@@ -154,3 +154,11 @@ fn a_finding_reaches_attention_and_the_protected_condition_but_not_ready() {
         assert_eq!(status.attention.unwrap(), attention);
     }
 }
+
+#[test]
+fn an_earlier_protected_condition_is_removed_while_there_is_no_verdict() {
+    let before = json!({ "conditions": [condition("Protected True NoFindings")] });
+    let mut status = from_value(before.clone()).unwrap();
+    judge(before, &[], &[], "09:50:00").write_to(&mut status, None, at("09:50:00"));
+    assert!(conditions::get(&status.conditions, PROTECTED).is_none());
+}
