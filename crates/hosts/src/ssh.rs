@@ -399,6 +399,15 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]",
         assert_eq!(ssh_command_line(host), "ssh -o ConnectTimeout=1 -p 2222 admin@h");
     }
 
+    #[test]
+    fn a_hosts_port_option_comes_before_the_inherited_port() {
+        let spec = "cluster: c
+ssh: {user: admin, port: 2222}
+hosts: [{host: h, ssh: {options: [Port=22]}, member: {name: m1, peer-urls: ['http://h:2380']}}]";
+        let host = &ClusterSpec::parse(spec).unwrap().resolve_hosts()[0];
+        assert_eq!(ssh_command_line(host), "ssh -o Port=22 -p 2222 admin@h");
+    }
+
     /// A folder as a process leaves it that is killed, of an age in seconds.
     fn left(place: &Path, name: &str, age: u64) -> PathBuf {
         let folder = place.join(name);

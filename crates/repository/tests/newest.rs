@@ -332,3 +332,16 @@ async fn a_few_manifests_lead_to_the_same_backup_as_all() {
         }
     }
 }
+
+#[tokio::test]
+async fn only_an_earlier_backup_of_another_revision_counts_as_an_earlier_revision() {
+    for (revision, days, expected) in
+        [(400, 3, true), (600, 3, true), (500, 3, false), (400, 1, false)]
+    {
+        let place = place().await;
+        let base = live(&place, "c", 500, days_ago(2));
+        live(&place, "c", revision, days_ago(days));
+        let found = place.repository.has_earlier_revision(&place.cluster, base).await.unwrap();
+        assert_eq!(found, expected, "revision {revision}, {days} days ago");
+    }
+}

@@ -113,3 +113,15 @@ fn names_and_labels_are_what_alerts_are_written_for_in_both_formats() {
     }
     assert!(!older.contains("# UNIT") && !older.contains("# EOF"), "{older}");
 }
+
+#[test]
+fn the_checksums_only_metric_follows_the_last_verification() {
+    let (board, prod) = board();
+    let series = r#"lifeboat_verification_checksums_only{cluster="prod",repository="disk"}"#;
+    for (is_checksums_only, value) in [(false, 0), (true, 1), (false, 0)] {
+        let found = VerifyReport { sound: 1, is_checksums_only, ..VerifyReport::default() };
+        board.record_verification(&prod, "disk", hour(1), &found);
+        let text = board.render_metrics(hour(1));
+        assert!(text.contains(&format!("{series} {value}")), "{text}");
+    }
+}

@@ -106,3 +106,35 @@ impl ConfiguredRepository {
         Ok(create_only)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_keeps_the_summaries_of_history_unless_the_repository_has_moved() {
+        let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let configure = |directory: &tempfile::TempDir,
+                         previous: Option<&Arc<ConfiguredRepository>>| {
+            let yaml = format!(
+                "repositories: [{{name: disk, url: 'file://{}'}}]
+clusters:
+- name: prod
+  endpoints: ['http://127.0.0.1:2379']
+  repositories: [disk]
+  schedule: {{cron: '@yearly'}}",
+                directory.path().display()
+            );
+            let settings = Settings::parse(&yaml).unwrap();
+            let known = Arc::new(KnownRepositories::load_from(None));
+            ConfiguredRepository::new(&settings, &settings.repositories[0], known, previous)
+                .unwrap()
+        };
+        let before = Arc::new(configure(&first, None));
+        let prod: ClusterName = "prod".parse().unwrap();
+        for (directory, is_kept) in [(&first, true), (&second, false)] {
+            let after = configure(directory, Some(&before));
+            assert_eq!(Arc::ptr_eq(&before.readers[&prod], &after.readers[&prod]), is_kept);
+        }
+    }
+}

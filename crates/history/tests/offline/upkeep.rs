@@ -220,6 +220,10 @@ async fn a_point_has_the_compaction_of_the_samples_before_it_and_warns_of_a_smal
                 point.warnings
             );
         }
+        // A sample at the last revision does not change the version, so the warning names it.
+        let warnings = point.warnings.join("\n");
+        assert_eq!(warnings.contains("members and etcd version"), revision == 450, "{warnings}");
+        assert_eq!(point.etcd_version.as_deref() == Some("3.6.14"), revision > 450);
         let snapshot = point.snapshot.verify(DigestRule::Required, &mut drop).unwrap();
         assert_eq!(snapshot.survey().meta.compact_revision(), Some(compacted));
         assert_eq!(snapshot.survey().members[0].name == "new", revision > 450);

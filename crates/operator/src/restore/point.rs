@@ -29,13 +29,7 @@ pub(super) async fn resolve_point(
 ) -> Result<ResolvedSource, SourceError> {
     let (status, now) = (restore.status.clone().unwrap_or_default(), Timestamp::now());
     let is_confirmed = status.phase == Some(RestorePhase::Checking);
-    let kept = status.history.filter(|kept| {
-        // Without history, nothing protects the chosen backup from retention.
-        let is_pinned = is_confirmed && kept.recorded_revision > Revision::UNSET;
-        kept.asked == asked
-            && (is_pinned
-                || now.duration_since(kept.chosen_at.0).unsigned_abs() < SOURCE_REFRESH_INTERVAL)
-    });
+    let kept = status.history.filter(|it| it.asked == asked && is_kept(it, is_confirmed, now));
     let at = kept.as_ref().map_or(&asked.at, |kept| &kept.point);
     let at: RestorePoint = at.parse().map_err(|error| refuse_field("at", &error))?;
     let (sender, notices) = mpsc::channel();
@@ -92,6 +86,13 @@ pub(super) async fn resolve_point(
         })
     });
     Ok(describe_source(chosen, asked, history))
+}
+
+/// Whether an earlier choice still applies.
+fn is_kept(choice: &RestoredHistory, is_confirmed: bool, now: Timestamp) -> bool {
+    // Without history, nothing protects the chosen backup from retention.
+    let is_pinned = is_confirmed && choice.recorded_revision > Revision::UNSET;
+    is_pinned || now.duration_since(choice.chosen_at.0).unsigned_abs() < SOURCE_REFRESH_INTERVAL
 }
 
 fn describe_source(
@@ -170,5 +171,33 @@ fn missing_key(manifest: &Manifest, store: &str) -> Failure {
                 "reference the private key in spec.encryption.identities of BackupStore {store:?}"
             ),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_choice_expires_unless_it_is_confirmed_and_the_store_has_history() {
+        for (recorded_revision, is_confirmed, age_seconds, expected) in [
+            (Revision(7), true, 3600, true),
+            (Revision(7), false, 299, true),
+            (Revision(7), false, 300, false),
+            (Revision::UNSET, true, 299, true),
+            (Revision::UNSET, true, 300, false),
+        ] {
+            let choice = RestoredHistory {
+                asked: StorePoint { name: "s".into(), cluster: "prod".into(), at: "latest".into() },
+                chosen_at: whole_seconds(Timestamp::UNIX_EPOCH),
+                point: String::new(),
+                time: None,
+                recorded_revision,
+                warnings: Vec::new(),
+            };
+            let now = Timestamp::from_second(age_seconds).unwrap();
+            let found = is_kept(&choice, is_confirmed, now);
+            assert_eq!(found, expected, "{recorded_revision:?} {is_confirmed} {age_seconds}");
+        }
     }
 }
