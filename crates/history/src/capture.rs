@@ -83,13 +83,7 @@ pub async fn capture(
         unchecked_uploads: RefCell::default(),
         guarded_id: RefCell::default(),
         last_stored: watch::Sender::default(),
-        repository_id: job
-            .backup_options
-            .known_repositories
-            .get(&job.target.name)
-            .cloned()
-            .map(OnceCell::from)
-            .unwrap_or_default(),
+        repository_id: job.known_repository.clone().map(OnceCell::from).unwrap_or_default(),
         was_marker_missing: Cell::new(false),
         spooled: Notify::new(),
         troubles: RefCell::default(),

@@ -56,6 +56,8 @@ impl Rig {
             identities: Identities::none(),
             backup_options: backup::Options { spool_dir: s3.folder().into(), ..Default::default() },
             options: CaptureOptions { segment_age, ..Default::default() },
+            known_repository: None,
+            may_prune: false,
             is_backup_pending: Default::default(),
             backup_slots: Some(Arc::new(Semaphore::new(0))),
         };

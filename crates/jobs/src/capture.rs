@@ -13,12 +13,13 @@ pub use state::{CaptureSummary, RecordedHistory};
 
 use crate::{Failure, limits::explain_limit, starts::wait_for_turn};
 use advice::{Advice, Explain};
-use etcd_live::one_line;
+use etcd_live::{LiveError, choose, one_line};
 use futures::{FutureExt, future::select};
 use history::{
     HistoryError,
     capture::{CaptureEvent, CaptureJob, capture},
 };
+use jiff::Timestamp;
 use repository::{ClusterName, Repository, history::HistoryStatus};
 use state::CaptureState;
 use std::{
@@ -62,6 +63,20 @@ pub trait CaptureOwner: Send + 'static {
 
     /// Takes the newest state. The first comes when the repository has answered or failed.
     fn show_summary(&self, summary: CaptureSummary);
+}
+
+/// Opens or creates the repository of a job that knows none yet, and binds the job to it. The
+/// owner can then remember the repository before the capture writes to it.
+pub async fn adopt_repository(job: &mut CaptureJob) -> Result<Repository, Failure> {
+    // kine can never be backed up, so it gets no repository. The capture reports other errors.
+    if let Err(error @ LiveError::Kine { .. }) = choose(&job.connector, &job.endpoints).await {
+        return Err(Failure::from(&error));
+    }
+    let (store, known) = (job.target.store.clone(), job.known_repository.as_deref());
+    let opened = Repository::open_or_create_unless_known(store, Timestamp::now(), known).await;
+    let repository = opened.map_err(|error| Failure::from(&error))?;
+    job.known_repository = Some(repository.id().to_owned());
+    Ok(repository)
 }
 
 /// Captures until `stop` is ready, and returns when what was recorded is stored. If it is dropped, the capture stops likewise.

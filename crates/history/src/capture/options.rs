@@ -21,10 +21,14 @@ pub struct CaptureJob {
     pub endpoints: Vec<Endpoint>,
     /// The repository, and how segments and bases are stored there.
     pub target: backup::Target,
+    /// The ID of the repository that the target had before. If it is gone, none is created.
+    pub known_repository: Option<String>,
     /// With these, bases of an encrypted repository are made without etcd too.
     pub identities: Identities,
     /// How bases are made. The spool is a folder in its `spool_dir`.
     pub backup_options: backup::Options,
+    /// Whether a base that finds the store full prunes it by `backup_options.make_room`.
+    pub may_prune: bool,
     /// What a user can choose.
     pub options: CaptureOptions,
     /// While this is set, the caller is taking a backup that can serve as a base, so the capture
@@ -98,6 +102,44 @@ impl CaptureOptions {
 }
 
 impl CaptureJob {
+    /// A capture that has no private key, deletes no backups and waits for no other job.
+    pub fn new(
+        cluster: ClusterName,
+        connector: Connector,
+        endpoints: Vec<Endpoint>,
+        target: backup::Target,
+        backup_options: backup::Options,
+        options: CaptureOptions,
+    ) -> Self {
+        Self {
+            cluster,
+            connector,
+            endpoints,
+            target,
+            known_repository: None,
+            identities: Identities::none(),
+            backup_options,
+            may_prune: false,
+            options,
+            is_backup_pending: watch::Sender::default(),
+            backup_slots: None,
+        }
+    }
+
+    /// The backup that stores `source` as a base in `repository`.
+    pub(super) fn base_job(&self, source: backup::Source, repository: &Repository) -> backup::Job {
+        // A base is not a scheduled backup, so it has neither its lease timeout nor its label.
+        let backup::Options { terms, tool, .. } = backup::Options::default();
+        let known_repositories = [(self.target.name.clone(), repository.id().to_owned())].into();
+        let mut options =
+            backup::Options { known_repositories, terms, tool, ..self.backup_options.clone() };
+        if !self.may_prune {
+            options.make_room.clear();
+        }
+        let targets = vec![self.target.clone()];
+        backup::Job { cluster: self.cluster.clone(), source, targets, options }
+    }
+
     /// Returns the cluster's own offset in a period, which spreads the work of many captures.
     pub(super) fn offset_within(&self, period: Duration) -> Duration {
         let mut digest = DefaultHasher::new();

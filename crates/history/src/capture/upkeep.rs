@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{HistoryAccess, HistoryError, base::store_base};
 use advice::{Explain, FailureKind};
-use backup::{Job, Source};
+use backup::Source;
 use futures::{FutureExt, future::select};
 use jiff::Timestamp;
 use repository::{
@@ -376,16 +376,7 @@ impl<'c> Recording<'c> {
             connector: job.connector.clone(),
             endpoints: job.endpoints.clone(),
         });
-        let mut options = job.backup_options.clone();
-        options
-            .known_repositories
-            .insert(job.target.name.clone(), access.repository.id().to_owned());
-        let backup = Job {
-            cluster: job.cluster.clone(),
-            source,
-            targets: vec![job.target.clone()],
-            options,
-        };
+        let backup = job.base_job(source, &access.repository);
         let stored = store_base(backup, slot, self.wait_for_end()).await;
         // Another writer's backup may be the base that is needed, which the next survey shows.
         if stored.as_ref().is_err_and(|error| {

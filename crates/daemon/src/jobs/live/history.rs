@@ -3,12 +3,11 @@
 use super::{LiveJobs, connect};
 use crate::jobs::{CaptureListener, CaptureUpdate, place::ConfiguredRepository};
 use advice::Advice;
-use etcd_live::{LiveError, TlsRenewal, choose};
+use etcd_live::TlsRenewal;
 use history::capture::{CaptureJob, CaptureOptions};
-use jiff::Timestamp;
 use jobs::{
     Failure,
-    capture::{CaptureOwner, CaptureSummary, keep_capturing},
+    capture::{CaptureOwner, CaptureSummary, adopt_repository, keep_capturing},
     join_hint,
 };
 use repository::{ClusterName, Repository};
@@ -69,37 +68,24 @@ impl ConfiguredCapture {
     async fn make_job(&self) -> Result<CaptureJob, Failure> {
         let Self { cluster, place, .. } = self;
         let (connector, endpoints) = connect(cluster, &self.certificates)?;
-        // The capture may be the first to write there, so the repository is made, remembered and told of here.
-        if place.name_and_known_id().is_none() {
-            // kine can never be backed up, so it gets no repository. Other errors are retried.
-            if let Err(error @ LiveError::Kine { .. }) = choose(&connector, &endpoints).await {
-                return Err(Failure::from(&error));
-            }
-            let opened = Repository::open_or_create_unless_known(
-                place.store.clone(),
-                Timestamp::now(),
-                None,
-            );
-            let opened = opened.await.map_err(|error| Failure::from(&error))?;
+        let (name, target) = (cluster.name.clone(), place.to_target(&place.name));
+        let (backup_options, options) = (self.backup_options.clone(), self.options.clone());
+        let mut job = CaptureJob {
+            known_repository: place.name_and_known_id().map(|(_, id)| id),
+            identities: place.identities.clone(),
+            may_prune: true,
+            is_backup_pending: self.is_backup_pending.clone(),
+            backup_slots: Some(self.backup_slots.clone()),
+            ..CaptureJob::new(name, connector, endpoints, target, backup_options, options)
+        };
+        if job.known_repository.is_none() {
+            let opened = adopt_repository(&mut job).await?;
             place.remember(&cluster.name, opened.id(), opened.is_new());
             if opened.is_new() {
                 (self.listener)(&place.name, CaptureUpdate::NewRepository);
             }
         }
-        Ok(CaptureJob {
-            cluster: cluster.name.clone(),
-            connector,
-            endpoints,
-            target: place.to_target(&place.name),
-            identities: place.identities.clone(),
-            backup_options: backup::Options {
-                known_repositories: place.name_and_known_id().into_iter().collect(),
-                ..self.backup_options.clone()
-            },
-            options: self.options.clone(),
-            is_backup_pending: self.is_backup_pending.clone(),
-            backup_slots: Some(self.backup_slots.clone()),
-        })
+        Ok(job)
     }
 }
 

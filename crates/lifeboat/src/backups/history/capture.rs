@@ -97,8 +97,6 @@ impl CaptureArgs {
         let (connector, endpoints) = if let Some(config) = &config {
             let configured = find_configured_cluster(config, &cluster)?;
             backup_options = settings::backup_options(config, configured);
-            // Unlike `serve`, this command never deletes backups, even if the store is full.
-            backup_options.make_room.clear();
             connect_as_configured(configured)?
         } else {
             let connector = Connector::new(context.connection.connect_options()?)?;
@@ -114,17 +112,11 @@ impl CaptureArgs {
         };
         let renewal =
             TlsRenewal::new(|text| stderr_line!("{:.0} warning: {text}", Timestamp::now()));
-        Ok(CaptureJob {
-            cluster,
-            connector: Connector::renewing(connector.options().clone(), &renewal)?,
-            endpoints,
-            target: write.target(place)?,
-            identities,
-            backup_options: backup::Options { spool_dir, ..backup_options },
-            options,
-            is_backup_pending: Default::default(),
-            backup_slots: None,
-        })
+        let connector = Connector::renewing(connector.options().clone(), &renewal)?;
+        let target = write.target(place)?;
+        backup_options.spool_dir = spool_dir;
+        let job = CaptureJob::new(cluster, connector, endpoints, target, backup_options, options);
+        Ok(CaptureJob { identities, ..job })
     }
 
     fn choose_options(&self, default: CaptureOptions) -> Result<CaptureOptions, Failure> {

@@ -13,10 +13,8 @@ use crate::{
 };
 use advice::Advice;
 use backup::Source;
-use codec::Identities;
 use history::capture::{CaptureJob, CaptureOptions};
-use jiff::Timestamp;
-use jobs::capture::{CaptureOwner, CaptureSummary, keep_capturing};
+use jobs::capture::{CaptureOwner, CaptureSummary, adopt_repository, keep_capturing};
 use kube::{Resource, ResourceExt};
 use repository::{ClusterName, Repository};
 use std::{
@@ -131,39 +129,16 @@ pub(super) async fn prepare_capture(
     else {
         return Err(Failure::invalid("the capture request names no etcd", ""));
     };
-    let id = find_repository_id(known, target.store.clone()).await?;
-    Ok(CaptureJob {
-        cluster: job.cluster,
-        connector,
-        endpoints,
-        identities: Identities::none(),
-        backup_options: backup::Options {
-            spool_dir: job.options.spool_dir,
-            hash_kv: job.options.hash_kv,
-            holder: job.options.holder,
-            known_repositories: [(target.name.clone(), id)].into(),
-            ..backup::Options::default()
-        },
-        target,
-        options: options.clone(),
-        is_backup_pending: Default::default(),
-        backup_slots: None,
-    })
-}
-
-/// The id of the repository that a capture may write to. One is made only where none is known.
-async fn find_repository_id(
-    known: Option<KnownRepository>,
-    store: stores::Store,
-) -> Result<String, Failure> {
+    let mut job =
+        CaptureJob::new(job.cluster, connector, endpoints, target, job.options, options.clone());
     let Some(known) = known else {
-        let opened = Repository::open_or_create_unless_known(store, Timestamp::now(), None).await;
-        return Ok(opened.map_err(|error| Failure::caused_by(&error))?.id().to_owned());
+        adopt_repository(&mut job).await?;
+        return Ok(job);
     };
-    match known.open(store).await {
+    match known.open(job.target.store.clone()).await {
         Err(failure) if failure.reason != ConditionReason::StoreUnreachable => Err(failure),
         // While the store is down, a capture resumes from its spool.
-        _ => Ok(known.id),
+        _ => Ok(CaptureJob { known_repository: Some(known.id), ..job }),
     }
 }
 
