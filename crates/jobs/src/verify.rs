@@ -5,6 +5,7 @@
 //! * A damaged backup is marked at once. The record follows at the end, and is a success only if
 //!   everything that was selected could be read.
 //! * A share with a backup that could not be read is selected again by the next run.
+//! * An unreadable manifest fails the verification, but the shares still rotate.
 
 mod report;
 mod select;
@@ -12,7 +13,7 @@ mod select;
 pub use report::{BackupVerdict, VerifyReport};
 pub use select::{SelectError, VerifyPlan, VerifyScope};
 
-use crate::Failure;
+use crate::{Failure, FailureReason};
 use advice::{Explain, Means};
 use backup::{
     Watcher,
@@ -149,7 +150,8 @@ impl VerifyPlan<'_> {
     ) -> VerifyReport {
         let request @ VerifyRequest { repository, cluster, .. } = self.request;
         let is_recorded = request.record && !request.quick;
-        let mut report = VerifyReport::default();
+        let mut report =
+            VerifyReport { unread: self.manifest_failure(), ..VerifyReport::default() };
         let mut record = CheckRecord::new(self.started, self.share, Vec::new(), Vec::new());
         for backup in &self.backups {
             let id = backup.id();
@@ -192,6 +194,22 @@ impl VerifyPlan<'_> {
             report.unrecorded.extend(repository.record_check(cluster, &record).await.err());
         }
         report
+    }
+
+    /// A backup with an unreadable manifest cannot be selected, so a success would hide it.
+    fn manifest_failure(&self) -> Option<Failure> {
+        use VerifyScope::{Backup, Chosen, Suspect};
+        // These cover one backup, and planning has failed if its manifest is unreadable.
+        if matches!(self.request.scope, Chosen(_) | Backup(_) | Suspect(_)) {
+            return None;
+        }
+        let worst = self.listing.worst_unreadable()?;
+        let mut failure = Failure::from(&worst.error);
+        failure.error = format!("cannot read the manifest of backup {}: {failure}", worst.id);
+        if worst.error.is_damage() {
+            failure.reason = FailureReason::Verification;
+        }
+        Some(failure)
     }
 
     /// Replays history. If that needs a key and the request allows it, reads only its checksums.

@@ -200,6 +200,11 @@ impl Listing {
             .collect()
     }
 
+    /// The unreadable manifest that decides how a job fails: a damaged one, if there is any.
+    pub fn worst_unreadable(&self) -> Option<&UnreadableBackup> {
+        self.unreadable.iter().find(|it| it.error.is_damage()).or(self.unreadable.first())
+    }
+
     /// A sentence for each manifest and each pin that cannot be read.
     pub fn describe_unreadable(&self) -> Vec<String> {
         let backups = self

@@ -35,7 +35,7 @@ pub struct VerifyReport {
     pub damaged: Vec<(BackupId, Vec<String>)>,
     /// The backups that were deleted meanwhile.
     pub gone: Vec<BackupId>,
-    /// Why a backup could not be read.
+    /// Why a backup or a manifest could not be read.
     pub unread: Option<Failure>,
     /// The history that was replayed, and all warnings about history.
     pub history: ProofReport,

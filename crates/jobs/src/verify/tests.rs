@@ -116,6 +116,31 @@ async fn a_backup_is_verified_only_if_its_content_was_read() {
 }
 
 #[tokio::test]
+async fn an_unreadable_old_manifest_fails_all_and_sample_but_not_a_single_backup() {
+    let none = Identities::none();
+    let failed = Some(FailureReason::Verification);
+    let table = [
+        (VerifyScope::All, failed),
+        (VerifyScope::Share(NonZeroU32::new(7).unwrap()), failed),
+        (VerifyScope::Chosen(PointChoice::Latest), None),
+    ];
+    for (scope, expected) in table {
+        let stored = Stored::encrypted_to(&none).await;
+        let old = repository::BackupId::new(1, "2020-01-01T00:00:00Z".parse().unwrap());
+        let directory = stored.directory.path().join(format!("prod/snapshots/{old}"));
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join("manifest.json"), "{").unwrap();
+
+        let report = stored.request(scope.clone()).run(&none).await.unwrap();
+        assert_eq!(report.failure().map(|failure| failure.reason), expected, "{scope:?}");
+        let record = stored.records().await.remove(0);
+        assert_eq!(record.verified, [stored.manifest.id], "{scope:?}");
+        assert_eq!(record.is_success(), expected.is_none(), "{scope:?}");
+        assert_eq!(record.share.is_some(), expected.is_some(), "the next share is due");
+    }
+}
+
+#[tokio::test]
 async fn a_quick_check_verifies_and_records_nothing() {
     let stored = Stored::encrypted_to(&new_key()).await;
     let request = VerifyRequest { quick: true, ..stored.request(VerifyScope::All) };

@@ -224,7 +224,7 @@ fn tell_rest(listing: &Listing) {
 pub(super) fn unreadable_failure(listing: &Listing) -> Option<Failure> {
     warn_unreadable(listing);
     let unreadable = &listing.unreadable;
-    let worst = unreadable.iter().find(|u| u.error.is_damage()).or(unreadable.first())?;
+    let worst = listing.worst_unreadable()?;
     let exit = if worst.error.is_damage() { Exit::Damaged } else { Exit::Failed };
     let message =
         format!("cannot read {} of the manifests of {}", unreadable.len(), listing.cluster);
