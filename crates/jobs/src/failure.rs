@@ -1,7 +1,7 @@
 //! Classifies errors. The daemon's metric labels and the operator's reasons both map from this.
 
 use crate::limits::explain_limit;
-use advice::{Advice, Explain, FailureKind, advise};
+use advice::{Advice, Explain, FailureKind, Means, advise};
 use backup::TargetError;
 use etcd_live::one_line;
 use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
@@ -69,11 +69,6 @@ impl FailureReason {
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::StoreUnreachable | Self::StoreDenied | Self::StoreFull | Self::Store)
     }
-
-    /// The cause of a drill or verification that could not run for this reason.
-    pub fn to_drill_cause(self) -> DrillCause {
-        if self.is_of_store() { DrillCause::RepositoryError } else { DrillCause::Other }
-    }
 }
 
 impl EncodeLabelValue for FailureReason {
@@ -103,6 +98,17 @@ impl Failure {
         // The store could be opened with these settings, and refuses what they ask for.
         let is_lasting = error.kind() == FailureKind::Settings;
         Self { retryable: failure.retryable && !is_lasting, ..failure }
+    }
+
+    /// The cause of a drill or verification that could not run because of this failure.
+    pub fn to_drill_cause(&self) -> DrillCause {
+        if self.advice.offers(Means::Identities) {
+            DrillCause::MissingIdentity
+        } else if self.reason.is_of_store() {
+            DrillCause::RepositoryError
+        } else {
+            DrillCause::Other
+        }
     }
 
     /// The error and its hint, on one line.

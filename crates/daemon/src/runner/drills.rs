@@ -78,7 +78,7 @@ impl ClusterRunner {
             }
             Some(Ok(report)) if !self.is_stopped() => (report.started, None, report.failure),
             Some(Err(failure)) if !self.is_stopped() => {
-                let cause = failure.reason.to_drill_cause();
+                let cause = failure.to_drill_cause();
                 let help = Some(in_settings(&failure.advice));
                 (started, None, Some(DrillFailure { cause, message: failure.error, help }))
             }

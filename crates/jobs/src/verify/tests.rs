@@ -2,7 +2,7 @@ use super::*;
 use age::secrecy::ExposeSecret;
 use backup::{Job, Options, Source, Target};
 use codec::Encoding;
-use repository::Manifest;
+use repository::{Manifest, drills::DrillCause};
 use settings::PointChoice;
 use std::{fs, num::NonZeroU32};
 use stores::Store;
@@ -65,7 +65,7 @@ impl Stored {
 fn describe(report: &VerifyReport) -> &'static str {
     match (report.has_damage(), report.failure(), report.sound, report.is_checksums_only) {
         (true, None, 0, _) => "damaged",
-        (false, Some(_), 0, _) => "failed",
+        (false, Some(it), 0, _) if it.to_drill_cause() == DrillCause::MissingIdentity => "failed",
         (false, None, 1, true) => "checksummed",
         (false, None, 1, false) => "verified",
         _ => panic!("{report:?}"),

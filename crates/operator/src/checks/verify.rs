@@ -42,7 +42,7 @@ fn summarize(report: &VerifyReport, cluster: &ClusterName) -> Result<String, Run
     } else if !report.gone.is_empty() {
         Err(RunFailure(DrillCause::NoPoint, format!("backup {id} was deleted meanwhile")))
     } else if let Some(failure) = report.failure() {
-        Err(RunFailure(failure.reason.to_drill_cause(), Failure::from(failure).text()))
+        Err(RunFailure(failure.to_drill_cause(), Failure::from(failure).text()))
     } else if let Some(error) = report.unrecorded.first() {
         Err(repository_error(error))
     } else if report.is_checksums_only {

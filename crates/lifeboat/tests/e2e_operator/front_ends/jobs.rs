@@ -105,7 +105,8 @@ async fn verify_by_operator(cell: &Cell<'_>) -> &'static str {
     let result = &json!(status.verify)["last"];
     match result["cause"].as_str() {
         Some("damaged_backup") => "damaged",
-        Some(_) => "failed",
+        Some("missing_identity") => "failed",
+        Some(_) => panic!("unexpected cause: {result}"),
         None if result.to_string().contains("only the stored checksums") => "checksums",
         None => "verified",
     }
