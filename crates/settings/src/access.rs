@@ -10,7 +10,7 @@ use etcd_live::{
     TlsOptions,
 };
 use repository::retention::Policy;
-use std::{io, path::PathBuf};
+use std::{collections::BTreeMap, io, path::PathBuf};
 use stores::{CredentialFiles, Store, StoreError, StoreOptions, WhileWaiting};
 use userfile::Secret;
 
@@ -63,11 +63,19 @@ impl RepositoryAccess {
         settings: &RepositorySettings,
         while_waiting: WhileWaiting,
     ) -> Result<Self, AccessError> {
+        let identities = read_identities(settings)?;
+        Ok(Self { identities, ..Self::open_without_identities(settings, while_waiting)? })
+    }
+
+    /// Like [`Self::open`], but reads no private key.
+    pub fn open_without_identities(
+        settings: &RepositorySettings,
+        while_waiting: WhileWaiting,
+    ) -> Result<Self, AccessError> {
         let mut recipients = Recipients::none();
         for key in &settings.recipients {
             recipients.add(key)?;
         }
-        let identities = read_identities(settings)?;
         let bandwidth = settings.bandwidth_limit.as_ref().map(|limit| limit.parse()).transpose()?;
         let options = StoreOptions {
             settings: settings.options.clone(),
@@ -79,7 +87,7 @@ impl RepositoryAccess {
             store: Store::open(&settings.url, &options)?,
             encoding: Encoding { level: settings.compression_level, recipients, bandwidth },
             may_expose: settings.unencrypted,
-            identities,
+            identities: Identities::none(),
             retention: settings.retention.clone(),
         })
     }
@@ -159,17 +167,21 @@ pub fn spool_folder(settings: Option<&Settings>) -> PathBuf {
         .unwrap_or_else(std::env::temp_dir)
 }
 
+/// The policy by which a cluster's backup prunes each of these repositories if it is full.
+pub fn cleanup_policies<'a>(
+    settings: &Settings,
+    cluster: &ClusterSettings,
+    repositories: impl IntoIterator<Item = &'a String>,
+) -> BTreeMap<String, Policy> {
+    let policy = |name: &String| Some((name.clone(), settings.retention(cluster, name)?.clone()));
+    repositories.into_iter().filter(|_| cluster.prune).filter_map(policy).collect()
+}
+
 /// The options of a cluster's backups, as far as the settings determine them.
 pub fn backup_options(settings: &Settings, cluster: &ClusterSettings) -> backup::Options {
-    let policy = |name: &String| Some((name.clone(), settings.retention(cluster, name)?.clone()));
     backup::Options {
         spool_dir: spool_folder(Some(settings)),
-        make_room: cluster
-            .repositories
-            .iter()
-            .filter(|_| cluster.prune)
-            .filter_map(policy)
-            .collect(),
+        make_room: cleanup_policies(settings, cluster, &cluster.repositories),
         hash_kv: match cluster.hash_mismatch {
             HashMismatch::Warn => HashKvPolicy::Warn,
             HashMismatch::Fail => HashKvPolicy::Fail,

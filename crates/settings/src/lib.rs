@@ -28,8 +28,8 @@ mod short_form;
 mod summary;
 
 pub use access::{
-    AccessError, RepositoryAccess, backup_options, connect_options, connect_to_cluster,
-    read_identities, spool_folder,
+    AccessError, RepositoryAccess, backup_options, cleanup_policies, connect_options,
+    connect_to_cluster, read_identities, spool_folder,
 };
 pub use capture::HISTORY_LAG_ALLOWED;
 pub use check::{Problem, RequiredFiles};

@@ -129,8 +129,7 @@ impl Settings {
                 *reason = Some(format!(": {why}"));
             }
         });
-        let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
-        let access = RepositoryAccess::open(&keyless, while_waiting);
+        let access = RepositoryAccess::open_without_identities(repository, while_waiting);
         let target = access.map_err(|error| one_line(&error))?.to_target(&repository.name);
         if self.clusters_of(repository).next().is_some() {
             target.store.check_writable().map_err(|error| explain(&error))?;

@@ -50,8 +50,8 @@ impl StatusSource {
         repository: &RepositorySettings,
         while_waiting: WhileWaiting,
     ) -> Self {
-        let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
-        let store = RepositoryAccess::open(&keyless, while_waiting).map_err(|error| Finding {
+        let access = RepositoryAccess::open_without_identities(repository, while_waiting);
+        let store = access.map_err(|error| Finding {
             failure: FailureKind::Settings,
             ..Finding::problem(
                 FindingKind::RepositoryError,

@@ -205,8 +205,8 @@ pub(super) fn load_fallback_settings() -> Result<Option<Settings>, Failure> {
 pub(crate) fn open_configured(
     repository: &RepositorySettings,
 ) -> Result<ChosenRepository, Failure> {
-    let keyless = RepositorySettings { identities: Vec::new(), ..repository.clone() };
-    let opened = RepositoryAccess::open(&keyless, report_waiting()).map_err(|error| {
+    let opened = RepositoryAccess::open_without_identities(repository, report_waiting());
+    let opened = opened.map_err(|error| {
         let message = format!("cannot use repository {} from the config file", repository.name);
         Failure::caused(
             Exit::Usage,

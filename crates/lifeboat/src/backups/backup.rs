@@ -209,9 +209,8 @@ impl BackupArgs {
             Options { spool_dir: settings::spool_folder(config), ..Options::default() };
         if let Some((config, cluster)) = config.zip(configured) {
             // `--repo` may name a repository that the cluster does not list.
-            let mut cluster = cluster.clone();
-            cluster.repositories = config.repositories.iter().map(|it| it.name.clone()).collect();
-            options.make_room = settings::backup_options(config, &cluster).make_room;
+            let names = config.repositories.iter().map(|it| &it.name);
+            options.make_room = settings::cleanup_policies(config, cluster, names);
         }
         let options = self.options(options);
         let source = self.source(context, &cluster, repos.first(), &options.spool_dir)?;
