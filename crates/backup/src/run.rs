@@ -107,8 +107,6 @@ pub struct Target {
 pub struct Options {
     /// The slot of the schedule that it answers. If that is done already, nothing is.
     pub scheduled_for: Option<Timestamp>,
-    /// Whether, should it fail, nobody shall try that slot again.
-    pub last_try: bool,
     /// Whether it is a base for history, which displaces no other backup in a retention policy.
     pub history_base: bool,
     /// Where temporary files are made; they have no name.
@@ -146,7 +144,6 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             scheduled_for: None,
-            last_try: false,
             history_base: false,
             spool_dir: std::env::temp_dir(),
             hash_kv: HashKvPolicy::default(),

@@ -123,7 +123,7 @@ impl Simulated {
                 .await?;
         let made = lease.keep(self.write(&lease, order)).await;
         // The commit counts, whatever becomes of the lease.
-        let _ = lease.release(None).await;
+        let _ = lease.release().await;
         made?
     }
 

@@ -268,7 +268,7 @@ impl Copier<'_> {
                 .with_repository_id(self.to.id());
         let copied = self.copy_under(&lease, original).await;
         // Should it fail, the next writer waits until the lease ends, no more. A run that failed is closed here.
-        let _ = lease.release(None).await;
+        let _ = lease.release().await;
         copied
     }
 

@@ -294,12 +294,9 @@ impl WriterLease {
 
     /// Gives the right back. A run that was not committed is closed for good, so that a commit that is still under way
     /// cannot come as a surprise.
-    ///
-    /// `given_up` is a slot that nobody shall try any more, although it was not done.
-    pub async fn release(&self, given_up: Option<Timestamp>) -> Result<(), LeaseError> {
+    pub async fn release(&self) -> Result<(), LeaseError> {
         let mut claim = self.claim.lock().await;
         self.settle_open(&mut claim).await?;
-        claim.last_scheduled = claim.last_scheduled.max(given_up);
         claim.released = true;
         self.write_claim(&mut claim).await
     }

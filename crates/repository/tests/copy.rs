@@ -209,7 +209,7 @@ async fn a_destination_that_another_writes_to_is_left_alone() {
     let lease = lease.unwrap();
     let report = run(&from, &to, &[id], &options).await;
     assert!(matches!(outcome(&report, id), CopyOutcome::Failed(CopyError::Lease(_))));
-    lease.release(None).await.unwrap();
+    lease.release().await.unwrap();
     assert!(run(&from, &to, &[id], &options).await.is_complete());
 }
 

@@ -133,10 +133,8 @@ impl<'j> TargetRun<'_, 'j> {
                 Err(error) => Err(error.into()),
             };
         }
-        let Options { scheduled_for, last_try, .. } = self.job.options;
-        let given_up = scheduled_for.filter(|_| delivered.is_err() && last_try);
         // What cannot be given back now ends by itself.
-        let _ = writer.lease.release(given_up).await;
+        let _ = writer.lease.release().await;
         Ok((writer.repository, delivered?))
     }
 
@@ -163,7 +161,7 @@ impl<'j> TargetRun<'_, 'j> {
             Ok(id) => Ok(TargetWriter { index, target, repository, lease, id }),
             Err(error) => {
                 // Others need not wait until it expires; the first error is the one to tell.
-                let _ = lease.release(None).await;
+                let _ = lease.release().await;
                 Err(error)
             }
         }

@@ -75,7 +75,7 @@ impl<'a> HistoryRekey<'a> {
                 .await?;
         let deleted = lease.keep(self.delete_originals()).await;
         // Should it fail, the next writer waits until the lease ends.
-        let _ = lease.release(None).await;
+        let _ = lease.release().await;
         deleted?.map(|()| self.report)
     }
 

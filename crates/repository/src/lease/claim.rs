@@ -50,7 +50,7 @@ pub struct WriterClaim {
     /// What is being written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<BackupRun>,
-    /// The newest slot of the schedule that is done or was given up.
+    /// The newest slot of the schedule that is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scheduled: Option<Timestamp>,
     /// Whether the holder has given it back.

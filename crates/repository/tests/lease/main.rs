@@ -135,7 +135,7 @@ async fn attempt(
         Err(error) => Err(error),
     };
     // The commit counts, whatever becomes of the lease.
-    let released = lease.release(None).await;
+    let released = lease.release().await;
     let committed = committed?;
     if committed.is_none() {
         released?;
@@ -383,10 +383,10 @@ fn the_chain_stays_short_and_says_who_wrote_last() {
     for _ in 0..20 {
         now(lease.renew()).unwrap();
     }
-    now(lease.release(Some(at(9)))).unwrap();
+    now(lease.release()).unwrap();
     let claim = now(lease::read_current_claim(&store, &cluster())).unwrap().unwrap();
     assert!(claim.released);
-    assert_eq!((claim.number, claim.last_scheduled, claim.run), (22, Some(at(9)), None));
+    assert_eq!((claim.number, claim.last_scheduled, claim.run), (22, None, None));
     let kept = world.ending(".json").len();
     assert_eq!(kept, usize::try_from(lease::CLAIMS_KEPT).unwrap());
 }
@@ -397,7 +397,7 @@ fn a_run_that_is_given_up_leaves_a_closed_door_and_the_slot_open() {
     let store = world.open();
     let lease = now(acquire(&store, "a", &hand)).unwrap();
     now(lease.begin(run(Some(3)))).unwrap();
-    now(lease.release(None)).unwrap();
+    now(lease.release()).unwrap();
     let (path, json) = world.ending("/manifest.json").pop().unwrap();
     assert!(matches!(ManifestContent::parse(&path, &json).unwrap(), ManifestContent::Abandoned(_)));
     let claim = now(lease::read_current_claim(&store, &cluster())).unwrap().unwrap();
@@ -434,14 +434,14 @@ async fn attempt_with_faults(store: &Store, hand: &Hand) -> Result<Option<Backup
     let lease = acquire(store, "a", hand).await?;
     let id = match lease.begin(run(Some(10))).await {
         Ok(id) => id,
-        Err(LeaseError::Done { .. }) => return lease.release(None).await.map(|()| None),
+        Err(LeaseError::Done { .. }) => return lease.release().await.map(|()| None),
         Err(error) => return Err(error),
     };
     if store.create(&format!("prod/snapshots/{id}/db.zst"), "a".into()).await.is_err() {
-        lease.release(None).await?;
+        lease.release().await?;
         return Ok(None);
     }
     lease.commit(&manifest(id, Some(at(10)), lease.fence(), "a")).await?;
-    let _ = lease.release(None).await;
+    let _ = lease.release().await;
     Ok(Some(id))
 }
