@@ -9,7 +9,7 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `survey`, `agent` | the state of hosts and members; the agent queries etcd on its own host |
-//! | `guard`, `source` | whether the cluster may be stopped, and what it is restored from |
+//! | `guard`, `selection`, `source` | whether the cluster may be stopped, and what is restored |
 //! | `plan`, `steps`, `runbook` | the run as data, as shell scripts, and as printed text |
 //! | `run`, `journal` | execution, resume, rollback and commit, and their record |
 //! | `rescue`, `replace` | recovery from a member's data, and replacement of one member |
@@ -36,6 +36,7 @@ mod request;
 mod rescue;
 mod run;
 mod runbook;
+mod selection;
 mod source;
 mod spec_changes;
 mod steps;
@@ -53,7 +54,6 @@ pub use journal::{
     ClusterLock, FindRunError, Journal, JournalError, JournalLine, JournalLineKind, RunState,
     RunStore, StepTime,
 };
-pub use lineage::DataLineage;
 pub use old_data::find_old_data_floor;
 pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, PreflightFindings, PullSettings, RecoveryPlan,
@@ -63,7 +63,7 @@ pub use replace::{DENIED, LEARNER_ON_DISK, MemberReplacement, ReplaceError, Repl
 pub use request::{PointMatch, RecoveryRequest, RequestedPoint};
 pub use rescue::{
     DataDirContents, LogBeyondDatabase, RescueSource, RescuedSnapshot, SurvivingData,
-    load_rescued_snapshot, most_recent_data,
+    most_recent_data,
 };
 pub use run::{
     Fleet, HostProgress, HostStatus, RecoveryRun, RollbackOutcome, RollbackStage, RunError,
@@ -73,6 +73,7 @@ pub use runbook::{
     describe_built_data, describe_membership, describe_rollback, list_old_data, render_runbook,
     render_shell_script, render_summary, warn_not_serving,
 };
+pub use selection::{BackupLocation, select_cluster, select_point};
 pub use source::{ChosenSource, MemberDataError};
 pub use spec_changes::SpecChanged;
 pub use steps::{HostCommands, MemberChange, RunStep, StepKind, list_steps};

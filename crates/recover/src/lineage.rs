@@ -12,15 +12,13 @@
 
 use etcd_schema::{Member, MemberId, Meta, RevisionKey, bucket};
 use restore::BUMP_AUTO;
-use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
 use std::{collections::BTreeSet, fs::File, path::Path};
 use units::Revision;
 
 /// The newest revision of some data, and the cluster that they belong to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case")]
-pub struct DataLineage {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DataLineage {
     /// The newest revision, if it is known.
     pub revision: Option<Revision>,
     /// The ids of the cluster's members. Empty if they are not known.
@@ -42,7 +40,7 @@ pub(crate) enum LineageRelation {
 
 impl DataLineage {
     /// Refuses a file that is no database or is cut off. Other damage is found when the database is verified.
-    pub fn check_is_database(path: &Path) -> Result<(), SnapshotError> {
+    pub(crate) fn check_is_database(path: &Path) -> Result<(), SnapshotError> {
         let io = |action, source| SnapshotError::Io { action, path: path.to_owned(), source };
         let file = File::open(path).map_err(|source| io("open", source))?;
         let mapped = bolt::Mapped::open(&file).map_err(|source| io("map", source))?;
@@ -56,7 +54,7 @@ impl DataLineage {
     }
 
     /// Reads the revision and the members from a database file, without verifying it.
-    pub fn read_from_file(path: &Path) -> Option<Self> {
+    pub(crate) fn read_from_file(path: &Path) -> Option<Self> {
         let mapped = bolt::Mapped::open(&File::open(path).ok()?).ok()?;
         let db = bolt::Db::open(&mapped).ok()?;
         let last = db.bucket(bucket::KEY).ok()??.last().ok()?;

@@ -1,11 +1,26 @@
-//! A repository's point in a recovery plan.
+//! A snapshot file or a repository's point in a recovery plan.
 
-use crate::plan::ChosenBackup;
+use crate::{lineage::DataLineage, plan::ChosenBackup};
 use etcd_schema::MemberId;
 use repository::manifest::Source as Origin;
+use snapshot::SnapshotError;
 use source::RepositoryPoint;
+use std::{fs::Metadata, path::Path};
 
 impl ChosenBackup {
+    /// Describes a snapshot file, and rejects one that is not a database. A file that another tool
+    /// has wrapped is checked only when it is fetched.
+    pub fn of_file(path: &Path, found: &Metadata, is_wrapped: bool) -> Result<Self, SnapshotError> {
+        if !is_wrapped {
+            DataLineage::check_is_database(path)?;
+        }
+        let DataLineage { revision, members } =
+            DataLineage::read_from_file(path).unwrap_or_default();
+        let dated = found.modified().ok().and_then(|time| time.try_into().ok());
+        let from = path.display().to_string();
+        Ok(Self { from, revision, members, dated, bytes: found.len(), ..Self::default() })
+    }
+
     /// Describes the point as a plan keeps it.
     pub fn of_point(point: &RepositoryPoint) -> Self {
         let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);

@@ -49,6 +49,12 @@ impl RecoveryPlan {
         self.request.as_ref()?.at.as_ref()
     }
 
+    /// Returns the point that the run restores whenever it is resumed.
+    pub fn pinned_point(&self) -> String {
+        let of_member = || Some(self.rescue.as_ref()?.at.as_ref()?.to_string());
+        self.backup.to_fixed_point().or_else(of_member).unwrap_or_else(|| "latest".to_owned())
+    }
+
     /// Compares the point of a resuming command with the run's. `None` stands for `latest`.
     ///
     /// The repository is not consulted: marks, relative times and `latest` may have moved.

@@ -314,11 +314,11 @@ pub(crate) fn report_path(snapshot: &Path) -> PathBuf {
 }
 
 /// Finds a snapshot that was fetched earlier in the run, if it is complete.
-pub fn load_rescued_snapshot(journal: &Journal) -> Option<(RescuedSnapshot, PathBuf)> {
+fn load_rescued_snapshot(journal: &Journal) -> Option<RescuedSnapshot> {
     let rescued: RescuedSnapshot = journal.load_value(RESCUED)?;
     let path = journal.rescued_snapshot_path();
     let whole = fs::metadata(&path).is_ok_and(|found| found.len() == rescued.bytes);
-    whole.then_some((rescued, path))
+    whole.then_some(rescued)
 }
 
 impl RunError {
@@ -345,7 +345,7 @@ impl RecoveryRun<'_> {
     ) -> Result<RescuedSnapshot, RunError> {
         let steps = list_steps(self.plan);
         let rescue = self.plan.rescue.as_ref().expect("the plan is that of a rescue");
-        let mut fetched = load_rescued_snapshot(self.journal).map(|(rescued, _)| rescued);
+        let mut fetched = load_rescued_snapshot(self.journal);
         for (number, step) in steps.iter().enumerate() {
             if !BEFORE_BUILD.contains(&step.id.as_str()) || step.id == TAKE && fetched.is_some() {
                 continue;

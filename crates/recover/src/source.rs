@@ -2,7 +2,7 @@
 
 use crate::{
     guard::ServingCluster,
-    plan::ChosenBackup,
+    plan::{AgentProgram, ChosenBackup, RecoveryPlan},
     rescue::{RescueSource, SurvivingData, most_recent_data},
     survey::ClusterSurvey,
     text::indent_lines,
@@ -147,6 +147,19 @@ impl ChosenSource {
             ..ChosenBackup::default()
         };
         Ok(Self { backup, rescue: Some(rescue), other_backup })
+    }
+
+    /// Plans the recovery, with the revision bumped by `margin` above the latest known one.
+    pub fn into_plan(
+        self,
+        spec: ClusterSpec,
+        survey: ClusterSurvey,
+        agent: AgentProgram,
+        margin: u64,
+    ) -> RecoveryPlan {
+        let Self { backup, rescue, other_backup } = self;
+        let bump = survey.revision_bump(margin, other_backup.as_ref().unwrap_or(&backup));
+        RecoveryPlan { backup, rescue, other_backup, bump, ..survey.into_plan(spec, agent) }
     }
 }
 

@@ -121,7 +121,7 @@ impl ClusterSurvey {
 
     /// Raises the revision by `margin` above the newest one that any member reports, and above old
     /// data on the hosts and everything in the repository of `backup`.
-    pub fn revision_bump(&self, margin: u64, backup: &ChosenBackup) -> RevisionBump {
+    pub(crate) fn revision_bump(&self, margin: u64, backup: &ChosenBackup) -> RevisionBump {
         let on_hosts = self.answers.iter().filter_map(|(_, answer)| answer.old_revision);
         let (stored, recorded) = (on_hosts.chain(backup.highest).max(), backup.recorded);
         let revision =
@@ -143,7 +143,7 @@ impl ClusterSurvey {
     }
 
     /// Begins a plan with everything that was found out. What it restores or replaces is still missing.
-    pub fn into_plan(self, spec: ClusterSpec, agent: AgentProgram) -> RecoveryPlan {
+    pub(crate) fn into_plan(self, spec: ClusterSpec, agent: AgentProgram) -> RecoveryPlan {
         RecoveryPlan {
             token: format!("lifeboat-{}", self.run),
             run: self.run,

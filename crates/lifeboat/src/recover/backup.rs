@@ -3,7 +3,7 @@
 use super::{
     next_commands::NextCommands,
     point::{HeldPoint, hold_against_pruning, resolve_point},
-    rescue::{RescueArgs, offer_member_data},
+    rescue::{RescueArgs, explain_member_data, offer_member_data},
 };
 use crate::{
     backups::{IdentityArgs, RepositoryArgs, Show, join_names, place},
@@ -21,18 +21,17 @@ use ::backup::{
     import,
 };
 use codec::Identities;
-use data_dir::{BackupSupply, HistoryPoint};
+use data_dir::BackupSupply;
 use history::{HistoryAccess, RestorePoint};
 use hosts::{
     discover::{KnownMember, KnownMembers},
     spec::ClusterSpec,
 };
 use inspect::UndoneSearch;
-use jiff::Timestamp;
 use prefetch::Prefetch;
 use recover::{
-    AgentProgram, ChosenBackup, ChosenSource, ClusterSurvey, DataLineage, Journal, PullSettings,
-    RecoveryPlan, load_rescued_snapshot,
+    AgentProgram, BackupLocation, ChosenBackup, ChosenSource, ClusterSurvey, Journal, PullSettings,
+    RecoveryPlan, RescueSource, select_cluster, select_point,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
@@ -130,6 +129,13 @@ impl BackupSource {
         Self { chosen, point: ResolvedPoint::Plain(Box::new(plain)), prefetch: None }
     }
 
+    /// The snapshot that was fetched from a member.
+    pub(super) fn of_member(journal: &Journal, bytes: u64) -> Self {
+        let chosen = ChosenBackup { bytes, ..ChosenBackup::default() };
+        let path = journal.rescued_snapshot_path();
+        Self::of_file(chosen, path, Identities::none(), DigestRule::Required)
+    }
+
     /// The repository and cluster, unless the backup is a file.
     pub(super) fn repository_access(&self) -> Option<&HistoryAccess> {
         Some(&self.point.in_repository()?.access)
@@ -155,13 +161,6 @@ impl BackupSource {
     }
 }
 
-/// Where the backup is.
-enum BackupLocation {
-    File(PathBuf),
-    Repo(String),
-    Configured,
-}
-
 impl BackupArgs {
     /// Finds the backup without fetching it.
     pub(super) fn find_backup(
@@ -179,14 +178,12 @@ impl BackupArgs {
                 )),
             },
             BackupLocation::Repo(repo) => self.open_repository(context, spec, Some(&repo)),
-            BackupLocation::Configured => {
-                self.open_repository(context, spec, None).map_err(|failure| {
-                    match self.repository.is_given() {
-                        true => failure,
-                        false => Failure::new(Exit::Usage, "no backup was specified", WAYS),
-                    }
-                })
-            }
+            BackupLocation::Configured => match self.open_repository(context, spec, None) {
+                Err(_) if !self.repository.is_given() => {
+                    Err(Failure::new(Exit::Usage, "no backup was specified", WAYS))
+                }
+                opened => opened,
+            },
         }
     }
 
@@ -222,12 +219,6 @@ impl BackupArgs {
     /// Which point of the repository the flags ask for.
     fn repository_point(&self) -> Option<&RestorePoint> {
         self.at.as_ref().map(|at| &at.point).filter(|_| !self.rescue.is_requested())
-    }
-
-    /// Which state of a member's data is asked for, if it is not the last one.
-    fn history_point(&self) -> Result<Option<HistoryPoint>, Failure> {
-        let at = self.at.as_ref().map(|at| &at.point).filter(|_| self.rescue.is_requested());
-        Ok(at.map_or(Ok(None), to_unnamed_point)?)
     }
 
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
@@ -270,15 +261,6 @@ impl BackupArgs {
         Ok(())
     }
 
-    /// The snapshot that was fetched from a member.
-    pub(super) fn rescued_source(&self, plan: &RecoveryPlan, journal: &Journal) -> BackupSource {
-        let bytes =
-            load_rescued_snapshot(journal).map_or(plan.backup.bytes, |(rescued, _)| rescued.bytes);
-        let chosen = ChosenBackup { bytes, ..plan.backup.clone() };
-        let path = journal.rescued_snapshot_path();
-        BackupSource::of_file(chosen, path, Identities::none(), DigestRule::Required)
-    }
-
     /// Whether a flag names the backup.
     fn is_named(&self) -> bool {
         self.backup.is_some() || self.repository.repo.is_some()
@@ -290,51 +272,39 @@ impl BackupArgs {
         context: &CommandContext,
         plan: &RecoveryPlan,
     ) -> Result<BackupSource, Failure> {
-        let mut source = match plan.backup.to_fixed_point() {
-            None => self.open_file(Path::new(&plan.backup.from)),
-            Some(point) => {
-                let again = Self {
-                    at: Some(parse_point(&point)?.into()),
-                    backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
-                    ..self.clone()
-                };
-                // The repository is opened as it is named now, with its options. If it is not named, the plan has its URL.
-                // The default config file counts only for a run that was started with a config
-                // file.
-                let may_use_config = default_config::fallback().is_none()
-                    || plan.request.as_ref().is_some_and(|request| request.config.is_some());
-                match self.shared_repository(&plan.spec) {
-                    Some(repo) => again.open_repository(context, &plan.spec, Some(&repo)),
-                    None if may_use_config
-                        && matches!(self.locate_backup(&plan.spec), BackupLocation::Configured) =>
-                    {
-                        again.open_repository(context, &plan.spec, None).or_else(|_| {
-                            again.open_repository(context, &plan.spec, Some(plan.repository_url()))
-                        })
-                    }
-                    None => again.open_repository(context, &plan.spec, Some(plan.repository_url())),
-                }
+        let as_planned = |source| BackupSource { chosen: plan.backup.clone(), ..source };
+        let Some(point) = plan.backup.to_fixed_point() else {
+            return self.open_file(Path::new(&plan.backup.from)).map(as_planned);
+        };
+        let again = Self {
+            at: Some(point.parse().map_err(explain_point)?),
+            backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
+            ..self.clone()
+        };
+        let open =
+            |repo: Option<&str>| again.open_repository(context, &plan.spec, repo).map(as_planned);
+        // The repository is opened as it is named now, with its options, or else by the plan's URL.
+        // The default config file counts only for a run that was started with a config file.
+        let may_use_config = default_config::fallback().is_none()
+            || plan.request.as_ref().is_some_and(|request| request.config.is_some());
+        match (self.shared_repository(&plan.spec), self.locate_backup(&plan.spec)) {
+            (Some(repo), _) => open(Some(&repo)),
+            (None, BackupLocation::Configured) if may_use_config => {
+                open(None).or_else(|_| open(Some(plan.repository_url())))
             }
-        }?;
-        source.chosen = plan.backup.clone();
-        Ok(source)
+            (None, _) => open(Some(plan.repository_url())),
+        }
     }
 
     /// The backup that the flags name, in the form of the cluster's file.
     pub(super) fn to_spec(&self) -> Option<hosts::spec::BackupSource> {
-        let mut backup = hosts::spec::BackupSource {
-            repo: self.repository.repo.clone(),
-            cluster: self.backup_cluster.as_ref().and_then(|name| name.as_str().parse().ok()),
-            ..hosts::spec::BackupSource::default()
+        let (file, repo) = match self.locate_backup(&ClusterSpec::default()) {
+            BackupLocation::File(file) => (Some(file), None),
+            BackupLocation::Repo(repo) => (None, Some(repo)),
+            BackupLocation::Configured => (None, Some(self.repository.repo.clone()?)),
         };
-        if self.backup.is_some() {
-            match self.locate_backup(&ClusterSpec::default()) {
-                BackupLocation::File(file) => backup.file = Some(file),
-                BackupLocation::Repo(repo) => backup.repo = Some(repo),
-                BackupLocation::Configured => {}
-            }
-        }
-        (backup.repo.is_some() || backup.file.is_some()).then_some(backup)
+        let cluster = self.backup_cluster.as_ref().and_then(|name| name.as_str().parse().ok());
+        Some(hosts::spec::BackupSource { repo, cluster, at: None, file })
     }
 
     /// Reads the members from the manifest of the backup.
@@ -395,23 +365,8 @@ impl BackupArgs {
     }
 
     fn locate_backup(&self, spec: &ClusterSpec) -> BackupLocation {
-        let of_spec = spec.backup.clone().unwrap_or_default();
-        if let Some(backup) = &self.backup {
-            let path = Path::new(backup);
-            let is_repository = path.is_dir() || backup.contains("://");
-            return match is_repository {
-                true => BackupLocation::Repo(backup.clone()),
-                false => BackupLocation::File(path.to_owned()),
-            };
-        }
-        if self.repository.repo.is_some() || self.repository.config.is_some() {
-            return BackupLocation::Configured;
-        }
-        match (of_spec.file, of_spec.repo) {
-            (Some(file), _) => BackupLocation::File(file),
-            (None, Some(repo)) => BackupLocation::Repo(repo),
-            (None, None) => BackupLocation::Configured,
-        }
+        let has_settings = self.repository.repo.is_some() || self.repository.config.is_some();
+        BackupLocation::select(self.backup.as_deref(), has_settings, spec)
     }
 
     fn open_file(&self, file: &Path) -> Result<BackupSource, Failure> {
@@ -428,20 +383,8 @@ impl BackupArgs {
                 "if the directory is a repository, pass it to --backup or set `backup.repo` in the cluster file",
             ));
         }
-        let modified = found.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
-        // A file that is no database is refused before a plan is printed. Files of other tools are checked when they are fetched.
-        if !import::is_wrapped(&absolute).map_err(FetchError::from)? {
-            DataLineage::check_is_database(&absolute)?;
-        }
-        let contents = DataLineage::read_from_file(&absolute).unwrap_or_default();
-        let chosen = ChosenBackup {
-            from: absolute.display().to_string(),
-            revision: contents.revision,
-            members: contents.members,
-            dated: modified,
-            bytes: found.len(),
-            ..ChosenBackup::default()
-        };
+        let is_wrapped = import::is_wrapped(&absolute).map_err(FetchError::from)?;
+        let chosen = ChosenBackup::of_file(&absolute, &found, is_wrapped)?;
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
         Ok(BackupSource::of_file(chosen, absolute, self.identities.read()?, rule))
     }
@@ -452,16 +395,11 @@ impl BackupArgs {
         spec: &ClusterSpec,
         repo: Option<&str>,
     ) -> Result<BackupSource, Failure> {
-        let of_spec = spec.backup.clone().unwrap_or_default();
         let place = match repo {
             Some(repo) => place(repo)?,
             None => self.repository.place()?,
         };
-        let at = match (self.repository_point(), &of_spec.at) {
-            (Some(at), _) => at.clone(),
-            (None, Some(at)) => parse_point(at)?,
-            (None, None) => RestorePoint::Latest,
-        };
+        let at = select_point(self.repository_point(), spec).map_err(explain_point)?;
         let cluster = context.block_on(async {
             let repository = match Repository::open(place.store.clone()).await {
                 Err(RepositoryError::NotARepository { url, view: None }) => {
@@ -474,29 +412,23 @@ impl BackupArgs {
                 opened => opened?,
             };
             let known = repository.clusters().await?;
-            Ok(match (&self.backup_cluster, &of_spec.cluster) {
-                (Some(name), _) => Some(name.clone()),
-                (None, Some(name)) => Some(name.parse()?),
-                (None, None) => {
-                    let name = spec.cluster.parse().ok().filter(|name| known.contains(name));
-                    // Nobody chose this repository, so its only cluster may be unrelated.
-                    let is_named = spec.cluster != hosts::spec::ClusterName::default();
-                    if name.is_none() && is_named && default_config::fallback().is_some() {
-                        return Err(Failure::new(
-                            Exit::Usage,
-                            format!(
-                                "{}, this host's repository, has no backups of cluster {}; it has: {}",
-                                repository.store().url(),
-                                spec.cluster,
-                                join_names(&known)
-                            ),
-                            "pass --backup FILE or --backup REPO, or --backup-cluster NAME if the \
-                             cluster has another name in this repository",
-                        ));
-                    }
-                    name
-                }
-            })
+            let name = select_cluster(self.backup_cluster.as_ref(), spec, &known)?;
+            // Nobody chose this repository, so its only cluster may be unrelated.
+            let is_named = spec.cluster != hosts::spec::ClusterName::default();
+            if name.is_none() && is_named && default_config::fallback().is_some() {
+                return Err(Failure::new(
+                    Exit::Usage,
+                    format!(
+                        "{}, this host's repository, has no backups of cluster {}; it has: {}",
+                        repository.store().url(),
+                        spec.cluster,
+                        join_names(&known)
+                    ),
+                    "pass --backup FILE or --backup REPO, or --backup-cluster NAME if the \
+                     cluster has another name in this repository",
+                ));
+            }
+            Ok(name)
         })?;
         // The run's folder does not exist yet, and nothing is unpacked to choose a point.
         let source =
@@ -529,9 +461,20 @@ impl BackupArgs {
         }
         // A faulty file must be reported before etcd is stopped.
         self.encryption.load()?;
+        let Some(wanted) = &self.rescue.from_member else {
+            let backup = backup.expect("without a backup, the command has failed before");
+            return Ok(ChosenSource::from_backup(backup.clone()));
+        };
         let config = self.encryption.encryption_config.as_ref();
-        let config = config.and_then(|path| std::path::absolute(path).ok());
-        self.rescue.choose_source(spec, survey, self.history_point()?, config, backup.cloned())
+        let asked = RescueSource {
+            db_only: self.rescue.db_only,
+            at: self.at.as_ref().map_or(Ok(None), |at| to_unnamed_point(&at.point))?,
+            salvage: self.rescue.salvage,
+            encryption_config: config.and_then(|path| std::path::absolute(path).ok()),
+            ..RescueSource::default()
+        };
+        ChosenSource::from_member(spec, survey, wanted, asked, backup.cloned())
+            .map_err(|error| explain_member_data(error, backup.is_some()))
     }
 
     /// Plans to restore what was chosen.
@@ -544,11 +487,8 @@ impl BackupArgs {
     ) -> Result<RecoveryPlan, Failure> {
         let margin = self.bump_margin()?;
         let pull = self.pull_settings(&spec)?;
-        let ChosenSource { backup, rescue, other_backup } = chosen;
-        let bump = survey.revision_bump(margin, other_backup.as_ref().unwrap_or(&backup));
         let request = Some(self.to_request(&spec));
-        let plan = survey.into_plan(spec, agent);
-        Ok(RecoveryPlan { backup, request, rescue, other_backup, bump, pull, ..plan })
+        Ok(RecoveryPlan { request, pull, ..chosen.into_plan(spec, survey, agent, margin) })
     }
 
     /// Refuses to continue a run with another backup, or other data, than it was begun with.
@@ -629,13 +569,7 @@ fn read_variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Reads a point in time as `--at` accepts it.
-fn parse_point(text: &str) -> Result<RestorePoint, Failure> {
-    text.parse().map_err(|error: units::InvalidPoint| {
-        Failure::new(
-            Exit::Usage,
-            error.to_string(),
-            "correct backup.at in the cluster file, or pass --at",
-        )
-    })
+fn explain_point(error: units::InvalidPoint) -> Failure {
+    let help = "correct backup.at in the cluster file, or pass --at";
+    Failure::new(Exit::Usage, error.to_string(), help)
 }

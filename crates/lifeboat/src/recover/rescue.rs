@@ -1,17 +1,14 @@
 //! `--from-member`: the data that a member has left, in place of a backup.
 
-use super::{confirm::unless_interrupted, next_commands::NextCommands};
+use super::{backup::BackupSource, confirm::unless_interrupted, next_commands::NextCommands};
 use crate::{
     interrupt::Interrupt,
     member_data::report_state,
     report::{Exit, Failure},
 };
-use data_dir::{BackupSupply, HistoryPoint};
+use data_dir::BackupSupply;
 use hosts::spec::{ClusterSpec, WantedMember};
-use recover::{
-    ChosenBackup, ChosenSource, ClusterSurvey, MemberDataError, RecoveryPlan, RecoveryRun,
-    RescueSource, RunError, most_recent_data,
-};
+use recover::{MemberDataError, RecoveryPlan, RecoveryRun, RunError, most_recent_data};
 use std::sync::Arc;
 
 /// Whether a member's data are taken, and how.
@@ -24,15 +21,15 @@ pub(super) struct RescueArgs {
     /// it is compared with the member's data, and used as the base for the WAL if the database is
     /// corrupted.
     #[arg(long, value_name = "MEMBER", conflicts_with = "pull")]
-    from_member: Option<WantedMember>,
+    pub(super) from_member: Option<WantedMember>,
 
     /// With --from-member, ignore the WAL; may lose acknowledged writes
     #[arg(long, requires = "from_member")]
-    db_only: bool,
+    pub(super) db_only: bool,
 
     /// With --from-member, salvage keys from corrupted pages if exact recovery is impossible
     #[arg(long, requires = "from_member", conflicts_with = "at")]
-    salvage: bool,
+    pub(super) salvage: bool,
 }
 
 impl RescueArgs {
@@ -62,31 +59,6 @@ impl RescueArgs {
                 ),
             )),
         }
-    }
-
-    /// Chooses the backup, or the data of the member that was asked for.
-    pub(super) fn choose_source(
-        &self,
-        spec: &ClusterSpec,
-        survey: &ClusterSurvey,
-        at: Option<HistoryPoint>,
-        encryption_config: Option<std::path::PathBuf>,
-        backup: Option<ChosenBackup>,
-    ) -> Result<ChosenSource, Failure> {
-        let Some(wanted) = &self.from_member else {
-            let backup = backup.expect("without a backup, the command has failed before");
-            return Ok(ChosenSource::from_backup(backup));
-        };
-        let has_backup = backup.is_some();
-        let asked = RescueSource {
-            db_only: self.db_only,
-            at,
-            salvage: self.salvage,
-            encryption_config,
-            ..RescueSource::default()
-        };
-        let chosen = ChosenSource::from_member(spec, survey, wanted, asked, backup);
-        chosen.map_err(|error| explain_member_data(error, has_backup))
     }
 
     /// Refuses to continue a run with other data than it was begun with.
@@ -120,7 +92,7 @@ impl RescueArgs {
 }
 
 /// Says what to do if the data of a member cannot be restored.
-fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
+pub(super) fn explain_member_data(error: MemberDataError, has_backup: bool) -> Failure {
     let (exit, help) = match &error {
         MemberDataError::ClusterServing(_) => (
             Exit::Refused,
@@ -163,16 +135,16 @@ pub(super) fn fetch_member_data(
     run: &RecoveryRun<'_>,
     bases: Option<Arc<dyn BackupSupply>>,
     interrupt: &Interrupt,
-) -> Result<(), Failure> {
+) -> Result<BackupSource, Failure> {
     let fetched = unless_interrupted(interrupt, async {
         run.rescue_member_data(bases, &report_state).await.map_err(|error| match error {
             RunError::SourceUnusable(error) => explain_damaged_data(run.plan, *error),
             error => error.into(),
         })
-    });
+    })?;
     let member = run.plan.rescue.as_ref().map(|rescue| rescue.member.as_str());
-    stderr_line!("{}", fetched?.describe(member.unwrap_or_default()));
-    Ok(())
+    stderr_line!("{}", fetched.describe(member.unwrap_or_default()));
+    Ok(BackupSource::of_member(run.journal, fetched.bytes))
 }
 
 /// Explains damage that was found only when all data were read.

@@ -226,9 +226,7 @@ impl RunArgs {
         let RecoveryRun { plan, journal, .. } = *run;
         let source = match (&plan.rescue, source) {
             (Some(_), _) => {
-                let bases = self.backup.supply_bases(plan, journal);
-                fetch_member_data(run, bases, interrupt)?;
-                self.backup.rescued_source(plan, journal)
+                fetch_member_data(run, self.backup.supply_bases(plan, journal), interrupt)?
             }
             (None, Some(source)) => source,
             (None, None) => self.backup.find_planned_backup(context, plan)?,

@@ -69,9 +69,7 @@ impl BackupArgs {
             return refuse("--bump-revision", &plan.bump.margin.to_string(), new);
         }
         let Some(at) = &self.at else { return Ok(()) };
-        let of_member = plan.rescue.as_ref().and_then(|rescue| rescue.at.as_ref());
-        let pinned = plan.backup.to_fixed_point().or_else(|| of_member.map(ToString::to_string));
-        let pinned = pinned.as_deref().unwrap_or("latest");
+        let pinned = plan.pinned_point();
         match plan.match_point(at.to_requested().as_ref()) {
             PointMatch::Same if pinned == at.text => {}
             PointMatch::Same => {
@@ -87,7 +85,7 @@ impl BackupArgs {
             PointMatch::Different => {
                 let old = match &plan.request {
                     Some(request) => request.at.as_ref().map_or("latest", |at| &at.text),
-                    None => pinned,
+                    None => &pinned,
                 };
                 return refuse("--at", old, &at.text);
             }
