@@ -184,13 +184,16 @@ impl NewClusterArgs {
             members.plan(former, &token)?;
         let (given, destination) = (self.target_version.as_ref(), self.destination(&name));
         let target = given.map(|given| given.version);
-        let version_note = given.and_then(|given| given.version.note(&given.release));
+        let lacks_members = former.is_none() && self.initial_cluster.is_none();
+        // A real restore plans again once it knows the members, and prints the note then.
+        let noted = given.filter(|_| self.dry_run || !lacks_members);
+        let version_note = noted.and_then(|given| given.version.note(&given.release));
         let member_notes = notes.into_iter().filter_map(report_member_note);
         Ok(PlannedCluster {
             request: RestoreRequest { cluster, destination, target, bump: 0 },
             token,
             has_former_members,
-            lacks_members: former.is_none() && self.initial_cluster.is_none(),
+            lacks_members,
             notes: version_note.into_iter().chain(member_notes).collect(),
         })
     }
@@ -210,7 +213,9 @@ impl NewClusterArgs {
         planned.notes.extend(planned.lacks_members.then(|| {
             "the manifest lists no members, so they will be read from the snapshot; the plan shows a placeholder".to_owned()
         }));
-        let release = point.etcd_version.as_deref().filter(|_| self.target_version.is_none());
+        // A real restore reports this as a warning when it chooses the version.
+        let is_noted = self.dry_run && self.target_version.is_none();
+        let release = point.etcd_version.as_deref().filter(|_| is_noted);
         planned.notes.extend(release.and_then(|it| TargetVersion::nearest(it)?.note(it)));
         Ok(planned)
     }

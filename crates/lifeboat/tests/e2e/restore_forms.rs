@@ -127,7 +127,8 @@ fn a_dry_run_tells_of_a_release_that_is_newer_than_all_known() {
     dir.lifeboat("backup --repo repo --cluster c --from-file s.db --skip-hash-check").ok();
     let plan = dir.lifeboat("restore --repo repo --dry-run").ok();
     assert!(plan.stdout.contains("etcd 3.9"), "{plan}");
-    dir.lifeboat("restore --repo repo").ok();
+    let restored = dir.lifeboat("restore --repo repo").ok();
+    assert_eq!(restored.stderr.matches("Lifeboat knows").count(), 1, "{restored}");
 }
 
 #[test]
