@@ -2,6 +2,7 @@
 //!
 //! | job | entry point |
 //! | --- | --- |
+//! | rekey | [`rewrite::rekey_cluster`] |
 //! | verify | [`verify::VerifyRequest`] |
 //! | capture | [`capture::keep_capturing`] restarts [`history::capture::capture`] as needed |
 //! | backup | [`backup::run()`], with [`configured_source`] and [`settings::backup_options`] |
@@ -17,6 +18,7 @@ pub mod capture;
 mod failure;
 pub mod http;
 pub mod limits;
+pub mod rewrite;
 pub mod scrape;
 pub mod starts;
 mod unattended;

@@ -14,18 +14,16 @@ use crate::{
     report::{Exit, Failure, help},
 };
 use jiff::Timestamp;
+use jobs::rewrite::{select_backups, writer_terms};
 use repository::{
     BackupId, ClusterName, Repository,
     copy::{CopyError, CopyOptions, CopyOutcome, CopyReport, CopyStorage, copy},
     history::HistoryCopy,
-    lease::{Holder, SystemClock, Terms},
-    listing::{Listing, Target},
+    lease::{Holder, SystemClock},
+    listing::Target,
 };
 use serde::Serialize;
-use std::{sync::Arc, time::Duration};
-
-/// How long a backup that runs into the repository is waited for.
-pub(super) const WRITER_PATIENCE: Duration = Duration::from_secs(300);
+use std::sync::Arc;
 
 /// Copy backups and history to another repository
 ///
@@ -97,7 +95,7 @@ impl CopyArgs {
             let mut failure = None;
             for cluster in self.filter.clusters(&from).await? {
                 let listing = from.backups(&cluster).await?;
-                let ids = self.choose(&listing)?;
+                let ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
                 // What was asked for by name was found; of all others, none is left out in silence.
                 if self.targets.is_empty() {
                     failure = failure.or(unreadable_failure(&listing));
@@ -156,18 +154,9 @@ impl CopyArgs {
             pins: self.pins,
             bandwidth,
             holder: Holder::this_process(),
-            terms: Terms { patience: WRITER_PATIENCE, ..Terms::default() },
+            terms: writer_terms(),
             clock: Arc::new(SystemClock::default()),
         })
-    }
-
-    fn choose(&self, listing: &Listing) -> Result<Vec<BackupId>, Failure> {
-        if self.targets.is_empty() {
-            let covered = listing.backups.iter().filter(|b| self.filter.covers(b.manifest.started));
-            return Ok(covered.map(|backup| backup.id()).collect());
-        }
-        let now = Timestamp::now();
-        self.targets.iter().map(|target| Ok(listing.find(target, now)?.backup.id())).collect()
     }
 }
 

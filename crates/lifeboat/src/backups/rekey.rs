@@ -2,7 +2,6 @@
 
 use super::{
     args::{IdentityArgs, RepositoryArgs, one_cluster},
-    copy::WRITER_PATIENCE,
     encoding::{EncodingArgs, usage},
     history::rewritten::report_rekeyed,
 };
@@ -11,12 +10,8 @@ use crate::{
     output::{self, Format},
     report::Failure,
 };
-use codec::{Encoding, Identities};
-use jiff::Timestamp;
-use repository::{
-    BackupId, ClusterName, Repository, history::HistoryRekey, lease::Terms, listing::Target,
-    rekey::rekey,
-};
+use jobs::rewrite::{rekey_cluster, select_backups};
+use repository::{BackupId, ClusterName, Repository, listing::Target, rekey::RekeyedBackup};
 use serde::Serialize;
 
 /// Re-encrypt backups and history with new keys
@@ -98,62 +93,50 @@ impl RekeyArgs {
             let repository = Repository::open(place.store.clone()).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let listing = repository.backups(&cluster).await?;
-            let ids = match self.all {
-                true => listing.backups.iter().map(|backup| backup.id()).collect::<Vec<_>>(),
-                false => {
-                    let find = |target| Ok(listing.find(target, Timestamp::now())?.backup.id());
-                    self.targets.iter().map(find).collect::<Result<Vec<_>, Failure>>()?
-                }
-            };
-            let manifests = listing.backups.iter().filter(|b| ids.contains(&b.id())).map(|b| &b.manifest);
+            let ids = select_backups(&listing, &self.targets, |_| true)?;
             let has_history = repository.history(&cluster).await?.next_number > 1;
-            if !(has_history && self.all) {
-                if has_history {
-                    info_line!("note: the history of {cluster} keeps its current keys; pass --all to re-encrypt it too");
-                }
-                let identities = place.identities_of(&self.identities, manifests)?;
-                return rekey_backups(context, &repository, &cluster, ids, &identities, &encoding).await;
+            let with_history = has_history && self.all;
+            if has_history && !self.all {
+                info_line!("note: the history of {cluster} keeps its current keys; pass --all to re-encrypt it too");
             }
-            let identities = place.configured_identities(&self.identities)?;
-            let history = HistoryRekey::begin(&repository, &cluster, &identities, &encoding).await?;
-            rekey_backups(context, &repository, &cluster, ids, &identities, &encoding).await?;
-            let rekeyed = history.finish(Terms { patience: WRITER_PATIENCE, ..Terms::default() }).await?;
-            report_rekeyed(context.format, &cluster, &rekeyed)
+            let keys = if with_history {
+                place.configured_identities(&self.identities)?
+            } else {
+                let selected = listing.backups.iter().filter(|backup| ids.contains(&backup.id()));
+                place.identities_of(&self.identities, selected.map(|backup| &backup.manifest))?
+            };
+            let report = report_backups(context.format, &cluster, ids.len());
+            let rekeying =
+                rekey_cluster(&repository, &cluster, &ids, with_history, &keys, &encoding, report);
+            let Some(history) = rekeying.await? else { return Ok(()) };
+            report_rekeyed(context.format, &cluster, &history)
         })
     }
 }
 
-async fn rekey_backups(
-    context: &CommandContext,
-    repository: &Repository,
+/// Returns a function that prints each backup's result, or a table after the last of `count`.
+fn report_backups(
+    format: Format,
     cluster: &ClusterName,
-    ids: Vec<BackupId>,
-    identities: &Identities,
-    encoding: &Encoding,
-) -> Result<(), Failure> {
+    count: usize,
+) -> impl FnMut(BackupId, RekeyedBackup) -> Result<(), Failure> {
     let mut rows = Vec::new();
-    for id in ids {
-        let bandwidth = encoding.bandwidth.as_ref();
-        let rekeyed =
-            rekey(repository.store(), cluster, id, identities, &encoding.recipients, bandwidth)
-                .await?;
+    move |name, rekeyed| {
         let result = if rekeyed.is_rewritten { "rekeyed" } else { "present" };
-        let locked = rekeyed.locked.clone();
-        let done = DoneJson { cluster, name: id, result, locked };
-        match context.format {
+        let done = DoneJson { cluster, name, result, locked: rekeyed.locked };
+        match format {
             Format::Simple => output::print_result(&done.line())?,
             Format::Json => output::print_result(&output::to_json_line(&done))?,
             Format::Table | Format::Fields => rows.push(done.row()),
         }
-        for locked in rekeyed.locked {
+        for locked in done.locked {
             stderr_line!(
                 "warning: {locked} is locked by the store and was not deleted: the old keys can still decrypt it"
             );
         }
+        if rows.len() == count {
+            output::print_result(&output::render_rows(format, &HEADERS, &rows))?;
+        }
+        Ok(())
     }
-    repository.refresh_index(cluster, Timestamp::now()).await;
-    if !rows.is_empty() {
-        output::print_result(&output::render_rows(context.format, &HEADERS, &rows))?;
-    }
-    Ok(())
 }

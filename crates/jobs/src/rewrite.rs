@@ -1,0 +1,56 @@
+//! Selects the backups to copy or re-encrypt, and re-encrypts a cluster.
+
+use codec::{Encoding, Identities};
+use jiff::Timestamp;
+use repository::{
+    BackupId, ClusterName, Repository,
+    history::{HistoryRekey, RekeyedHistory, RewriteError},
+    lease::Terms,
+    listing::{FindError, Listing, Target},
+    rekey::{RekeyError, RekeyedBackup, rekey},
+};
+use std::time::Duration;
+
+/// The lease terms of a copy or a rekey, which waits for a running backup.
+pub fn writer_terms() -> Terms {
+    Terms { patience: Duration::from_secs(300), ..Terms::default() }
+}
+
+/// Finds each target. Without targets, selects the backups whose start time `covers` accepts.
+pub fn select_backups(
+    listing: &Listing,
+    targets: &[Target],
+    covers: impl Fn(Timestamp) -> bool,
+) -> Result<Vec<BackupId>, FindError> {
+    if targets.is_empty() {
+        let covered = listing.backups.iter().filter(|backup| covers(backup.manifest.started));
+        return Ok(covered.map(|backup| backup.id()).collect());
+    }
+    let now = Timestamp::now();
+    targets.iter().map(|target| Ok(listing.find(target, now)?.backup.id())).collect()
+}
+
+/// Re-encrypts backups, and stops at the first failure. History is written for the new keys first
+/// and its old segments are deleted last, so the keys of a backup always decrypt its history too.
+pub async fn rekey_cluster<E: From<RekeyError> + From<RewriteError>>(
+    repository: &Repository,
+    cluster: &ClusterName,
+    ids: &[BackupId],
+    with_history: bool,
+    identities: &Identities,
+    encoding: &Encoding,
+    mut on_backup: impl FnMut(BackupId, RekeyedBackup) -> Result<(), E>,
+) -> Result<Option<RekeyedHistory>, E> {
+    let mut history = None;
+    if with_history {
+        history = Some(HistoryRekey::begin(repository, cluster, identities, encoding).await?);
+    }
+    let (store, bandwidth) = (repository.store(), encoding.bandwidth.as_ref());
+    for &id in ids {
+        let rekeying = rekey(store, cluster, id, identities, &encoding.recipients, bandwidth);
+        on_backup(id, rekeying.await?)?;
+    }
+    repository.refresh_index(cluster, Timestamp::now()).await;
+    let Some(history) = history else { return Ok(None) };
+    Ok(Some(history.finish(writer_terms()).await?))
+}
