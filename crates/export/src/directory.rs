@@ -29,7 +29,7 @@ pub(crate) fn name_at(format: &str, time: Timestamp) -> String {
 }
 
 /// Creates a private directory in `parent`, which is removed when it is dropped.
-pub fn create_scratch(parent: &Path) -> Result<Scratch, ExportError> {
+pub(crate) fn create_scratch(parent: &Path) -> Result<Scratch, ExportError> {
     Scratch::create(parent, SCRATCH_PREFIX).map_err(io_error("write to", parent))
 }
 

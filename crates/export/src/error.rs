@@ -24,25 +24,35 @@ pub enum ExportError {
     Occupied { path: PathBuf },
     #[error("cannot {action} {}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("cannot write the snapshot to {}", path.display())]
+    Copy { path: PathBuf, source: io::Error },
     #[error(transparent)]
     File(#[from] PartFileError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Rewrite(#[from] RestoreError),
+    #[error(transparent)]
+    Source(#[from] source::SourceError),
+    #[error(transparent)]
+    Fetch(#[from] backup::fetch::FetchError),
+    #[error(transparent)]
+    Repository(#[from] repository::RepositoryError),
 }
 
 impl Explain for ExportError {
     fn kind(&self) -> FailureKind {
         match self {
-            Self::MissingFiles { .. } | Self::UnknownVersion | Self::Io { .. } => {
-                FailureKind::Failed
-            }
+            Self::MissingFiles { .. } | Self::UnknownVersion => FailureKind::Failed,
+            Self::Io { .. } | Self::Copy { .. } => FailureKind::Failed,
             Self::ZipName { .. } | Self::DirectoryName { .. } => FailureKind::Settings,
             Self::EarlierExport { .. } | Self::Occupied { .. } => FailureKind::Refused,
             Self::File(error) => error.kind(),
             Self::Snapshot(error) => error.kind(),
             Self::Rewrite(error) => error.kind(),
+            Self::Source(error) => error.kind(),
+            Self::Fetch(error) => error.kind(),
+            Self::Repository(error) => error.kind(),
         }
     }
 
@@ -61,9 +71,13 @@ impl Explain for ExportError {
             Self::EarlierExport { .. } => advise!("choose another name", "overwrite it" => Force),
             Self::Occupied { .. } => advise!("specify a new or empty directory"),
             Self::Io { .. } => advise!("check the path, its permissions and the free disk space"),
+Self::Copy { .. } => advise!("free up disk space, and check the disk"),
             Self::File(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
             Self::Rewrite(error) => error.advice(),
+Self::Source(error) => error.advice(),
+Self::Fetch(error) => error.advice(),
+Self::Repository(error) => error.advice(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Selects the files that a distribution's restore needs besides the snapshot.
 
-use crate::{ExportError, FileTree};
+use crate::{ExportError, SourceFiles, needs_files, tree::FileTree};
 use backup::import::BootstrapKeys;
 use etcd_launch::{CommandOptions, Platform, SystemdUnit, find_config_value};
 use hosts::platform::read_rancher_data_dir;
@@ -29,12 +29,25 @@ pub struct DistributionFiles {
     /// The server tokens that were found, each with its origin.
     token_candidates: Vec<(Vec<u8>, String)>,
     pub(crate) k0s_config: Vec<u8>,
+    /// Keeps the extracted files that `entries` refers to.
+    _trees: Vec<FileTree>,
 }
 
 impl DistributionFiles {
-    /// Takes each file or directory from the first tree that has it. Directories are not merged,
-    /// because a certificate and a key of different times may not match.
-    pub fn find(format: Platform, trees: &[FileTree]) -> Result<Self, ExportError> {
+    /// Takes each file or directory from the source, or else from the host's tree. Directories are
+    /// not merged, because a certificate and a key of different times may not match.
+    pub async fn find(
+        format: Option<Platform>,
+        included: Option<&SourceFiles>,
+        host_root: Option<&Path>,
+        spool_dir: &Path,
+    ) -> Result<Self, ExportError> {
+        let Some(format) = format else { return Ok(Self::default()) };
+        let mut trees = Vec::new();
+        if let Some(included) = included.filter(|_| needs_files(format)) {
+            trees.extend(included.to_tree(spool_dir).await?);
+        }
+        trees.extend(host_root.map(FileTree::of_host));
         let mut files = Self::default();
         let mut missing = Vec::new();
         match format {
@@ -42,12 +55,12 @@ impl DistributionFiles {
                 trees.iter().try_for_each(|tree| files.add_token_candidates(format, tree))?;
             }
             Platform::K0s => {
-                missing.extend(files.add_k0s_config(trees)?);
-                files.add_k0s_directories(trees)?;
+                missing.extend(files.add_k0s_config(&trees)?);
+                files.add_k0s_directories(&trees)?;
             }
             Platform::OpenShift => {
                 for pod in PODS {
-                    missing.extend(files.add_pod_resources(pod, trees)?);
+                    missing.extend(files.add_pod_resources(pod, &trees)?);
                 }
             }
             Platform::Kops => files.warnings.push(
@@ -60,24 +73,30 @@ impl DistributionFiles {
         if !missing.is_empty() {
             return Err(ExportError::MissingFiles { format: format.id(), paths: missing });
         }
-        Ok(files)
+        Ok(Self { _trees: trees, ..files })
     }
 
-    /// For k3s and RKE2, selects the server token that the snapshot needs. `fetch_more` is called
-    /// if none that was found matches.
-    pub fn select_token(
+    /// For k3s and RKE2, selects the server token that the snapshot needs. If none matches, the
+    /// next backup is tried; `warn` receives a failure to read it.
+    pub async fn select_token(
         &mut self,
-        format: Platform,
+        format: Option<Platform>,
         snapshot: &Snapshot<Verified>,
-        fetch_more: impl FnOnce() -> Option<FileTree>,
+        included: Option<&SourceFiles>,
+        spool_dir: &Path,
+        warn: fn(ExportError),
     ) -> Result<(), ExportError> {
-        if !format.is_rancher() {
-            return Ok(());
-        }
+        let Some(format) = format.filter(|format| format.is_rancher()) else { return Ok(()) };
         let keys = BootstrapKeys::read(snapshot);
         let fits = |(token, _): &(Vec<u8>, String)| keys.is_empty() || keys.match_token(token);
-        if !keys.is_empty() && !self.token_candidates.iter().any(fits) {
-            fetch_more().map_or(Ok(()), |tree| self.add_token_candidates(format, &tree))?;
+        let lacks_token = !keys.is_empty() && !self.token_candidates.iter().any(fits);
+        // The token may have been rotated between the base backup and a point in history.
+        if let Some(included) = included.filter(|_| lacks_token) {
+            match included.next_tree(spool_dir).await {
+                Ok(Some(tree)) => self.add_token_candidates(format, &tree)?,
+                Ok(None) => {}
+                Err(error) => warn(error),
+            }
         }
         if let Some((token, origin)) = self.token_candidates.iter().find(|it| fits(it)).cloned() {
             self.token = Some(token);

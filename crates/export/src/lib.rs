@@ -1,7 +1,7 @@
 //! Packages a snapshot for the restore command of a Kubernetes distribution.
 //!
 //! ```text
-//!   FileTree (backup, host) ──find──▶ DistributionFiles ─┐
+//!   SourceFiles + host tree ──find──▶ DistributionFiles ─┐
 //!   Snapshot<Verified> + bump ───────────────────────────┴─stage──▶ StagedExport ──commit──▶ OUT
 //! ```
 //!
@@ -12,14 +12,15 @@ mod archive;
 mod directory;
 mod error;
 mod files;
+mod included;
 mod target;
 mod tree;
 
-pub use directory::{create_scratch, remove_leftovers};
+pub use directory::remove_leftovers;
 pub use error::ExportError;
 pub use files::DistributionFiles;
+pub use included::SourceFiles;
 pub use target::{ExportContent, ExportTarget, StagedExport};
-pub use tree::FileTree;
 
 use etcd_launch::Platform;
 

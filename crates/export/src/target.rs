@@ -8,11 +8,12 @@ use crate::{
     },
     error::{ExportError, io_error},
 };
-use backup::scratch::Scratch;
+use backup::{Watcher, scratch::Scratch};
 use etcd_launch::Platform;
 use jiff::Timestamp;
 use restore::{RestoreError, Room, bump_snapshot, release_of};
-use snapshot::{Existing, PartFile, Snapshot, Verified};
+use snapshot::{Existing, Finding, PartFile, Snapshot, Verified};
+use source::{ResolvedPoint, SourceError};
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, Seek, Write},
@@ -106,6 +107,34 @@ impl ExportTarget<'_> {
             return Err(RestoreError::Interrupted.into());
         }
         Ok((written?, staged))
+    }
+
+    /// Like [`Self::stage`], for a point's snapshot as it is. A backup without replayed changes is
+    /// decoded in place, so it needs no space in `spool_dir`.
+    pub async fn stage_unchanged(
+        &self,
+        point: ResolvedPoint,
+        spool_dir: &Path,
+        watch: fn(u64) -> Watcher,
+        on_finding: fn(&Finding),
+    ) -> Result<(Snapshot<Verified>, StagedExport), ExportError> {
+        let files = vec![PartFile::create(self.path, self.existing)?];
+        let staged = StagedExport { files, ..StagedExport::default() };
+        let mut file = staged.files[0].file();
+        if let Some(point) = point.in_repository() {
+            let room = Room::require(self.path, point.chosen.estimate_bytes())?;
+            if !point.chosen.replays_changes() {
+                let watcher = watch(point.chosen.backup.manifest.db.bytes);
+                let loaded = point.fetch_into(file, &room.path, watcher).await;
+                return Ok((loaded.map_err(SourceError::from)?.verify(on_finding)?, staged));
+            }
+        }
+        let loaded = point.load(spool_dir, watch).await.map_err(SourceError::from)?;
+        let snapshot = loaded.verify(on_finding)?;
+        Room::require(self.path, snapshot.file_bytes())?;
+        io::copy(&mut rewound(&snapshot)?, &mut file)
+            .map_err(|source| ExportError::Copy { path: self.path.to_owned(), source })?;
+        Ok((snapshot, staged))
     }
 
     fn stage_files(

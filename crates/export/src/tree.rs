@@ -1,7 +1,7 @@
 //! A host's files below a local directory.
 
 use crate::error::{ExportError, io_error};
-use backup::include::UnpackedFiles;
+use backup::{include::UnpackedFiles, scratch::Scratch};
 use repository::Manifest;
 use std::{
     fs,
@@ -14,7 +14,7 @@ const LINKS_MAX: usize = 40;
 
 /// The extracted files of a backup, or a host's file system.
 #[derive(Debug)]
-pub struct FileTree {
+pub(crate) struct FileTree {
     pub(crate) root: PathBuf,
     /// What messages call it.
     pub(crate) name: String,
@@ -22,29 +22,32 @@ pub struct FileTree {
     pub(crate) included: Vec<PathBuf>,
     /// Local paths of links that were not extracted, because the backup lacks their targets.
     pub(crate) lost_links: Vec<PathBuf>,
+    _scratch: Option<Scratch>,
 }
 
 impl FileTree {
     /// The files of a backup that were extracted to `root`.
-    pub fn of_backup(root: &Path, manifest: &Manifest, unpacked: UnpackedFiles) -> Self {
+    pub(crate) fn of_backup(root: Scratch, manifest: &Manifest, unpacked: UnpackedFiles) -> Self {
         let paths = manifest.include.iter().flat_map(|include| &include.paths);
         Self {
-            root: root.to_owned(),
+            root: root.path().to_owned(),
             name: format!("backup {}", manifest.id),
             included: paths.map(|path| Path::new("/").join(path)).collect(),
             lost_links: unpacked.links_left_out.into_iter().map(|(link, _)| link).collect(),
+            _scratch: Some(root),
         }
     }
 
     /// The files of a distribution's own backup that were extracted to `root`.
-    pub fn of_archive(root: &Path, archive: &Path) -> Self {
-        Self { name: archive.display().to_string(), ..Self::of_host(root) }
+    pub(crate) fn of_archive(root: Scratch, archive: &Path) -> Self {
+        let tree = Self::of_host(root.path());
+        Self { name: archive.display().to_string(), _scratch: Some(root), ..tree }
     }
 
     /// A host's file system, or a copy of it, at `root`.
-    pub fn of_host(root: &Path) -> Self {
-        let name = format!("the file tree at {}", root.display());
-        Self { root: root.to_owned(), name, included: Vec::new(), lost_links: Vec::new() }
+    pub(crate) fn of_host(root: &Path) -> Self {
+        let (name, root) = (format!("the file tree at {}", root.display()), root.to_owned());
+        Self { root, name, included: Vec::new(), lost_links: Vec::new(), _scratch: None }
     }
 
     /// Returns the local path of a host's path, if it exists. Links are resolved inside the tree,

@@ -7,7 +7,6 @@ mod encoding;
 mod events;
 mod export;
 mod history;
-mod included;
 mod keep;
 mod list;
 mod policy;

@@ -1,29 +1,34 @@
 //! `export`: a backup, a point of history, or what another tool has stored, as a snapshot file or
 //! in the form that a Kubernetes distribution restores.
 
-mod files;
 mod rewritten;
 
-use super::{args::spool_dir, encoding::usage, events::Show, included::report_extracted};
+use super::{args::spool_dir, encoding::usage, events::Show, show::plural};
 use crate::{
     commands::findings::print_finding,
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
-    source_args::SourceArgs,
+    restore_args::print_alarm_notes,
+    source_args::{OpenedSource, SourceArgs, report_choice},
 };
-use backup::{fetch::FetchError, include::check_absent_or_empty};
+use backup::{
+    Event, Watcher,
+    fetch::FetchError,
+    import::{HostArchive, LeftOut, find_backup_file},
+    include::{UnpackedFiles, check_absent_or_empty},
+};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use files::SourceFiles;
+use export::{SourceFiles, StagedExport};
 use hosts::platform::Platform;
-use repository::ClusterName;
-use restore::Room;
-use snapshot::{Existing, PartFile, Snapshot, Verified};
-use source::{LoadedPoint, RequestedBump, ResolvedPoint};
+use repository::{BackupId, ClusterName};
+use snapshot::{Existing, Snapshot, Verified};
+use source::{FilesOfPoint, RequestedBump, ResolvedPoint};
 use std::{
     io::{self, IsTerminal, Seek, Write},
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
 /// Export a backup or a point in time as a snapshot file
@@ -124,18 +129,14 @@ impl ExportArgs {
         // Signals are not watched yet: a passphrase may be asked for, and no file has a name.
         let source = self.source_args.open(self.from.as_deref(), spool.clone())?;
         let wants_files = self.include_to.is_some() || self.format.is_some_and(export::needs_files);
-        let (point, files) = context.block_on(SourceFiles::resolve(source, wants_files, &spool))?;
+        let (point, files) = context.block_on(resolve_with_files(source, wants_files))?;
         if self.include_to.is_some() && files.is_none() {
             return Err(usage(
                 "--include-to found no files: with --from, only a local k0s or OpenShift backup has any",
                 "omit --include-to, or download the backup first",
             ));
         }
-        if self.format.is_some() || self.bump_revision.is_some() {
-            self.write_rewritten(context, point, files.as_ref(), &spool)
-        } else {
-            self.write_snapshot(context, point, files.as_ref(), &spool)
-        }
+        self.write(context, point, files.as_ref(), &spool)
     }
 
     /// Rejects what is known to fail before the source is read.
@@ -159,126 +160,138 @@ impl ExportArgs {
     }
 
     fn target(&self) -> export::ExportTarget<'_> {
-        let existing = self.existing_file_rule();
+        let existing = if self.force { Existing::Replace } else { Existing::Keep };
         export::ExportTarget { path: &self.file, format: self.format, existing }
-    }
-
-    fn extract_files(
-        &self,
-        context: &CommandContext,
-        files: Option<&SourceFiles>,
-    ) -> Result<(), Failure> {
-        if let Some((files, directory)) = files.zip(self.include_to.as_deref()) {
-            files.extract(context, directory)?.inspect(|it| report_extracted(it, directory));
-        }
-        Ok(())
     }
 
     fn is_for_stdout(&self) -> bool {
         self.file == Path::new("-")
     }
 
-    fn existing_file_rule(&self) -> Existing {
-        if self.force { Existing::Replace } else { Existing::Keep }
-    }
-
-    fn write_snapshot(
+    fn write(
         &self,
         context: &CommandContext,
         point: ResolvedPoint,
         files: Option<&SourceFiles>,
         spool: &Path,
     ) -> Result<(), Failure> {
-        if self.is_for_stdout() {
-            // The copy in the spool has no name, so a signal may end the process at any time.
-            let (snapshot, report) = self.verify(context.block_on(load(point, spool))?)?;
-            self.extract_files(context, files)?;
-            return print_snapshot(&snapshot, &report.render(context.format));
-        }
-        let interrupt = Interrupt::watch()?;
-        let part = PartFile::create(&self.file, self.existing_file_rule())?;
-        let (loaded, is_in_place) = context.block_on(interrupt.cut_short(async {
-            if let Some(point) = point.in_repository() {
-                let room = Room::require(&self.file, point.chosen.estimate_bytes())?;
-                if !point.chosen.replays_changes() {
-                    let watcher = Show::reading(point.chosen.backup.manifest.db.bytes).watcher();
-                    return Ok((point.fetch_into(part.file(), &room.path, watcher).await?, true));
-                }
-            }
-            Ok((load(point, spool).await?, false))
-        }))?;
-        let (snapshot, report) = self.verify(loaded)?;
-        if !is_in_place {
-            Room::require(&self.file, snapshot.file_bytes())?;
-            copy_snapshot(
-                &snapshot,
-                part.file(),
-                &self.file.to_string_lossy(),
-                "free up disk space, and check the disk",
-            )?;
-        }
+        let is_for_stdout = self.is_for_stdout();
+        // Nothing that is written for stdout has a name, so a signal may end the process.
+        let interrupt = if is_for_stdout { Interrupt::default() } else { Interrupt::watch()? };
+        let manifest = point.in_repository().map(|point| &point.chosen.backup.manifest);
+        let (cluster, id) = manifest.map(|it| (it.cluster.clone(), it.id)).unzip();
+        let (snapshot, staged, mut rewritten) =
+            if self.format.is_some() || self.bump_revision.is_some() {
+                self.stage_rewritten(context, point, files, spool, &interrupt)?
+            } else {
+                context.block_on(interrupt.cut_short(self.stage_unchanged(point, spool)))?
+            };
         if interrupt.is_requested() {
             return Err(Failure::interrupted());
         }
-        self.extract_files(context, files)?;
-        part.commit()?;
-        output::print_result(&report.render(context.format))
-    }
-
-    /// Returns the snapshot, and what to print when it is written.
-    fn verify(&self, point: LoadedPoint) -> Result<(Snapshot<Verified>, ExportedJson), Failure> {
-        let (cluster, name) = identify(&point);
-        let snapshot = point.verify(print_finding)?;
-        let report = self.describe(&snapshot, cluster, name);
-        Ok((snapshot, report))
-    }
-
-    fn describe(
-        &self,
-        snapshot: &Snapshot<Verified>,
-        cluster: Option<ClusterName>,
-        name: String,
-    ) -> ExportedJson {
-        ExportedJson {
+        if let Some((files, dir)) = files.zip(self.include_to.as_deref()) {
+            let unpacked = context.block_on(async { Ok(files.extract(spool, dir).await?) })?;
+            unpacked.inspect(|unpacked| report_extracted(unpacked, dir));
+        }
+        if let Some(rewritten) = &mut rewritten {
+            print_alarm_notes(rewritten.source.survey(), snapshot.database_bytes());
+            rewritten.kops_backup = staged.commit()?;
+        } else {
+            staged.commit()?;
+        }
+        let source = rewritten.as_ref().map_or(&snapshot, |rewritten| &rewritten.source);
+        let report = ExportedJson {
             path: self.file.display().to_string(),
             cluster,
-            name,
+            name: id.map_or_else(|| source.path().display().to_string(), |id| id.to_string()),
             revision: snapshot.survey().revision(),
             bytes: snapshot.file_bytes(),
             sha256: snapshot.digests().file.to_string(),
-            rewritten: None,
+            rewritten,
+        };
+        let text = report.render(context.format);
+        if is_for_stdout { print_snapshot(&snapshot, &text) } else { output::print_result(&text) }
+    }
+
+    async fn stage_unchanged(&self, point: ResolvedPoint, spool: &Path) -> Result<Staged, Failure> {
+        let (snapshot, staged) = if self.is_for_stdout() {
+            (point.load(spool, show_reading).await?.verify(print_finding)?, StagedExport::default())
+        } else {
+            self.target().stage_unchanged(point, spool, show_reading, print_finding).await?
+        };
+        Ok((snapshot, staged, None))
+    }
+}
+
+/// The exported snapshot, the files to commit (none for stdout), and how it was rewritten.
+type Staged = (Snapshot<Verified>, StagedExport, Option<rewritten::RewrittenJson>);
+
+/// Resolves the point, and finds its files if they are wanted.
+async fn resolve_with_files(
+    source: OpenedSource,
+    are_wanted: bool,
+) -> Result<(ResolvedPoint, Option<SourceFiles>), Failure> {
+    let (path, identities) = source.local_backup().filter(|_| are_wanted).unzip();
+    let file = path.and_then(|path| Some(find_backup_file(path).ok()?.0));
+    let (identities, found) = (identities.cloned(), Arc::new(OnceLock::new()));
+    let watching = source.resolve_watched(|| watch_for_archive(file, found.clone()));
+    let (point, identity_failure) = watching.await?;
+    identity_failure.map_or(Ok(()), Err)?;
+    let mut files = found.get().cloned().zip(identities).map(|(archive, identities)| {
+        let on_skipped = |skipped: &LeftOut| stderr_line!("warning: {skipped}");
+        SourceFiles::Archive { archive, identities, on_skipped }
+    });
+    if let ResolvedPoint::Repository(point) = &point {
+        report_choice(point);
+        if are_wanted {
+            let included = FilesOfPoint::choose(point, true, advise_other_files).await?;
+            included.note.iter().for_each(|note| info_line!("note: {note}"));
+            files = Some(SourceFiles::Backup(Box::new(included)));
         }
     }
+    Ok((point, files))
 }
 
-async fn load(point: ResolvedPoint, spool: &Path) -> Result<LoadedPoint, Failure> {
-    Ok(point.load(spool, |bytes| Show::reading(bytes).watcher()).await?)
+fn advise_other_files(id: BackupId) -> String {
+    format!(
+        "to use them, extract them with `lifeboat export unused.db --at {id} --include-to DIR`, \
+         then pass --files-from DIR"
+    )
 }
 
-/// Returns the cluster and the name of the backup, or else the path of the file.
-fn identify(point: &LoadedPoint) -> (Option<ClusterName>, String) {
-    match point.in_repository().map(|point| &point.chosen.backup.manifest) {
-        Some(manifest) => (Some(manifest.cluster.clone()), manifest.id.to_string()),
-        None => (None, point.snapshot.path().display().to_string()),
-    }
+/// Shows the progress of reading `file`, but keeps its archive instead of reporting it as unused.
+fn watch_for_archive(file: Option<PathBuf>, found: Arc<OnceLock<HostArchive>>) -> Watcher {
+    let show = show_reading(0);
+    Watcher::new(move |event| {
+        if let (Event::LeftOut(left), Some(file)) = (&event, &file)
+            && let Some(archive) = HostArchive::recognize(file, left)
+        {
+            found.get_or_init(|| archive);
+        } else {
+            show.tell(event);
+        }
+    })
+}
+
+fn show_reading(bytes: u64) -> Watcher {
+    Show::reading(bytes).watcher()
 }
 
 fn print_snapshot(snapshot: &Snapshot<Verified>, report: &str) -> Result<(), Failure> {
     let help = "check the pipe or file that stdout is redirected to; the output is incomplete";
-    copy_snapshot(snapshot, io::stdout().lock(), "stdout", help)?;
+    let (mut file, mut stdout) = (snapshot.try_clone_file()?, io::stdout().lock());
+    file.rewind()?;
+    io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).map_err(|error| {
+        Failure::caused(Exit::Failed, "cannot write the snapshot to stdout", &error, help)
+    })?;
     info_line!("{}", report.trim_end());
     Ok(())
 }
 
-fn copy_snapshot(
-    snapshot: &Snapshot<Verified>,
-    mut to: impl Write,
-    place: &str,
-    help: &str,
-) -> Result<(), Failure> {
-    let mut file = snapshot.try_clone_file()?;
-    file.rewind()?;
-    io::copy(&mut file, &mut to).and_then(|_| to.flush()).map_err(|error| {
-        Failure::caused(Exit::Failed, format!("cannot write the snapshot to {place}"), &error, help)
-    })
+pub(super) fn report_extracted(unpacked: &UnpackedFiles, directory: &Path) {
+    for (link, target) in &unpacked.links_left_out {
+        info_line!("note: skipped the link {} to {}", link.display(), target.display());
+    }
+    let (files, directory) = (unpacked.files, directory.display());
+    info_line!("extracted {files} included file{} into {directory}", plural(files));
 }

@@ -2,7 +2,7 @@
 
 mod plan;
 
-use super::{args::setting, events::Show, included::FilesOfPoint};
+use super::{args::setting, events::Show, export::report_extracted};
 use crate::{
     commands::findings::print_finding,
     context::CommandContext,
@@ -21,7 +21,7 @@ use jiff::Timestamp;
 use plan::Plan;
 use repository::{ClusterName, Manifest};
 use restore::{BUMP_AUTO, Room};
-use source::{RepositoryPoint, RestoreRequest};
+use source::{FilesOfPoint, RepositoryPoint, RestoreRequest};
 use std::path::PathBuf;
 use units::is_relative_time;
 
@@ -135,7 +135,7 @@ impl RestoreArgs {
         let choosing = FilesOfPoint::choose(point, self.include_to.is_some(), |id| {
             format!("to get them, restore it to another directory with --at {id}")
         });
-        let files = context.block_on(interrupt.cut_short(choosing))?;
+        let files = context.block_on(interrupt.cut_short(async { Ok(choosing.await?) }))?;
         let rooms = self.rooms(&planned, chosen, &files.manifest, &mut problems)?;
         let is_relative = is_relative_time(&self.source_args.at().text);
         let config = self.source_args.repository.config.as_deref();
@@ -153,7 +153,7 @@ impl RestoreArgs {
         };
         let plan = Plan { args: self, point, planned: &planned, bump, rooms, undone };
         plan.tell(context, &problems)?;
-        files.print_note();
+        files.note.iter().for_each(|note| info_line!("note: {note}"));
         let mut problems = problems.into_iter();
         if let Some(first) = problems.next() {
             problems.for_each(|problem| problem.warn());
@@ -180,7 +180,10 @@ impl RestoreArgs {
         planned.request.bump = bump;
         // Before anything is put in place: whatever is wrong with them is known then.
         match (&self.include_to, &files.manifest.include) {
-            (Some(directory), _) => files.extract_for_user(context, directory)?,
+            (Some(directory), _) => {
+                let unpacked = context.block_on(async { Ok(files.extract(directory).await?) })?;
+                unpacked.inspect(|unpacked| report_extracted(unpacked, directory));
+            }
             (None, Some(include)) => info_line!(
                 "note: this backup includes files ({}); pass --include-to DIR to restore them",
                 include.paths.join(", ")
