@@ -21,8 +21,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, DecodeError> {
 
 /// Distinguishes a damaged object from another application's text that starts with a brace.
 pub(crate) fn mentions_api_version(bytes: &[u8]) -> bool {
-    const FIELD: &[u8] = br#""apiVersion":""#;
-    bytes.windows(FIELD.len()).any(|window| window == FIELD)
+    memchr::memmem::find(bytes, br#""apiVersion":""#).is_some()
 }
 
 /// Reads the type and metadata, and skips the rest. `None` if they do not have the usual form.
