@@ -71,13 +71,13 @@ impl Explain for ExportError {
             Self::EarlierExport { .. } => advise!("choose another name", "overwrite it" => Force),
             Self::Occupied { .. } => advise!("specify a new or empty directory"),
             Self::Io { .. } => advise!("check the path, its permissions and the free disk space"),
-Self::Copy { .. } => advise!("free up disk space, and check the disk"),
+            Self::Copy { .. } => advise!("free up disk space, and check the disk"),
             Self::File(error) => error.advice(),
             Self::Snapshot(error) => error.advice(),
             Self::Rewrite(error) => error.advice(),
-Self::Source(error) => error.advice(),
-Self::Fetch(error) => error.advice(),
-Self::Repository(error) => error.advice(),
+            Self::Source(error) => error.advice(),
+            Self::Fetch(error) => error.advice(),
+            Self::Repository(error) => error.advice(),
         }
     }
 }
