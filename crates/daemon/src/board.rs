@@ -446,7 +446,8 @@ impl StatusBoard {
         repository: &str,
         summary: Option<CaptureSummary>,
     ) {
-        // A new base, timeline, gap or damaged range can change the verdict.
+        // A new base, timeline, gap or damaged range can change the verdict, as can a store outage.
+        let fails = |of: &Option<CaptureSummary>| of.as_ref().is_some_and(|it| it.is_store_failing);
         let bases = |of: &Option<CaptureSummary>| of.as_ref().map_or(0, |it| it.bases_made);
         let shape = |of: &Option<CaptureSummary>| {
             of.as_ref()?.recorded.map(|it| (it.timeline, it.holes, it.damaged_ranges))
@@ -455,6 +456,7 @@ impl StatusBoard {
             let shapes = shape(&summary).zip(shape(&state.history));
             if bases(&summary) > bases(&state.history)
                 || shapes.is_some_and(|(new, old)| new != old)
+                || fails(&summary) != fails(&state.history)
             {
                 state.requests.is_survey_due = true;
                 self.wake_runner(cluster);

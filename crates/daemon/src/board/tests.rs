@@ -53,6 +53,18 @@ fn only_a_success_of_the_same_kind_clears_a_failure() {
 }
 
 #[test]
+fn a_store_is_listed_once_when_a_capture_loses_it_and_once_when_it_returns() {
+    let (board, prod) = board();
+    for (is_store_failing, is_listed) in
+        [(false, false), (true, true), (true, false), (false, true), (false, false)]
+    {
+        let summary = CaptureSummary { is_store_failing, ..CaptureSummary::default() };
+        board.record_capture(&prod, "disk", Some(summary));
+        assert_eq!(board.take_survey_request(&prod, "disk"), is_listed);
+    }
+}
+
+#[test]
 fn a_reload_does_not_postpone_staleness_where_no_backup_ever_succeeded() {
     let (board, prod) = board();
     assert!(board.take_news(&prod, "disk", hour(1)).is_empty());

@@ -95,7 +95,10 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
         cluster.put("key", "value");
         it["store_up"] == false && it["history"]["error"].is_string()
     });
+    daemon
+        .wait_for_metric(r#"lifeboat_finding{cluster="c",repository="r",kind="repository_error""#);
     daemon.reload(&settings, &yaml(&minutes_ago(50)));
+    daemon.wait_for_metric("lifeboat_config_reloads_total 1");
     wait_for_status(&daemon, "the failed listing", |it| has(&it["error"], "no longer exists"));
     let snapshot = settings.path(&format!("away/c/snapshots/{id}/db.zst.age"));
     let mut stored = fs::read(&snapshot).unwrap();
