@@ -159,6 +159,7 @@ impl<'a> Search<'a> {
             return Err(OfflineError::Apply { path: files.log_dir.clone(), source });
         }
         if let Some(log) = &self.log {
+            self.prefer_newer_backup(&mut progress);
             self.try_other_bases(&mut progress, log);
             self.fall_back_to_database(&mut progress)?;
         }
@@ -181,6 +182,28 @@ impl<'a> Search<'a> {
         state.report.passed_over = passed_over;
         state.report.log_damage = self.log.as_ref().and_then(MemberLog::describe_damage);
         Ok(state)
+    }
+
+    /// Replaces a partly checked database by a named backup that is newer. A power loss can revert
+    /// the meta pages to a tree whose pages were reused since, and that tree may still look valid.
+    fn prefer_newer_backup(&self, progress: &mut Progress<'a, '_>) {
+        let is_partly_checked = progress.best.as_ref().is_some_and(|state| {
+            state.report.check == DatabaseCheck::NewestRecords
+                && state.report.disagreement.is_none()
+        });
+        let Some(intact) = self.intact.get().filter(|_| is_partly_checked) else { return };
+        for base in &self.member.bases {
+            let origin = BaseOrigin::Backup(base.path().display().to_string());
+            if consistent_index(&base.db()).ok() > consistent_index(&intact.db).ok()
+                && let Ok(state) = self.continue_base(&origin, base.db(), None)
+                && self.is_good_enough(&state, progress)
+            {
+                progress.unfit.push((BaseOrigin::Database, Unfit::OlderThanBackup));
+                progress.best = Some(state);
+                progress.is_done = true;
+                return;
+            }
+        }
     }
 
     fn try_other_bases(&self, progress: &mut Progress<'a, '_>, log: &MemberLog<'a>) {

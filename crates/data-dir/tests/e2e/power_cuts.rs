@@ -248,3 +248,32 @@ fn a_named_backup_is_taken_before_an_older_commit_that_it_cannot_check() {
     assert_eq!(saved.report.check, DatabaseCheck::Complete, "{:?}", saved.report);
     assert_eq!(assert_true_state(&saved, &workload, "by the backup"), workload.revision);
 }
+
+#[test]
+fn a_newer_backup_is_preferred_to_a_partly_checked_database() {
+    let (cluster, mut workload) = start(Etcd::V3_4, 1, 1);
+    cluster.put("!early", "early value");
+    workload.run(120);
+    // A snapshot makes etcd commit its database.
+    back_up(&cluster);
+    let mut database =
+        DiskImage::take(&cluster.members()[0]).0.remove(DiskImage::DATABASE).unwrap();
+    // The purged WAL does not have this write, so it cannot show the damage.
+    for at in 0..database.len() {
+        if database[at..].starts_with(b"early value") {
+            database[at] = b'E';
+        }
+    }
+    workload.run(10);
+    let bases = vec![back_up(&cluster)];
+    workload.run(20);
+    let mut image = DiskImage::take(&cluster.members()[0]).purge_log(100);
+    image.0.insert(DiskImage::DATABASE.to_owned(), database);
+    let member = lay_out(&cluster, "torn", &image);
+
+    let alone = save(&member).unwrap().report;
+    assert_eq!((alone.base, alone.check), (BaseOrigin::Database, DatabaseCheck::NewestRecords));
+    let saved = save(&StoppedMember { bases, ..member }).unwrap();
+    assert_eq!(assert_true_state(&saved, &workload, "with the backup"), workload.revision);
+    assert_eq!(saved.report.check, DatabaseCheck::Complete, "{:?}", saved.report);
+}
