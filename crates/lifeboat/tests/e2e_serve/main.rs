@@ -148,6 +148,15 @@ impl Daemon {
         until(line, found, || format!("{}\n{}", self.said(), self.metrics()));
     }
 
+    /// Waits until a counter is above zero. A poll can miss any one value of a counter that retries
+    /// or schedules keep increasing.
+    #[track_caller]
+    fn wait_until_counted(&self, series: &str) {
+        let is_counted = |line: &str| line.strip_prefix(series).is_some_and(|value| value != " 0");
+        let found = || self.metrics().lines().any(is_counted).then_some(());
+        until(series, found, || format!("{}\n{}", self.said(), self.metrics()));
+    }
+
     #[track_caller]
     fn wait_for_log(&self, words: &str) {
         until(words, || self.said().contains(words).then_some(()), || self.said());

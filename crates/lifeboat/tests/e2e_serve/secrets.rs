@@ -104,17 +104,17 @@ log: {{level: 'trace,h2=trace,hyper=trace,reqwest=trace,rustls=trace,tonic=trace
     settings.secret("password", &format!("x{PASSWORD}"));
     daemon.reload(&settings, &yaml(400));
     let failed = r#"lifeboat_backup_failures_total{cluster="prod",repository="bucket",reason="#;
-    daemon.wait_for_metric(&format!("{failed}\"cluster\"}} 1"));
+    daemon.wait_until_counted(&format!("{failed}\"cluster\"}}"));
     // It is counted before it is told, and is to be told where the first ones were.
-    let posted = || Some(webhook.requests()).filter(|requests| requests.len() == 3);
+    let posted = || Some(webhook.requests()).filter(|requests| requests.len() >= 3);
     let posted = until("three events", posted, || daemon.said());
     settings.secret("password", PASSWORD);
     settings.secret("s3-id", Identity::WrongSecret.access_key());
     settings.secret("s3-secret", Identity::WrongSecret.secret());
     settings.secret("url", &format!("http://127.0.0.1:1{HOOK_PATH}"));
     daemon.reload(&settings, &yaml(350));
-    daemon.wait_for_metric(&format!("{failed}\"store-denied\"}} 1"));
-    daemon.wait_for_metric(r#"lifeboat_hook_failures_total{hook="1",reason="unreachable"} 1"#);
+    daemon.wait_until_counted(&format!("{failed}\"store-denied\"}}"));
+    daemon.wait_until_counted(r#"lifeboat_hook_failures_total{hook="1",reason="unreachable"}"#);
     settings.secret("passphrase", &format!("x{PASSPHRASE}"));
     daemon.signal("HUP");
     daemon.wait_for_log("cannot be verified until this is corrected");
