@@ -20,6 +20,7 @@ use bolt::Db;
 use dispute::IntactDatabase;
 use etcd_apply::{
     Applied, ApplyError, RaftLog, Salvaged, Witnesses, consistent_index, empty_database,
+    read_revision,
 };
 use etcd_raftfiles::wal::EndKind;
 use snapshot::{Depth, Finding, Snapshot, Verified, survey};
@@ -184,21 +185,25 @@ impl<'a> Search<'a> {
         Ok(state)
     }
 
-    /// Replaces a partly checked database by a named backup that is newer. A power loss can revert
-    /// the meta pages to a tree whose pages were reused since, and that tree may still look valid.
+    /// Replaces a torn, partly checked database by a named backup that is newer. A power loss can
+    /// leave an older tree that looks valid, although some of its pages were reused since.
     fn prefer_newer_backup(&self, progress: &mut Progress<'a, '_>) {
         let is_partly_checked = progress.best.as_ref().is_some_and(|state| {
             state.report.check == DatabaseCheck::NewestRecords
                 && state.report.disagreement.is_none()
         });
         let Some(intact) = self.intact.get().filter(|_| is_partly_checked) else { return };
+        // Without newer records outside the tree, the backup is as likely to be the wrong one.
+        if self.witnesses.newest_revision() <= read_revision(&intact.db).ok() {
+            return;
+        }
         for base in &self.member.bases {
             let origin = BaseOrigin::Backup(base.path().display().to_string());
             if consistent_index(&base.db()).ok() > consistent_index(&intact.db).ok()
                 && let Ok(state) = self.continue_base(&origin, base.db(), None)
                 && self.is_good_enough(&state, progress)
             {
-                progress.unfit.push((BaseOrigin::Database, Unfit::OlderThanBackup));
+                progress.unfit.push((BaseOrigin::Database, Unfit::UnfinishedCommit));
                 progress.best = Some(state);
                 progress.is_done = true;
                 return;

@@ -36,8 +36,8 @@ pub(crate) enum Unfit {
         "it passes the structural check but is damaged: revision {revision} is missing from its tree, though other pages of the file have it"
     )]
     Outdated { revision: i64 },
-    #[error("it is older than the backup, and only its latest records can be checked")]
-    OlderThanBackup,
+    #[error("it has an unfinished commit, and its tree is older than the backup")]
+    UnfinishedCommit,
     #[error("its pages are valid, but the value written at revision {revision} is damaged")]
     DamagedValue { revision: i64 },
     #[error("etcd has purged the entries before {first}")]

@@ -250,7 +250,7 @@ fn a_named_backup_is_taken_before_an_older_commit_that_it_cannot_check() {
 }
 
 #[test]
-fn a_newer_backup_is_preferred_to_a_partly_checked_database() {
+fn a_newer_backup_is_preferred_only_to_a_torn_database() {
     let (cluster, mut workload) = start(Etcd::V3_4, 1, 1);
     cluster.put("!early", "early value");
     workload.run(120);
@@ -258,16 +258,28 @@ fn a_newer_backup_is_preferred_to_a_partly_checked_database() {
     back_up(&cluster);
     let mut database =
         DiskImage::take(&cluster.members()[0]).0.remove(DiskImage::DATABASE).unwrap();
+    workload.run(10);
+    let bases = vec![back_up(&cluster)];
+    workload.run(20);
+    let mut image = DiskImage::take(&cluster.members()[0]).purge_log(100);
+    let later = image.0.insert(DiskImage::DATABASE.to_owned(), database.clone()).unwrap();
+    let lagging = StoppedMember { bases: bases.clone(), ..lay_out(&cluster, "lagging", &image) };
+    assert_eq!(save(&lagging).unwrap().report.base, BaseOrigin::Database);
+
     // The purged WAL does not have this write, so it cannot show the damage.
     for at in 0..database.len() {
         if database[at..].starts_with(b"early value") {
             database[at] = b'E';
         }
     }
-    workload.run(10);
-    let bases = vec![back_up(&cluster)];
-    workload.run(20);
-    let mut image = DiskImage::take(&cluster.members()[0]).purge_log(100);
+    // The pages of later commits have arrived outside the tree. A page starts with its number.
+    for (number, page) in (0u64..).zip(later.chunks(4096)).skip(2) {
+        let at = database.len();
+        database.extend(page);
+        if page.starts_with(&number.to_le_bytes()) {
+            database[at..at + 8].copy_from_slice(&(at as u64 / 4096).to_le_bytes());
+        }
+    }
     image.0.insert(DiskImage::DATABASE.to_owned(), database);
     let member = lay_out(&cluster, "torn", &image);
 
