@@ -26,15 +26,16 @@ impl Shop {
         plane
             .kubectl(&["wait", "--for=condition=Established", "--timeout=4m", "crd", "--all"])
             .ok();
-        // The garbage collector would take 30 seconds to notice the CRD.
+        // The garbage collector would take 30 seconds to notice the CRD. Also, the API server can
+        // reject its first `claimRef` ("field not declared in schema") while a controller writes.
         plane.stop_controllers();
-        plane.start_controllers();
         // The controller manager deletes host paths only under /tmp.
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         let disk = directory.path().join("disk");
         fs::create_dir(&disk).unwrap();
         fs::write(disk.join("orders"), "precious").unwrap();
         plane.apply(&include_str!("shop.yaml").replace("$DISK", disk.to_str().unwrap()));
+        plane.start_controllers();
         let mut shop = Self { plane, directory, before: Vec::new() };
 
         let uid = &shop.get("widget/parent")["metadata"]["uid"];
