@@ -166,7 +166,9 @@ backup job37 sealed 'name: @, endpoints: ["https://etcd37-0.etcd37.prod.svc:2379
 for name in set34 headless34 job34; do succeeds $name; made_of $name 3.4.23 3; done
 version37=$("$LIFEBOAT_ETCD_3_7/etcd" --version | sed -n 's/^etcd Version: //p')
 for name in service37 job37; do succeeds $name; made_of $name "$version37" 1; done
-[ "$(kubectl get jobs -l lifeboat.dev/job=backup -o 'jsonpath={.items[*].status.succeeded}')" = '1 1' ] || fail 'no Jobs made them'
+# The operator reads a pod's exit code, so a backup can succeed before its Job does.
+both_jobs_succeeded() { [ "$(kubectl get jobs -l lifeboat.dev/job=backup -o 'jsonpath={.items[*].status.succeeded}')" = '1 1' ]; }
+until_true 30 'two Jobs took these backups' both_jobs_succeeded
 ! kubectl get pods -l lifeboat.dev/job=backup -o yaml | has kubernetes.io/serviceaccount || fail 'pods of Jobs have a token'
 for name in set34 service37 job34; do verified open $name || fail "$name: $(cat "$work/verify.log")"; done
 for name in headless34 job37; do
@@ -214,7 +216,7 @@ no_operators() { [ -z "$(operators -A)" ]; }
 # removed COMMAND...: it removes the operator, and nothing else.
 removed() {
   local before
-  before=$(remaining)
+  before=$(remaining | sed 's/ false$/ true/') # every etcd pod must be ready afterwards
   "$@" >"$work/removed.log" 2>&1 || fail "$(cat "$work/removed.log")"
   until_true 60 'no operator is left' no_operators
   # A pod of etcd may be not ready for a moment; what is gone does not come back.

@@ -127,7 +127,8 @@ kubectl create deployment owner --image="$programs" -- sleep 100000 >/dev/null
 until_true 60 'its owner runs' kubectl rollout status deployment/owner --timeout=1s
 restore back 'suspendDeployment: owner'
 until_true 60 'it waits to be confirmed' reason_is back NotConfirmed
-kubectl rollout status statefulset/etcd --timeout=1s >/dev/null
+three_are_ready() { [ "$(kubectl get statefulset etcd -o 'jsonpath={.spec.replicas} {.status.readyReplicas}')" = '3 3' ]; }
+until_true 30 'etcd is still running' three_are_ready
 for n in 1 2; do dd if=/dev/zero of="$work/volumes/$n/etcd/member/snap/db" bs=4096 count=8 conv=notrunc status=none; done
 kubectl delete pod etcd-1 etcd-2 --grace-period=0 --force >/dev/null 2>&1
 say 'two databases are overwritten'
