@@ -95,7 +95,7 @@ fn three_daemons_take_turns_with_the_leader_last_and_history_stays_complete() {
 
     cluster.kill(followers[0]);
     own.reload(&own_settings, &yaml(&cluster, Some(leader)));
-    own.wait_until_counted("lifeboat_defragment_failures_total{cluster=\"c\"}");
+    own.wait_for_metric("lifeboat_defragment_failures_total{cluster=\"c\"} 1");
     own.wait_for_log("advertised client URLs");
     own.stop();
 }

@@ -33,8 +33,8 @@ hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
     check.stderr_has(&["clusters.c.drill: ", "needs etcd 3.6"]);
 
     let mut daemon = Daemon::start(&settings);
-    daemon.wait_until_counted(&format!(
-        r#"lifeboat_drill_failures_total{{{place},reason="etcd_not_found"}}"#
+    daemon.wait_for_metric(&format!(
+        r#"lifeboat_drill_failures_total{{{place},reason="etcd_not_found"}} 1"#
     ));
     let events = || std::fs::read_to_string(settings.path("events")).unwrap_or_default();
     until("the hook", || events().contains(r#""reason":"drill""#).then_some(()), || daemon.said());
