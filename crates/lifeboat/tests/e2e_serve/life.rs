@@ -74,9 +74,10 @@ fn each_slot_becomes_a_backup_in_each_repository_and_is_pruned_verified_and_told
     let verify = "  verify: {cron: '* * * * *', sample: 1/1}";
     daemon.reload(&settings, &two_places(&cluster, &s3, &last_slot, verify));
     counted("verification_last_success_timestamp_seconds", 1);
+    // A reload is counted after its runners have started.
+    daemon.wait_for_metric("lifeboat_config_reloads_total 3");
     let metrics = daemon.metrics();
     for part in [
-        "lifeboat_config_reloads_total 3",
         r#"lifeboat_retention_min_backups{cluster="prod",repository="disk"} 2"#,
         r#"lifeboat_retention_min_backups{cluster="prod",repository="bucket"} 1"#,
         r#"lifeboat_store_create_only{cluster="prod",repository="bucket"} 1"#,
@@ -151,6 +152,8 @@ fn wrong_settings_are_refused_and_right_ones_taken_and_what_is_left_out_is_forgo
     daemon.reload(&settings, &(yaml("one three") + "log: {level: debug}\n"));
     failed("three");
     daemon.wait_for_log("changing log.format or log.level requires a restart");
+    // Removed clusters are forgotten after the new runners have started.
+    daemon.wait_for_log("settings reloaded");
     let (metrics, status) = (daemon.metrics(), daemon.ask("/status", &[]).1);
     assert!(!status.contains(r#""two""#) && status.contains(r#""three""#), "{status}");
     let gauge = r#"lifeboat_store_up{cluster="two""#;

@@ -113,6 +113,8 @@ impl Daemon {
         let mut daemon = Self { process, log, origin: String::new(), curl: Vec::new() };
         let address = until("its port", || daemon.listens(), || daemon.said());
         daemon.origin = format!("{scheme}://{address}");
+        // The port opens before `/readyz` succeeds and before `/status` lists the clusters.
+        daemon.wait_for_log("started version=");
         daemon
     }
 
