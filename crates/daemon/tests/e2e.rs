@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use daemon::{DaemonSignal, Signals};
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use repository::Repository;
 use std::{path::Path, time::Duration};
 use stores::Store;
@@ -14,13 +15,16 @@ use tokio::{
 
 fn settings(folder: &Path, endpoint: &str, port: u16, first_wait: &str) {
     let folder_text = folder.display();
+    // One slot was missed, and the next cannot become due during the test.
+    let slot = Timestamp::now() - SignedDuration::from_hours(1);
+    let cron = slot.to_zoned(TimeZone::UTC).strftime("%-M %-H %-d %-m *").to_string();
     let yaml = format!(
         "clusters:
 - name: prod
   endpoints: [{endpoint}]
   repositories: [sound, broken]
-  schedule: {{cron: '0 0 1 1 *'}}
-  verify: {{cron: '0 0 1 1 *', sample: 1/1}}
+  schedule: {{cron: '{cron}'}}
+  verify: {{cron: '{cron}', sample: 1/1}}
 repositories:
 - {{name: sound, url: '{folder_text}/sound', retention: {{keep-last: 2}}}}
 - {{name: broken, url: '{folder_text}/broken'}}
