@@ -15,7 +15,8 @@ fn start_cluster() -> Cluster {
 }
 
 fn back_up(cluster: &Cluster) {
-    run(cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok();
+    // A capture may still hold the repository's lease for its base.
+    run(cluster, &format!("backup --wait 4m {}", cluster.connection_flags().join(" "))).ok();
 }
 
 fn compact(cluster: &Cluster) {
