@@ -341,10 +341,15 @@ async fn the_rule_in_cel_holds_where_the_server_knows_it(client: &Client) {
         return;
     }
     applied.unwrap();
-    await_condition(definitions, name, is_crd_established()).await.unwrap();
     let backups = kind(client, "EtcdBackup");
     backups.create(&PostParams::default(), &object("EtcdBackup", "one", BACKUP)).await.unwrap();
     let change = json!({"spec": {"storeName": "other"}});
+    // The CRD stays Established during an update, and the server enforces the rule a moment later.
+    let (dry_run, begun) = (PatchParams::default().dry_run(), Instant::now());
+    while backups.patch("one", &dry_run, &Patch::Merge(&change)).await.is_ok() {
+        assert!(begun.elapsed() < Duration::from_secs(120), "the rule is not enforced");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     let refused = backups.patch("one", &PatchParams::default(), &Patch::Merge(&change)).await;
     assert!(refused.unwrap_err().to_string().contains("create a new EtcdBackup"));
 }
