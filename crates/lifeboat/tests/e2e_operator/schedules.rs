@@ -48,6 +48,10 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
     world.make::<EtcdBackup>("by-hand", backup_of(&cluster.endpoints(), "s3", json!({}))).await;
     let by_hand = world.wait_for_phase("by-hand", BackupPhase::Succeeded).await.status.unwrap();
     assert_eq!(conditions::get(&by_hand.conditions, "Stored").unwrap().status, "True");
+    // The first backup triggers one more check. During a prune, it would report `Missing` first.
+    let has_id =
+        |store: &BackupStore| store.status.as_ref().is_some_and(|s| s.repository_id.is_some());
+    world.wait_for("s3", "aware of its repository", has_id).await;
     let template = backup_of(&cluster.endpoints(), "s3", json!({ "deletionPolicy": "Delete" }));
     let more = json!({ "retention": { "keepLast": 2 }, "suspend": true });
     world.make::<EtcdBackupSchedule>("yearly", schedule(template, more)).await;
