@@ -23,9 +23,7 @@ pub(crate) fn items(list: &Value) -> &[Value] {
 impl Shop {
     pub(crate) fn create(mut plane: ControlPlane) -> Self {
         plane.apply(include_str!("crd.yaml"));
-        plane
-            .kubectl(&["wait", "--for=condition=Established", "--timeout=4m", "crd", "--all"])
-            .ok();
+        plane.wait_for(&["widgets"], |_| true);
         // The garbage collector would take 30 seconds to notice the CRD. Also, the API server can
         // reject its first `claimRef` ("field not declared in schema") while a controller writes.
         plane.stop_controllers();
