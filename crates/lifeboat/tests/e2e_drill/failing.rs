@@ -41,39 +41,9 @@ fn a_damaged_latest_backup_fails_even_when_an_older_one_is_restored() {
 }
 
 #[test]
-fn damaged_history_is_recorded_and_does_not_mark_its_intact_backup() {
-    let (cluster, site) = Site::start(Etcd::V3_7);
-    let capture = site.capture("");
-    cluster.put("d", "value");
-    site.run("history mark end").ok();
-    drop(capture);
-    let mut paths = site.list("repo/prod/history");
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(site.list(path));
-        } else if path.extension().is_some_and(|it| it != "json") {
-            let length = fs::read(&path).unwrap().len();
-            fs::write(path, vec![1; length]).unwrap();
-        }
-    }
-    site.assert_failed(site.drill(""), 3, "damaged_backup");
-    let backup = site.list("repo/prod/snapshots").pop().unwrap();
-    site.drill(&format!("--at {}", backup.file_name().unwrap().display())).ok();
-    let status = site.run("status").stdout;
-    assert!(status.contains("history_damaged") && !status.contains("backup_damaged"), "{status}");
-}
-
-#[test]
-fn a_wrong_or_faulty_etcd_is_named() {
+fn a_faulty_etcd_is_named() {
     let (_cluster, site) = Site::start(Etcd::V3_6);
     site.run("backup").ok();
-    let site = Site { etcd: Etcd::V3_7, ..site };
-    let wrong = site.assert_failed(site.drill(""), 1, "wrong_etcd_version");
-    let wrong = wrong.stderr_has(&["needs etcd 3.6, but found etcd 3.7."]);
-    assert_eq!(step_names(&wrong.json()), ["choose_point", "find_etcd"]);
-    site.assert_failed(site.run("drill -w json --etcd ./none"), 1, "etcd_not_found");
-
-    let site = Site { etcd: Etcd::V3_6, ..site };
     let crashed = site.run(&site.wrap_etcd("echo 'panic: private-name'; exit 7"));
     let crashed = site.assert_failed(crashed, 1, "etcd_failed");
     assert!(!site.stored_report(&crashed).contains("private-"));

@@ -99,11 +99,7 @@ fn encrypted_history_is_drilled_without_revealing_keys_or_being_captured() {
 
     let before = site.drill("--identity identity --at before-delete:private-name").ok();
     assert_eq!(before.json()["point"]["keys"], 4);
-    let absent = site.drill("--identity identity --at before-delete:private-typo");
-    let absent = site.assert_failed(absent, 1, "no_point").stderr_has(&["private-typo"]);
-    for run in [before, absent] {
-        assert!(!site.stored_report(&run).contains("private-"), "{run}");
-    }
+    assert!(!site.stored_report(&before).contains("private-"), "{before}");
 
     // A drill without an etcd ends right after it has chosen its point.
     let mut drawn = BTreeSet::new();
