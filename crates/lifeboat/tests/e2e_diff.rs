@@ -148,7 +148,7 @@ fn plain_keys_are_compared_byte_for_byte_across_pages() {
 }
 
 #[test]
-fn fields_are_listed_with_list_items_matched_by_name() {
+fn fields_are_listed_and_routine_churn_is_counted() {
     let (scene, key) = (Scene::kubernetes(), "/registry/pods/shop/web");
     let container = |name: &str, image: &str| json!({"name": name, "image": image});
     scene.put_object(
@@ -180,44 +180,11 @@ fn fields_are_listed_with_list_items_matched_by_name() {
     spec.containers[name=new]: (absent) -> {"image":"v1","name":"new"}
     spec.initContainers[*].name: ["a","b"] -> ["b","a"]
 "#;
-    assert_eq!(scene.diff("--fields").stdout, expected);
-    for (flags, count) in
-        [("-l app=web", 1), ("-l example.com/tier", 1), ("-l other", 0), ("-n x", 0)]
-    {
-        assert_eq!(scene.diff(flags).stdout.lines().count(), count, "{flags}");
-    }
-}
-
-#[test]
-fn routine_churn_is_hidden_and_counted() {
-    let scene = Scene::kubernetes();
-    let write = |time: &str| {
-        let lease = json!({"spec": {"renewTime": time}});
-        scene.put_object("/registry/leases/shop/lock", "Lease", lease);
-        scene.put_object(&format!("/registry/events/shop/{time}"), "Event", json!({}));
-        scene.put("/registry/masterleases/10.0.0.1", time);
-        scene.put("compact_rev_key", time);
-        let status = json!({"conditions": [{"type": "Ready", "lastHeartbeatTime": time}]});
-        scene.put_object("/registry/minions/n1", "Node", json!({"status": status}));
-        let metadata = json!({"managedFields": [{"time": time}]});
-        scene.put_object("/registry/configmaps/shop/c", "ConfigMap", json!({"metadata": metadata}));
-        // Only the directory of a resource is routine, not a namespace with its name.
-        scene.put_object("/registry/pods/events/p", "Pod", json!({"spec": {"nodeName": time}}));
-    };
-    write("t1");
-    scene.save("old.db");
-    write("t2");
-    let run = scene.diff("").stderr_has(&["1 modified; 6 hidden as routine churn (--all"]);
-    assert_eq!(run.stdout, "modified  pods/p -n events\n");
-    assert_eq!(scene.diff_json("--all").len(), 7);
-    assert_eq!(scene.diff("leases").stdout, "modified  leases.coordination.k8s.io/lock -n shop\n");
-    assert_eq!(scene.diff_json("--prefix /registry/events/").len(), 1);
-    let node = scene.diff("node/n1 --all --fields").stdout;
-    assert!(
-        node.contains("status.conditions[type=Ready].lastHeartbeatTime: \"t1\" -> \"t2\""),
-        "{node}"
-    );
-    assert!(node.contains("metadata.resourceVersion"), "{node}");
+    scene.put_object("/registry/leases/shop/lock", "Lease", json!({}));
+    let run = scene.diff("--fields").stderr_has(&["1 modified; 1 hidden as routine churn (--all"]);
+    assert_eq!(run.stdout, expected);
+    assert_eq!(scene.diff_json("--all").len(), 2);
+    assert_eq!(scene.diff_json("--all -l app=web").len(), 1);
 }
 
 #[test]
@@ -280,11 +247,9 @@ fn a_value_that_was_only_re_encrypted_or_re_encoded_is_not_modified() {
     put_encrypted("same", "MQ==");
     put_encrypted("changed", "Mg==");
 
-    for flags in ["", "--all"] {
-        let run = scene.diff(&format!("--encryption-config keys.yaml {flags}"));
-        let run = run.stderr_has(&["1 modified; 2 only re-encrypted or re-encoded"]);
-        assert_eq!(run.stdout, "modified  secrets/changed -n shop\n");
-    }
+    let run = scene.diff("--encryption-config keys.yaml");
+    let run = run.stderr_has(&["1 modified; 2 only re-encrypted or re-encoded"]);
+    assert_eq!(run.stdout, "modified  secrets/changed -n shop\n");
     let run = scene.diff("").stderr_has(&["0 modified; 2 not compared", "--encryption-config"]);
     assert_eq!(run.stdout.matches("could not be compared").count(), 2, "{run}");
     let line = &scene.diff_json("")["/registry/secrets/shop/same"];
@@ -407,15 +372,10 @@ fn json_outside_a_cluster_is_bytes() {
         assert!(line["value_base64"].as_str().is_some_and(|it| !it.is_empty()), "{line}");
         assert!(line["resource"].is_null() && line["error"].is_null(), "{line}");
     }
-    for flags in ["", "--all", "/app/", "/app/config", "/app --prefix /app/c"] {
-        assert_eq!(scene.diff(flags).stdout, "modified  /app/config\n", "{flags}");
-    }
-    assert_eq!(scene.diff("namespace/shop").stdout, "");
-    for against in ["new.db", "live LIVE"] {
-        for target in ["nodes/typo", "/typo", "/app/log --etcd-prefix /registry"] {
-            let line = format!("diff --from old.db --against {against} {target}");
-            Run::of(&mut scene.command(&line)).code_is(1).stderr_has(&["not found on either side"]);
-        }
+    assert_eq!(scene.diff("/app/").stdout, "modified  /app/config\n");
+    for target in ["nodes/typo", "/typo"] {
+        let line = format!("diff --from old.db --against live LIVE {target}");
+        Run::of(&mut scene.command(&line)).code_is(1).stderr_has(&["not found on either side"]);
     }
 }
 

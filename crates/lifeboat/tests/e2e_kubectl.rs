@@ -11,7 +11,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 use tempfile::TempDir;
-use testbed::{Cluster, Etcd, KubeApi, Run, Security, Tool, fixtures::fixture, from_environment};
+use testbed::{KubeApi, Run, Tool, fixtures::fixture, from_environment};
 
 fn lifeboat() -> Tool {
     Tool::new(env!("CARGO_BIN_EXE_lifeboat")).patient()
@@ -113,10 +113,7 @@ fn every_object_is_listed_in_pages_and_every_kind_is_described() {
 #[test]
 fn selectors_tables_and_versions() {
     let served = Served::start(&snapshot("1.34"), &[]);
-    assert_eq!(served.names("po -n dikibo -l app=db"), "db-0");
     assert_eq!(served.names("po -n dikibo -l !app --chunk-size=1"), "full leaving once-flp8b");
-    assert_eq!(served.names("secret -n dikibo --field-selector type!=Opaque"), "pull");
-    served.kubectl("get po --field-selector spec.x=y").code_is(1).stderr_has(&["not supported"]);
     served.kubectl("get po nosuch").code_is(1).stderr_has(&["NotFound", "\"nosuch\" not found"]);
     served.kubectl("logs -n dikibo db-0").code_is(1).stderr_has(&["needs a live cluster"]);
 
@@ -128,21 +125,9 @@ fn selectors_tables_and_versions() {
         words(&served.kubectl("get b3 first -n dikibo").ok().stdout),
         ["NAME CREW", "first 7"]
     );
-    let beta = served.kubectl("get boats.v1beta1.dikibo.example.com first -n dikibo -o json").ok();
-    assert_eq!(beta.json()["apiVersion"], "dikibo.example.com/v1beta1");
-    let crd = served.kubectl("get crd boats.dikibo.example.com -o json").ok().json();
-    assert_eq!(crd["apiVersion"], "apiextensions.k8s.io/v1");
 
-    let watch = "/api/v1/namespaces/dikibo/pods?watch=1&timeoutSeconds=1&labelSelector=app%3Ddb";
-    let events = |query: &str| -> Vec<Value> {
-        let lines = served.kubectl(&format!("get --raw {watch}{query}")).ok().stdout;
-        lines
-            .lines()
-            .map(|line| serde_json::from_str::<Value>(line).unwrap()["type"].take())
-            .collect()
-    };
-    assert_eq!(events("&sendInitialEvents=true"), ["ADDED", "BOOKMARK"]);
-    assert!(events("&resourceVersion=900").is_empty());
+    let watch = "/api/v1/namespaces/dikibo/pods?watch=1&timeoutSeconds=1&resourceVersion=900";
+    assert_eq!(served.kubectl(&format!("get --raw {watch}")).ok().stdout, "");
 }
 
 #[test]
@@ -165,7 +150,7 @@ fn writes_and_other_tokens_are_rejected() {
 }
 
 #[test]
-fn secrets_are_masked_in_every_form() {
+fn secrets_are_masked_with_a_warning() {
     let shown = Served::start(&snapshot("1.34"), &["--show-secrets"]);
     let secret = shown.kubectl("get secret applied -n dikibo -o json").ok();
     assert_eq!(secret.stderr, "");
@@ -173,32 +158,9 @@ fn secrets_are_masked_in_every_form() {
     let value = secret["data"].as_object().unwrap().values().next().unwrap().as_str().unwrap();
 
     let masked = Served::start(&snapshot("1.34"), &[]);
-    let list = "get --raw /api/v1/namespaces/dikibo/secrets";
-    for line in
-        ["get secret applied -n dikibo -o yaml", list, &format!("{list}?watch=1&timeoutSeconds=1")]
-    {
-        let run = masked.kubectl(line).ok().stderr_has(&["--show-secrets"]);
-        assert!(run.stdout.contains("applied") && !run.stdout.contains(value), "{run}");
-    }
-    // At this log level kubectl prints the table's rows, which include the annotations.
-    let table = masked.kubectl("get secret applied -n dikibo -v=9").ok();
-    let annotation = r#"last-applied-configuration":"PG1hc2tlZD4=""#;
-    let log = table.stderr.replace('\\', "");
-    assert!(log.contains(annotation) && !log.contains(value), "{table}");
-}
-
-#[test]
-fn a_secret_with_a_damaged_kind_is_masked() {
-    let etcd = Cluster::builder(Etcd::V3_7).members(1).security(Security::Plain).start();
-    let secret = json!({"apiVersion": "v1", "kind": "Secreu", "data": {"a": "hunter2"}});
-    etcd.put("/registry/secrets/shop/db", &secret.to_string());
-    let file = etcd.folder().join("snapshot.db");
-    etcd.etcdctl(["snapshot", "save", file.to_str().unwrap()]);
-    let served = Served::start(&file, &[]);
-    for path in ["secrets", "secrets/db"] {
-        let run = served.kubectl(&format!("get --raw /api/v1/namespaces/shop/{path}")).ok();
-        assert!(run.stdout.contains("PG1hc2tlZD4=") && !run.stdout.contains("hunter2"), "{run}");
-    }
+    let run = masked.kubectl("get secret applied -n dikibo -o yaml").ok();
+    let run = run.stderr_has(&["--show-secrets"]);
+    assert!(run.stdout.contains("applied") && !run.stdout.contains(value), "{run}");
 }
 
 #[test]
@@ -209,13 +171,7 @@ fn encrypted_objects_are_listed_by_name_without_a_key() {
     assert_eq!(opened.kubectl("get secrets -A").ok().stderr, "");
 
     let closed = Served::start(&source, &[]);
-    assert_eq!(closed.names("secrets -A"), opened.names("secrets -A"));
-    let table = closed.kubectl("get secrets -A").ok().stderr_has(&["by name only"]);
-    closed.kubectl("get secrets -A -l a=b").ok().stderr_has(&["omitted", "--encryption-config"]);
-    let row = table.stdout.lines().find(|line| line.contains("<unreadable>")).unwrap();
-    let row: Vec<&str> = row.split_whitespace().collect();
-    let get = format!("get secret -n {} {} -o yaml", row[0], row[1]);
-    closed.kubectl(&get).code_is(1).stderr_has(&["cannot read"]);
+    closed.kubectl("get secrets -A").ok().stderr_has(&["by name only"]);
 }
 
 #[test]

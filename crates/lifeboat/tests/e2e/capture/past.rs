@@ -183,10 +183,8 @@ fn a_deleted_namespace_is_one_group_without_its_churn() {
     for words in ["namespace shop: 4 deleted", "pods/web-1", "cluster-scoped objects: 1 deleted"] {
         assert!(text.contains(words), "{text}");
     }
-    for target in ["wd/blue -n shop", "widgets.example.com/blue", WIDGET] {
-        let versions = rows(&run(&cluster, &format!("inspect versions {target} -w json")).ok());
-        assert_eq!(column(&versions, "change"), ["created", "deleted"], "{target}");
-    }
+    let versions = rows(&run(&cluster, "inspect versions wd/blue -n shop -w json").ok());
+    assert_eq!(column(&versions, "change"), ["created", "deleted"]);
     run(&cluster, "inspect versions configmaps").code_is(2);
     run(&cluster, "inspect versions gadget/blue").code_is(2).stderr_has(&["unknown resource"]);
 

@@ -1,0 +1,268 @@
+//! Versions, deletions, and what a restore undoes.
+
+use crate::{CRDS, Writes, check, file, flag, inspector, selection, short_key, view};
+use backup::Watcher;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use codec::{Encoding, Identities};
+use etcd_schema::KeyValue;
+use inspect::{
+    ChangeKind, Follow, InspectError, KeyChange, Timeline, TimelineOptions, UndoneSearch,
+    group_deletions,
+};
+use repository::Repository;
+use serde_json::{Value, json};
+use snapshot::DigestRule;
+use source::{ResolvedPoint, Source};
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
+use stores::Store;
+use tempfile::{NamedTempFile, TempDir};
+use testbed::{Tool, fixtures::fixture};
+
+async fn open(path: &Path) -> Source {
+    let repository = Repository::open(Store::local(path)).await.unwrap();
+    Source::Repository(repository, "prod".parse().unwrap())
+}
+
+/// A repository with one backup of each snapshot, an hour apart.
+async fn back_up(snapshots: &[NamedTempFile]) -> (TempDir, Source) {
+    let directory = tempfile::tempdir().unwrap();
+    for (hour, snapshot) in (490_000..).zip(snapshots) {
+        // A backup of a file is dated by the file's modification time.
+        snapshot.as_file().set_modified(UNIX_EPOCH + Duration::from_hours(hour)).unwrap();
+        let (path, identities) = (snapshot.path().into(), Identities::none());
+        let (store, encoding) = (Store::local(directory.path()), Encoding::default());
+        let target = backup::Target { name: "test".into(), store, encoding, may_expose: false };
+        let job = backup::Job {
+            cluster: "prod".parse().unwrap(),
+            source: backup::Source::File { path, digest: DigestRule::Skip, identities },
+            targets: vec![target],
+            options: backup::Options::default(),
+        };
+        let report = backup::run(&job, &Watcher::none(), std::future::pending()).await;
+        assert_eq!(report.unwrap().failure(), None);
+    }
+    let source = open(directory.path()).await;
+    (directory, source)
+}
+
+async fn read(source: &Source, query: &str, follow: Follow) -> Result<Timeline, InspectError> {
+    let inspector = inspector(source.clone(), query);
+    let since = flag(query, "--since").map(|time| time.parse().unwrap());
+    let max_backups = flag(query, "--max-backups").map_or(10, |count| count.parse().unwrap());
+    let (view, options) =
+        (view(&inspector, query).await?, TimelineOptions { follow, since, max_backups });
+    let mut timeline = inspector.timeline(&view, &selection(query), options).await?;
+    timeline.read_all().await?;
+    Ok(timeline)
+}
+
+/// Returns each change with its revision. `~` marks one that is not exact.
+async fn versions(source: &Source, query: &str) -> Result<Vec<String>, InspectError> {
+    let describe = |KeyChange { kind, when, .. }| {
+        let revision = when.revision.map(|it| it.to_string()).unwrap_or_default();
+        format!("{kind:?} {}{revision}", if when.is_in_gap { "~" } else { "" })
+    };
+    let timeline = read(source, query, Follow::Versions).await?;
+    Ok(timeline.into_versions().into_iter().map(describe).collect())
+}
+
+/// Returns each operation, the latest first: the revision before it, and its names.
+async fn deleted(source: &Source, query: &str) -> Result<Vec<String>, InspectError> {
+    let follow = if query.contains("--all") { Follow::AllDeletions } else { Follow::Deletions };
+    let (timeline, mut rows) = (read(source, query, follow).await?, Vec::new());
+    for group in group_deletions(timeline.deletions()) {
+        let names = group.0.iter().map(|it| {
+            let name = it.object.as_ref().map_or(short_key(&it.key), |object| object.name.clone());
+            let recreated = if it.is_recreated { " (recreated)" } else { "" };
+            format!("{name}{}", if it.end.is_none() { " (terminating)" } else { recreated })
+        });
+        rows.push(format!(
+            "{}: {}",
+            group.start().before.revision,
+            Vec::from_iter(names).join(" ")
+        ));
+    }
+    let coverage = timeline.coverage();
+    let counts = [(coverage.routine, "hidden"), (coverage.gaps, "gaps")].into_iter();
+    rows.extend(counts.filter(|it| it.0 > 0).map(|(count, name)| format!("{count} {name}")));
+    rows.extend(coverage.stop.map(|stop| format!("{stop:?}")));
+    Ok(rows)
+}
+
+#[tokio::test]
+async fn the_versions_in_a_snapshot_are_the_events_that_etcd_sent() {
+    let events = fs::read_to_string(fixture("3.6.14/watch.jsonl")).unwrap();
+    let events = Vec::from_iter(events.lines().map(|line| {
+        let event: Value = serde_json::from_str(line).unwrap();
+        let bytes = BASE64_STANDARD.decode(event["kv_b64"].as_str().unwrap()).unwrap();
+        let kv = KeyValue::parse(&bytes).unwrap();
+        let kind = match kv.version {
+            0 => ChangeKind::Deleted,
+            1 => ChangeKind::Created,
+            _ => ChangeKind::Modified,
+        };
+        (kv.mod_revision, kv.key.to_vec(), kind, kv.value.len())
+    }));
+    let timeline = read(&file(fixture("3.6.14/final.db")), "", Follow::Versions).await.unwrap();
+    let changes = timeline.into_versions().into_iter().map(|it| {
+        (it.when.revision.unwrap().0, it.key, it.kind, it.new.map_or(0, |new| new.bytes))
+    });
+    assert_eq!(Vec::from_iter(changes.filter(|change| change.0 > 360)), events);
+}
+
+#[tokio::test]
+async fn a_deleted_namespace_is_one_operation_without_its_churn() {
+    let mut etcd = Writes::kubernetes();
+    etcd.object("namespaces/default", "Namespace", json!({}));
+    etcd.define("Widget");
+    let owned = json!({"metadata": {"ownerReferences": [{"kind": "A", "controller": true}]}});
+    let contents = [
+        ("pods/shop/pod", "Pod", &owned),
+        ("secrets/shop/secret", "Secret", &owned),
+        ("persistentvolumeclaims/shop/claim", "PersistentVolumeClaim", &owned),
+        ("events/shop/event", "Event", &Value::Null),
+        ("leases/shop/lease", "Lease", &Value::Null),
+    ];
+    contents.iter().for_each(|(key, kind, fields)| etcd.object(key, kind, (*fields).clone()));
+    assert_eq!(etcd.revision(), 10);
+    let mark = json!({"metadata": {"deletionTimestamp": "2026-11-22T10:00:00Z"}});
+    etcd.object("namespaces/shop", "Namespace", mark);
+    contents.iter().for_each(|(key, ..)| etcd.delete(key));
+    etcd.delete("example.com/widgets/shop/one");
+    etcd.delete("namespaces/shop");
+    etcd.delete(&format!("{CRDS}/widgets.example.com"));
+    let snapshot = etcd.save();
+    let source = file(&snapshot);
+    let rows = [
+        ("-n shop", "10: shop secret claim one, 3 hidden"),
+        ("namespace/shop", "10: shop secret claim one, 3 hidden"),
+        ("-n shop --all", "10: shop pod secret claim event lease one"),
+        ("-n shop --at revision:13", "10: shop (terminating) secret, 1 hidden"),
+        ("pod/pod", "10: pod"),
+        ("-n default", ""),
+    ];
+    check(async |query| deleted(&source, query).await, &rows).await;
+    let rows = [
+        ("ns/shop", "Created 2, Terminating 11, Deleted 18"),
+        ("ns/shop --at revision:17", "Created 2, Terminating 11"),
+        ("wid/one -n shop", "Created 5, Deleted 17"),
+        ("widgets.example.com/one", "Created 5, Deleted 17"),
+        ("/registry/example.com/widgets/shop/one", "Created 5, Deleted 17"),
+        ("gadget/one", "error: unknown resource type"),
+    ];
+    check(async |query| versions(&source, query).await, &rows).await;
+}
+
+#[tokio::test]
+async fn deletions_without_times_are_one_operation_within_100_revisions() {
+    for (distance, between, expected) in [
+        (100, "/other", "3: /a /b"),
+        (101, "/other", "104: /b, 3: /a"),
+        (2, "/a", "3: /a (recreated) /b"),
+        // The state before the first deletion lacks the last version of `/b`.
+        (2, "/b", "5: /b, 3: /a"),
+    ] {
+        let mut etcd = Writes(Vec::new());
+        ["/a", "/b"].iter().for_each(|key| etcd.put(key, "x"));
+        etcd.delete("/a");
+        (1..distance).for_each(|_| etcd.put(between, "y"));
+        etcd.delete("/b");
+        let snapshot = etcd.save();
+        assert_eq!(deleted(&file(&snapshot), "").await.unwrap().join(", "), expected);
+    }
+}
+
+#[tokio::test]
+async fn compacted_backups_are_compared_up_to_a_limit() {
+    let (mut etcd, keys) = (Writes(Vec::new()), ["/a", "/b", "/c"]);
+    keys.iter().for_each(|key| etcd.put(key, "x"));
+    let mut snapshots = vec![etcd.save()];
+    for key in keys {
+        etcd.delete(key);
+        etcd.put("/other", key);
+        snapshots.push(etcd.save_compacted(etcd.revision()));
+    }
+    let (_directory, source) = back_up(&snapshots).await;
+    let rows = [
+        ("", "8: /c, 6: /b, 4: /a, 3 gaps"),
+        ("--max-backups 1", "8: /c, 1 gaps, MaxBackups(1)"),
+        ("--at revision:6", "4: /a, 1 gaps"),
+    ];
+    check(async |query| deleted(&source, query).await, &rows).await;
+    let rows =
+        [("/a", "Created 2, Deleted ~"), ("/other", "Created ~6, Modified ~8, Modified ~10")];
+    check(async |query| versions(&source, query).await, &rows).await;
+}
+
+/// Returns the summary without its time, and the sources that were not read.
+async fn undone(source: &Source, at: &str, limit: Duration) -> Value {
+    let (options, at) = (inspector(source.clone(), "").options, at.parse().unwrap());
+    let resolved = source.clone().resolve(&at, Identities::none, &options).await.unwrap();
+    let ResolvedPoint::Repository(point) = resolved else { panic!("not a repository") };
+    let report = UndoneSearch::of_point(&point).run(limit).await;
+    let mut undone = json!(report.undone);
+    undone.as_object_mut().map(|fields| fields.remove("time"));
+    json!([undone, Vec::from_iter(report.unread.iter().map(|(source, _)| source))])
+}
+
+const LIMIT: Duration = Duration::from_hours(1);
+
+#[tokio::test]
+async fn a_later_backup_names_the_nodes_and_volumes_that_a_restore_removes() {
+    let mut etcd = Writes::kubernetes();
+    ["minions/kept", "minions/again"].iter().for_each(|key| etcd.object(key, "Node", json!({})));
+    etcd.object("persistentvolumes/old", "PersistentVolume", json!({}));
+    let old = etcd.save();
+    etcd.delete("minions/again");
+    for name in ["kept", "again", "joined", "brief"] {
+        etcd.object(&format!("minions/{name}"), "Node", json!({}));
+    }
+    etcd.delete("minions/brief");
+    etcd.object("persistentvolumes/new", "PersistentVolume", json!({}));
+    etcd.delete("persistentvolumes/old");
+    etcd.object("pods/minions/not-a-node", "Pod", json!({}));
+    etcd.put("/app/namespaces/not-a-namespace", "x");
+    let (_directory, source) = back_up(&[old, etcd.save()]).await;
+    let summary = json!({
+        "source": "backup", "revision": 15, "created_keys": 5, "modified_keys": 1, "deleted_keys": 2,
+        "created": {"nodes": ["again", "joined"], "volumes": ["new"], "namespaces": []},
+    });
+    for (at, limit, expected) in [
+        ("revision:5", LIMIT, json!([summary, []])),
+        ("revision:5", Duration::ZERO, json!([null, ["backup"]])),
+        ("revision:15", LIMIT, json!([null, []])),
+        ("latest", LIMIT, json!([null, []])),
+    ] {
+        assert_eq!(undone(&source, at, limit).await, expected, "{at} {limit:?}");
+    }
+}
+
+/// The history has a gap from revision 12 to 15, and a backup at 16. Revision 10 creates `k`, 11
+/// deletes it, and each of 12 to 19 creates a key.
+#[tokio::test]
+async fn history_has_exact_changes_and_the_latest_source_summarises_a_restore() {
+    let (directory, archive) = (tempfile::tempdir().unwrap(), fixture("history-format-2.tar.gz"));
+    Tool::new("tar").run(["-xf".as_ref(), archive.as_path(), "-C".as_ref(), directory.path()]).ok();
+    let source = open(&directory.path().join("repo")).await;
+    assert_eq!(versions(&source, "k").await.unwrap(), ["Created 10", "Deleted 11"]);
+    // The name of its segment dates the deletion to 01:18:06.
+    for (query, count) in
+        [("k --since 2026-12-26T01:18:06Z", 1), ("k --since 2026-12-26T01:18:07Z", 0)]
+    {
+        let deletions = read(&source, query, Follow::Deletions).await.unwrap().deletions();
+        assert_eq!(deletions.len(), count, "{query}");
+    }
+    for (at, expected) in [
+        ("revision:16", json!(["history", 19, 3, 0])),
+        ("revision:18", json!(["history", 19, 1, 0])),
+        ("before-delete:k", json!(["backup", 16, 5, 1])),
+    ] {
+        let found = undone(&source, at, LIMIT).await;
+        let fields = ["source", "revision", "created_keys", "deleted_keys"];
+        assert_eq!(json!(fields.map(|name| &found[0][name])), expected, "{at}");
+    }
+}
