@@ -16,6 +16,8 @@ pub struct StateReport {
     pub base: BaseOrigin,
     /// How far that base was held against the log.
     pub check: DatabaseCheck,
+    /// Whether the WAL starts with a restore, and so may also continue a backup of another restore.
+    pub follows_restore: bool,
     /// Why each base that was tried before could not be used.
     pub passed_over: Vec<String>,
     /// What the log has added; `None` if it was left out.
@@ -89,6 +91,11 @@ pub enum Disagreement {
         to_string = "the database failed a check against the WAL and may lack writes, but is kept because every other state has fewer writes"
     )]
     SuspectDatabaseKept,
+    /// A restored member's database differs from a backup, and only from that. The database is used.
+    #[strum(
+        to_string = "the database differs from the backup, and is kept: this cluster was restored, so the backup may belong to another restore"
+    )]
+    UnconfirmedBackup,
     /// A replay is used on request, although the database contradicts it.
     #[strum(
         to_string = "the WAL was preferred to the database: writes that only the database has are dropped"

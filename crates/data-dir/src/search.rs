@@ -180,6 +180,7 @@ impl<'a> Search<'a> {
         if let Some(log) = &self.log {
             state.applied.drop_forced_members(&log.stretches[0].entries);
         }
+        state.report.follows_restore = self.follows_restore();
         state.report.passed_over = passed_over;
         state.report.log_damage = self.log.as_ref().and_then(MemberLog::describe_damage);
         Ok(state)

@@ -14,8 +14,8 @@ use crate::{
 };
 use bolt::Db;
 use etcd_apply::{
-    Applied, Change, Divergence, Mismatch, Witnesses, apply, consistent_index, forced_removal,
-    last_forced_entry,
+    Applied, Change, Comparison, Divergence, Mismatch, Witnesses, apply, compare_with_replay,
+    consistent_index, forced_removal, last_forced_entry,
 };
 use etcd_raftfiles::wal::{Entries, EntryRef};
 
@@ -80,6 +80,13 @@ impl<'s, 'a> ReplayEvidence<'s, 'a> {
 }
 
 impl<'a> Search<'a> {
+    /// Returns true if the WAL starts with a restore. Two restores can have the same ids, indexes
+    /// and revisions, so such a WAL may also continue a backup of the other one.
+    pub(super) fn follows_restore(&self) -> bool {
+        let mut stretches = self.log.iter().flat_map(|log| &log.stretches);
+        stretches.any(|stretch| stretch.start == 0 && !stretch.begins_with_cluster)
+    }
+
     /// Decides whether `db` is damaged, given that it differs from `older` with `entries` applied.
     /// `mismatch` is `None` if most records differ.
     pub(super) fn settle_mismatch<'d>(
@@ -108,7 +115,10 @@ impl<'a> Search<'a> {
         let disagreement = match (last_forced_entry(&past), mismatch) {
             (Some(index), _) if is_explained => Disagreement::ForcedNewCluster { index },
             (_, Some(mismatch)) if !divergence.favours_database() => {
-                return Err(Unfit::Differs(mismatch));
+                if !self.follows_restore() {
+                    return Err(Unfit::Differs(mismatch));
+                }
+                Disagreement::UnconfirmedBackup
             }
             _ => Disagreement::DatabaseKept {
                 only_in_database: divergence.only_in_database.max(divergence.revisions_behind),
@@ -147,6 +157,15 @@ impl<'a> Search<'a> {
     {
         let mut compared_up_to = 0;
         if let Some(IntactDatabase { db, is_suspect }) = self.intact.get() {
+            // `Divergence` skips the base's compacted records, where two restores differ.
+            if !is_suspect
+                && self.follows_restore()
+                && consistent_index(&replay.base)? <= consistent_index(&db)?
+                && compare_with_replay(&db, &replay.base, &replay.entries)
+                    .is_ok_and(|outcome| outcome != Comparison::Same)
+            {
+                return Err(Unfit::OtherHistory);
+            }
             let divergence = Divergence::measure(&db, replay)?;
             compared_up_to = consistent_index(&db)?;
             let is_forced = evidence.force.is_some();

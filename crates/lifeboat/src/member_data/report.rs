@@ -32,10 +32,19 @@ pub(crate) fn report_state(report: &StateReport) {
         ) => stderr_line!(
             "warning: {kept}\nhelp: `lifeboat repair DIR --prefer-wal` replaces the database with the replay"
         ),
+        Some(kept @ Disagreement::UnconfirmedBackup) => stderr_line!(
+            "warning: {kept}\nhelp: if the backup was taken after the last restore, the database is \
+             damaged, and `lifeboat repair DIR --base FILE --prefer-wal` replaces it"
+        ),
         Some(other) => stderr_line!("warning: {other}"),
     }
     report_v2_keys(&report.dropped_v2_keys);
     info_line!("data source: {}", report.base);
+    if report.follows_restore && matches!(report.base, BaseOrigin::Backup(_)) {
+        stderr_line!(
+            "warning: this cluster was restored, and its WAL cannot confirm older data; check that this backup was taken after the last restore"
+        );
+    }
     match (&report.replayed, &report.salvage) {
         (_, Some(salvage)) => report_salvage(salvage),
         (Some(replayed), None) => report_log(report, replayed),

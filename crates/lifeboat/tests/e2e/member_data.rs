@@ -157,6 +157,61 @@ fn a_purged_log_goes_on_from_a_backup_in_the_repository() {
 }
 
 #[test]
+fn a_backup_of_another_restore_does_not_replace_an_intact_database() {
+    const BUMPED: i64 = 1000;
+    let (mut cluster, _, data_dir) = start();
+    let dir = cluster.folder().to_owned();
+    let run = |line: &str| Run::of(lifeboat().command(line.split(' ')).current_dir(&dir));
+    let save_live = |cluster: &Cluster, name: &str| {
+        run(&format!("snapshot save {name} --endpoints {}", cluster.endpoints())).ok();
+    };
+    let mut points = Vec::new();
+    for (name, keys) in [("early", 0..12), ("late", 12..18)] {
+        keys.clone().for_each(|n| cluster.put(&format!("key/{n}"), "value"));
+        save_live(&cluster, &format!("{name}.db"));
+        points.push((name, cluster.revision(), keys.end));
+    }
+    // Both restores have the same ids and revision, and the same writes.
+    for (name, revision, _) in &points {
+        cluster.kill_all();
+        cluster.set_data_aside();
+        let same = format!("--initial-cluster-token same --bump-revision {}", BUMPED - revision);
+        run(&format!("restore {name}.db --all-members data {same}")).ok();
+        cluster.start_all();
+        cluster.put("first", "value");
+        // Health checks add a varying number of WAL entries, so surround the backup with no-ops.
+        let add_no_ops = || (0..4).for_each(|_| drop(cluster.etcdctl(["del", "none"])));
+        add_no_ops();
+        save_live(&cluster, &format!("restored-{name}.db"));
+        add_no_ops();
+        (0..2).for_each(|n| cluster.put("later", &n.to_string()));
+        cluster.etcdctl(["compact", "--physical", &(BUMPED + 3).to_string()]);
+        cluster.stop_all();
+        DiskImage::read(&data_dir).write(&dir.join(name));
+    }
+
+    for ((name, _, keys), other) in points.into_iter().zip(["late", "early"]) {
+        let save = |base: &str, more: &str| {
+            let source = format!("--data-dir {name} --base restored-{base}.db");
+            run(&format!("snapshot save out.db --force {source} {more}-w json"))
+        };
+        let right = save(name, "").ok().json();
+        assert_eq!((&right["checked"], &right["exact"]), (&"all".into(), &true.into()));
+
+        let wrong = save(other, "").ok().stderr_has(&["may belong to another restore"]).json();
+        assert_eq!((&wrong["base"], &wrong["exact"]), (&"database".into(), &false.into()));
+        let stored = run("inspect ls --from out.db --prefix key/").ok().stdout;
+        assert_eq!(stored.matches("key/").count(), keys, "{name}: {stored}");
+
+        // Only the other restore's backup leads to this compacted revision.
+        save(other, &format!("--at revision:{} ", BUMPED + 2)).code_is(1);
+
+        fs::remove_file(dir.join(name).join("member/snap/db")).unwrap();
+        save(other, "").ok().stderr_has(&["was taken after the last restore"]);
+    }
+}
+
+#[test]
 fn a_full_disk_is_repaired_by_way_of_another_and_that_is_undone() {
     let (dir, folder) = (testbed::fixtures::killed("3.5.30"), tempfile::tempdir().unwrap());
     DiskImage::read(dir.path()).wipe_database().write(dir.path());
