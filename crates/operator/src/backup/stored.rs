@@ -173,7 +173,7 @@ pub(crate) fn set_stored_condition(
     conditions::set(conditions, STORED, is, reason, text, generation, now);
 }
 
-/// Whether the condition would change. A backup that was pruned is missing as well, which is no change.
+/// Whether the condition would change. `Pruned` explains `Missing`, whichever is reported first.
 fn changes_stored_condition(backup: &EtcdBackup, lost: Option<&LostBackup>) -> bool {
     let conditions = backup.status.as_ref().map(|status| &status.conditions[..]);
     let condition = conditions::get(conditions.unwrap_or_default(), STORED);
@@ -182,6 +182,7 @@ fn changes_stored_condition(backup: &EtcdBackup, lost: Option<&LostBackup>) -> b
         (Some(condition), Some(lost)) => {
             condition.status == ConditionStatus::True.as_str()
                 || (condition.reason != lost.reason && lost.reason == "Damaged")
+                || (condition.reason == "Missing" && lost.reason == "Pruned")
         }
         (None, _) => true,
     }
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_told_once_and_by_who_knew_it_first() {
+    fn a_loss_is_reported_once_and_pruned_replaces_missing() {
         let lost = |reason| LostBackup { reason, text: String::new() };
         let with = |condition: Option<&LostBackup>| {
             let mut backup = backup();
@@ -221,6 +222,7 @@ mod tests {
         assert!(!changes_stored_condition(&with(None), None));
         assert!(changes_stored_condition(&with(None), Some(&lost("Missing"))));
         assert!(!changes_stored_condition(&with(Some(&lost("Pruned"))), Some(&lost("Missing"))));
+        assert!(changes_stored_condition(&with(Some(&lost("Missing"))), Some(&lost("Pruned"))));
         assert!(
             changes_stored_condition(&with(Some(&lost("Missing"))), None),
             "what is there again is there"
