@@ -13,6 +13,15 @@ fn start_etcd(version: Etcd, members: usize) -> Cluster {
     Cluster::builder(version).security(Security::Plain).members(members).start()
 }
 
+fn find_leader(cluster: &Cluster) -> usize {
+    let statuses = cluster.etcdctl(["endpoint", "status", "-w", "json"]).json();
+    let is_leader = |index: &usize| {
+        let status = &statuses[index]["Status"];
+        status["leader"] == status["header"]["member_id"]
+    };
+    (0..cluster.members().len()).find(is_leader).unwrap()
+}
+
 /// A script that copies a member while none of its threads runs.
 fn cut(cluster: &Cluster, index: usize) -> String {
     let member = &cluster.members()[index];
@@ -139,16 +148,19 @@ fn a_stale_or_wrong_snapshot_is_rejected_and_released() {
     fails("true", "not found after the volume snapshot was created");
     fails(&cut(&other, 0), "but the endpoints are of cluster");
 
-    set_commands(&settings, &format!("{}; cp -a snap old", cut(&cluster, 2)), RELEASE);
+    // A slow copy of the frozen leader would start an election.
+    let leader = find_leader(&cluster);
+    let follower = (leader + 1) % 3;
+    set_commands(&settings, &format!("{}; cp -a snap old", cut(&cluster, follower)), RELEASE);
     back_up(&settings).ok();
     take_calls(&settings);
     cluster.grant_lease(600);
     fails("cp -a old snap", "is stale: it ends at raft index");
-    cluster.stop(2);
+    cluster.stop(follower);
     cluster.put("later", "x");
-    let stopped = text(cluster.members()[2].data_dir());
+    let stopped = text(cluster.members()[follower].data_dir());
     fails(&format!("cp -a {stopped} snap"), "is stale: it ends at revision");
-    let live = text(cluster.members()[0].data_dir());
+    let live = text(cluster.members()[leader].data_dir());
     fails(&format!("ln -s {live} snap"), "is in use");
 
     set_commands(&settings, "true", "true");
@@ -202,12 +214,7 @@ fn writes_that_never_committed_are_not_backed_up() {
     let cluster = start_etcd(Etcd::V3_6, 3);
     cluster.put("acknowledged", "x");
     let revision = cluster.revision();
-    let statuses = cluster.etcdctl(["endpoint", "status", "-w", "json"]).json();
-    let is_leader = |index: &usize| {
-        let status = &statuses[index]["Status"];
-        status["leader"] == status["header"]["member_id"]
-    };
-    let leader = (0..3).find(is_leader).unwrap();
+    let leader = find_leader(&cluster);
     let settings = Settings::new(&yaml(&cluster, "5m"));
     let followers = cluster.members().iter().enumerate().filter(|(index, _)| *index != leader);
     let followers: String =
