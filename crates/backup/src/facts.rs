@@ -1,6 +1,6 @@
 //! What the manifest says of a snapshot, read from the snapshot itself.
 
-use crate::{error::BackupError, hashkv, objects::visit_live};
+use crate::{error::BackupError, hashkv, identity::find_kubernetes_uid, objects::visit_live};
 use codec::ContentDigest;
 use etcd_live::{Candidate, Flaw, LAG_ENTRIES_MAX, Why};
 use etcd_schema::{ClusterId, MemberId};
@@ -52,7 +52,11 @@ pub(crate) fn etcd_of(
 ) -> Result<Etcd, SnapshotError> {
     let survey = snapshot.survey();
     let (mut live_keys, mut counts) = (0, KeyCounts::default());
+    let mut kubernetes_uid = None;
     visit_live(snapshot, |kv| {
+        if kubernetes_uid.is_none() {
+            kubernetes_uid = find_kubernetes_uid(kv.key, kv.value);
+        }
         live_keys += 1;
         counts.add(kv.value);
     })?;
@@ -61,6 +65,7 @@ pub(crate) fn etcd_of(
     Ok(Etcd {
         version: version_of(survey),
         cluster_id: None,
+        kubernetes_uid,
         revision: survey.revision(),
         compact_revision: Revision(survey.meta.compact_revision().unwrap_or(0)),
         hash: survey.status_hash,

@@ -12,9 +12,11 @@
 //! * Devices, sockets and pipes are refused when they are named, and when they lie in a folder.
 //! * [`unpack_files()`] puts files below one folder and nowhere else, and overwrites nothing.
 
+mod control_plane;
 mod keyring;
 mod unpack;
 
+pub use control_plane::{KUBERNETES_FILES, discover_files, with_api_server_files};
 pub use keyring::{
     EncryptionFile, IncludedKeys, find_included_file, find_included_keys, read_included_keys,
     scan_for_keys,
@@ -22,6 +24,7 @@ pub use keyring::{
 pub use unpack::{UnpackError, UnpackedFiles, check_absent_or_empty, unpack_files};
 
 use advice::{Advice, advise};
+use sha2::{Digest, Sha256};
 use std::{
     collections::BTreeSet,
     ffi::OsString,
@@ -102,6 +105,43 @@ pub fn pack_files(paths: &[PathBuf], output: impl Write) -> Result<(), IncludeEr
         packing.add(path, 0)?;
     }
     packing.tar.into_inner().and_then(|mut output| output.flush()).map_err(IncludeError::Write)
+}
+
+/// The present state of some included paths.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct FilesState {
+    /// The SHA-256 of their tar, as in a manifest.
+    pub sha256: String,
+    /// The Kubernetes encryption keys in them, as `provider:name`.
+    pub encryption_keys: Vec<String>,
+}
+
+impl FilesState {
+    /// Reads the files.
+    pub fn read(paths: &[PathBuf]) -> Result<Self, IncludeError> {
+        let (mut reader, writer) = io::pipe().map_err(IncludeError::Write)?;
+        std::thread::scope(|scope| {
+            let packing = std::thread::Builder::new()
+                .spawn_scoped(scope, || pack_files(paths, io::BufWriter::new(writer)))
+                .map_err(IncludeError::Write)?;
+            let mut hashing = HashingReader(&mut reader, Sha256::new());
+            let encryption_keys = scan_for_keys(&mut hashing).keyring.list_key_names();
+            io::copy(&mut hashing, &mut io::sink()).map_err(IncludeError::Write)?;
+            packing.join().expect("packing does not panic")?;
+            let sha256 = snapshot::Sha256Digest(hashing.1.finalize().into()).to_string();
+            Ok(Self { sha256, encryption_keys })
+        })
+    }
+}
+
+struct HashingReader<R>(R, Sha256);
+
+impl<R: Read> Read for HashingReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.read(buffer)?;
+        self.1.update(&buffer[..read]);
+        Ok(read)
+    }
 }
 
 struct TarPacker<W: Write> {

@@ -15,6 +15,7 @@ mod event;
 mod facts;
 pub mod fetch;
 mod hashkv;
+mod identity;
 pub mod import;
 pub mod include;
 mod names;

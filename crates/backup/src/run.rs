@@ -22,6 +22,7 @@ mod imported;
 mod live_state;
 mod newest;
 pub mod plain;
+mod slot;
 mod source;
 mod volume;
 mod way;
@@ -53,10 +54,11 @@ use repository::{
     lease::{Clock, Holder, SystemClock, Terms, WriterLease},
     retention::Policy,
 };
+use slot::SlotOwner;
 use std::{
     collections::BTreeMap,
     io::Seek,
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
@@ -117,9 +119,11 @@ pub struct Options {
     pub include: Vec<PathBuf>,
     /// Whether those may be stored unencrypted.
     pub include_plain: bool,
-    /// Whether an included path that does not exist is skipped with [`Event::IncludeMissing`],
-    /// instead of failing the backup.
-    pub skip_missing_includes: bool,
+    /// Whether they come from this host's config file. A path that does not exist is then skipped
+    /// with [`Event::IncludeMissing`], and retention keeps the latest files of each host.
+    pub is_include_configured: bool,
+    /// Whether the files that the control plane on this host needs are included too.
+    pub discover_files: bool,
     /// By a target's name, the id of the repository that was there before. None is made in its place: if it is gone, it was
     /// unmounted, say, and a new one would hide that.
     pub known_repositories: BTreeMap<String, String>,
@@ -149,7 +153,8 @@ impl Default for Options {
             hash_kv: HashKvPolicy::default(),
             include: Vec::new(),
             include_plain: false,
-            skip_missing_includes: false,
+            is_include_configured: false,
+            discover_files: false,
             known_repositories: BTreeMap::new(),
             make_room: BTreeMap::new(),
             holder: Holder::this_process(),
@@ -216,6 +221,7 @@ struct TargetWriter<'j> {
     repository: Repository,
     lease: WriterLease,
     id: BackupId,
+    slot_owner: SlotOwner,
 }
 
 /// What a repository has got of a run, or why it has nothing.
@@ -389,15 +395,21 @@ impl RunningBackup<'_> {
     /// Puts the files to include into a tar.
     async fn pack(&self) -> Result<Option<PackedFiles>, BackupError> {
         let Options { include: paths, spool_dir, .. } = &self.job.options;
+        let mut paths = paths.clone();
+        if self.job.options.discover_files {
+            let known = paths.clone();
+            let finding = move || include::discover_files(&known, Path::new("/"));
+            paths.extend(tokio::task::spawn_blocking(finding).await.expect("it does not panic"));
+        }
         if paths.is_empty() {
             return Ok(None);
         }
         if let Some(target) = self.job.find_unencrypted_target() {
             return Err(IncludeError::Plain { repository: target.name.clone() }.into());
         }
-        let (missing, paths): (Vec<_>, Vec<_>) = paths.iter().cloned().partition(|path| {
+        let (missing, paths): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| {
             let found = path.symlink_metadata();
-            self.job.options.skip_missing_includes
+            self.job.options.is_include_configured
                 && found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
         });
         missing.into_iter().for_each(|path| self.watcher.tell(Event::IncludeMissing(path)));

@@ -72,6 +72,11 @@ pub struct PlaceStatus {
     pub verifications_made: u64,
     /// The latest failure of a backup, verification or listing that has not succeeded since.
     error: OpenErrors,
+    /// Why the last prune failed.
+    prune_error: Option<String>,
+    /// How many prunes in a row have failed.
+    #[serde(skip)]
+    failed_prunes: u32,
     /// The state of the history, where it is captured.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_history")]
     pub history: Option<CaptureSummary>,
@@ -117,6 +122,7 @@ pub(crate) struct PlaceSettings {
     /// Whether backups are encrypted, and the daemon has no key.
     pub(crate) is_keyless: bool,
     pub(crate) min_backups: Option<u32>,
+    pub(crate) prunes: bool,
 }
 
 /// The values that only metrics show.
@@ -157,6 +163,9 @@ pub struct StatusLine {
     repository: String,
     protected: Option<bool>,
     attention: Vec<Finding>,
+    notes: Vec<String>,
+    /// Whether a backup or verification outside the schedule is waiting or running.
+    requested: bool,
     #[serde(flatten)]
     state: PlaceStatus,
 }
@@ -371,6 +380,7 @@ impl StatusBoard {
             state.figures.pruned_backups += pruned.removed.len() as u64;
             state.figures.locked_objects = Some(pruned.count_locked());
             state.figures.last_prune = Some(at);
+            (state.prune_error, state.failed_prunes) = (None, 0);
         });
     }
 
@@ -378,6 +388,10 @@ impl StatusBoard {
     pub fn record_prune_failure(&self, cluster: &ClusterName, repository: &str, failure: &Failure) {
         let failed = failure_labels(cluster, repository, failure.reason.name());
         self.metrics.prune_failures.get_or_create(&failed).inc();
+        self.update(cluster, repository, |state| {
+            state.prune_error = Some(failure.error.clone());
+            state.failed_prunes = state.failed_prunes.saturating_add(1);
+        });
     }
 
     /// The store did not answer a survey. Returns whether the last survey had not failed that way.
@@ -501,6 +515,8 @@ impl StatusBoard {
             repository: place.repository.clone(),
             protected: state.verdict.as_ref().map(|verdict| verdict.protected),
             attention: state.verdict.iter().flat_map(|verdict| verdict.attention.clone()).collect(),
+            notes: state.verdict.iter().flat_map(|verdict| verdict.notes.clone()).collect(),
+            requested: state.requests.is_open(),
             state: state.clone(),
         };
         places.iter().map(line).collect()

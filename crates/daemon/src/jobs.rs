@@ -44,6 +44,12 @@ pub trait DaemonJobs: Send + Sync + 'static {
         progress: Arc<BackupProgress>,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
+    /// Returns a number that changes with the cluster's files on this host. `None` if they are not
+    /// watched.
+    fn digest_files<'a>(&'a self, _cluster: &'a ClusterName) -> BoxFuture<'a, Option<u64>> {
+        Box::pin(async { None })
+    }
+
     /// Releases a volume snapshot that a killed process may have left. `None` if the cluster uses
     /// no volume snapshots.
     fn release_volume<'a>(
@@ -190,6 +196,8 @@ pub struct MadeBackup {
 pub struct StoreSurvey {
     /// The newest slot that is done.
     pub last_scheduled: Option<Timestamp>,
+    /// Whether that may have been done for another cluster with the same name.
+    pub is_slot_unconfirmed: bool,
     /// What the verdict is based on.
     pub evidence: Evidence,
     /// The last drill that passed, and then the last drill if it failed.

@@ -157,7 +157,8 @@ impl ClusterRunner {
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
         let (backups, defragmentations) = (self.run_backups(), self.run_defragmentations());
         let checks = join(self.run_verifications(), self.run_drills());
-        join5(backups, checks, surveys, self.watch(), defragmentations).await;
+        join5(backups, checks, surveys, join(self.watch(), self.watch_files()), defragmentations)
+            .await;
     }
 
     async fn wait_for_capture(&self) {
@@ -254,7 +255,8 @@ impl ClusterRunner {
         let latest =
             self.shared.clock.now().saturating_add(SLOT_AHEAD_MAX).unwrap_or(Timestamp::MAX);
         let survey = self.unless_stopped(self.survey(repository)).await.flatten()?;
-        let done = survey.last_scheduled.filter(|slot| *slot <= latest);
+        let done =
+            survey.last_scheduled.filter(|slot| *slot <= latest && !survey.is_slot_unconfirmed);
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         // An attempt that failed before a reload is not repeated if its slot turns out to be done.
         if done.is_some_and(|done| self.plan.schedule.after(done) > Some(self.shared.clock.now()))
@@ -412,6 +414,14 @@ impl ClusterRunner {
             Ok(survey) => {
                 for drill in &survey.drills {
                     board.record_drill(cluster, repository, *drill, drill.started >= self.started);
+                }
+                if board.request_backup_of_files(
+                    cluster,
+                    repository,
+                    &survey,
+                    self.shared.clock.monotonic(),
+                ) {
+                    tracing::info!(%cluster, repository, "this host has files that the repository lacks; taking a backup");
                 }
                 board.record_survey(cluster, repository, &survey);
                 self.renew_verdict(repository);

@@ -299,16 +299,17 @@ impl Daemon {
         let now = self.clock.now();
         for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
-                let expected = Expectations::configured(cluster, name);
+                let Some(repository) = self.settings.repository(name) else { continue };
+                let expected = Expectations::configured(cluster, repository);
                 let retention = self.settings.retention(cluster, name);
                 let settings = PlaceSettings {
                     verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),
                     drill_interval: expected.drill.as_ref().and_then(|it| it.period(now)),
-                    is_keyless: self.settings.repository(name).is_some_and(|repository| {
-                        !repository.recipients.is_empty() && is_keyless(&self.settings, repository)
-                    }),
+                    is_keyless: !repository.recipients.is_empty()
+                        && is_keyless(&self.settings, repository),
                     // One is kept even where none is asked for.
                     min_backups: retention.map(|policy| policy.min_backups.max(1)),
+                    prunes: cluster.prune,
                     expected,
                 };
                 self.board.add_place(&cluster.name, name, now);

@@ -211,6 +211,15 @@ impl HistoryAccess {
         };
         chosen.highest = listing.highest_revision.max(catalog.highest_revision());
         chosen.has_history = !catalog.timelines.is_empty();
+        if let Some(shared) = listing.find_shared_name(None) {
+            let base = &chosen.backup.manifest;
+            let peers = base.etcd.members.iter().flat_map(|member| member.peer_urls.clone());
+            warn(format!(
+                "{shared}; this point is from the cluster with the peer URLs {:?}, backed up by host {:?}. If that is the wrong one, select a backup by name",
+                Vec::from_iter(peers).join(","),
+                base.host.as_deref().unwrap_or("unknown"),
+            ));
+        }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
         self.check_time(point, &mut chosen, (catalog, listing), now, warn).await?;

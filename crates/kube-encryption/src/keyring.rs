@@ -41,6 +41,13 @@ pub(crate) enum OpenError {
 }
 
 impl Keyring {
+    /// The names of its keys and KMS providers, as `provider:name`, sorted.
+    pub fn list_key_names(&self) -> Vec<String> {
+        let names = self.keys.iter().filter_map(|key| KeyName::of(key.prefix.as_bytes()));
+        let names = names.map(|key| format!("{}:{}", key.provider, key.name));
+        std::collections::BTreeSet::from_iter(names).into_iter().collect()
+    }
+
     /// Reads a configuration file, in YAML or JSON. KMS plugins are not contacted until needed.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let file = userfile::name_of(path);

@@ -71,6 +71,18 @@ impl StatusArgs {
             let separator = if details.is_empty() { "" } else { "\n" };
             output::print_result(&format!("{summary}\n\n{table}{separator}{details}"))?;
         }
+        let mut notes = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for status in report.clusters.iter().filter(|_| context.format != Format::Json) {
+            for note in &status.notes {
+                notes
+                    .entry(note)
+                    .or_default()
+                    .extend(status.cluster.as_ref().map(ClusterName::as_str));
+            }
+        }
+        for (note, names) in notes {
+            info_line!("note: {}: {}", list_names(names.into_iter()), escape_to_one_line(note));
+        }
         if !report.unconfigured.is_empty() {
             let names = list_names(report.unconfigured.iter().map(|other| other.cluster.as_str()));
             info_line!("note: not in the config file, so not checked: {names}");

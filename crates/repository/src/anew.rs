@@ -27,7 +27,7 @@ struct AnewNote {
 
 impl Repository {
     /// Whether a backup can be the first after a reset: an earlier backup or history has a higher
-    /// revision, or a reset or rollback is already known there.
+    /// revision, another cluster has backups under the name, or a reset or rollback is already known there.
     pub async fn may_follow_reset(
         &self,
         listing: &Listing,
@@ -39,6 +39,7 @@ impl Repository {
         if found.fallen.is_some()
             || listing.began_anew.contains(&id)
             || listing.rollbacks.contains(&id)
+            || listing.find_shared_name(None).is_some()
         {
             return Ok(true);
         }

@@ -53,7 +53,7 @@ mod holder;
 pub use claim::{BackupRun, CLAIMS_KEPT, WriterClaim, read_current_claim};
 pub use clock::{Clock, SystemClock};
 pub use error::LeaseError;
-pub use holder::Holder;
+pub use holder::{Holder, this_host};
 
 use crate::{
     BackupId, ClusterName, Manifest,
@@ -202,10 +202,23 @@ impl WriterLease {
         {
             return Err(LeaseError::Done { cluster: self.cluster.clone(), slot, last });
         }
+        drop(claim);
+        self.begin_again(run).await
+    }
+
+    /// Like [`begin`](Self::begin), even if the slot is done, as by another cluster with this name.
+    pub async fn begin_again(&self, run: BackupRun) -> Result<BackupId, LeaseError> {
+        let mut claim = self.claim.lock().await;
+        self.settle_open(&mut claim).await?;
         let id = self.find_free_id(run.id).await?;
         claim.run = Some(BackupRun { id, ..run });
         self.write_claim(&mut claim).await?;
         Ok(id)
+    }
+
+    /// The backup that was committed last, if its writer recorded that.
+    pub async fn last_backup(&self) -> Option<BackupId> {
+        self.claim.lock().await.last_backup
     }
 
     /// Says that this writer is alive.
@@ -248,7 +261,7 @@ impl WriterLease {
             "the manifest of the run that was begun"
         );
         self.create_manifest(manifest).await?;
-        claim.run = None;
+        (claim.run, claim.last_backup) = (None, Some(run.id));
         claim.last_scheduled = claim.last_scheduled.max(run.scheduled_for);
         Ok(())
     }
@@ -307,6 +320,7 @@ impl WriterLease {
             abandon_run(&self.store, &self.cluster, run.id, claim.number, self.clock.now()).await?;
         if settled == RunFate::Committed {
             claim.last_scheduled = claim.last_scheduled.max(run.scheduled_for);
+            claim.last_backup = Some(run.id);
         }
         claim.run = None;
         Ok(())
@@ -426,10 +440,11 @@ async fn make_next_claim(
 ) -> Result<WriterClaim, LeaseError> {
     let number = head.map_or(0, |h| h.number) + 1;
     let mut last_scheduled = head.and_then(|h| h.last_scheduled);
+    let mut last_backup = head.and_then(|h| h.last_backup);
     if let Some(run) = head.and_then(|h| h.run.as_ref())
         && abandon_run(store, cluster, run.id, number, clock.now()).await? == RunFate::Committed
     {
-        last_scheduled = last_scheduled.max(run.scheduled_for);
+        (last_scheduled, last_backup) = (last_scheduled.max(run.scheduled_for), Some(run.id));
     }
     let now = clock.now();
     Ok(WriterClaim {
@@ -442,6 +457,7 @@ async fn make_next_claim(
         ttl_seconds: ttl.as_secs(),
         run: None,
         last_scheduled,
+        last_backup,
         released: false,
         repository_id: head.and_then(|h| h.repository_id.clone()),
     })

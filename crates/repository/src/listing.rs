@@ -18,23 +18,23 @@ use crate::{
 use futures::stream::{self, StreamExt};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, HashMap},
-    path::{Path, PathBuf},
-};
+use std::collections::{BTreeMap, HashMap};
 use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use units::Revision;
 use window::SearchWindow;
 
+mod files;
 mod find;
 mod index;
 pub mod order;
 pub(crate) mod rollback;
+mod shared_name;
 mod window;
 
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
 pub use rollback::is_bump;
+pub use shared_name::SharedName;
 
 /// All that lies in the repository for one cluster.
 #[derive(Debug)]
@@ -181,25 +181,6 @@ impl OrphanFolder {
 }
 
 impl Listing {
-    /// The configured `include` paths that `last` lacks. A history base without files stands for
-    /// its predecessor's, as in a restore.
-    pub fn list_missing_includes<'p>(
-        &self,
-        last: &ListedBackup,
-        configured: &'p [PathBuf],
-    ) -> Vec<&'p PathBuf> {
-        let manifests = self.backups.iter().map(|backup| &backup.manifest);
-        let own = manifests
-            .filter(|it| it.finished <= last.manifest.finished)
-            .filter(|it| it.include.is_some() || !it.is_history_base());
-        let include = own.max_by_key(|it| it.finished).and_then(|it| it.include.as_ref());
-        let stored = include.map_or(&[][..], |include| &include.paths);
-        configured
-            .iter()
-            .filter(|path| stored.iter().all(|it| Path::new(it) != path.as_path()))
-            .collect()
-    }
-
     /// The unreadable manifest that decides how a job fails: a damaged one, if there is any.
     pub fn worst_unreadable(&self) -> Option<&UnreadableBackup> {
         self.unreadable.iter().find(|it| it.error.is_damage()).or(self.unreadable.first())

@@ -191,6 +191,18 @@ pub struct Manifest {
     pub history_base: bool,
     /// The tool and its version.
     pub tool: String,
+    /// The name of the host that created it. Earlier releases omit this and the next three fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The backup that was created before it under this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<BackupId>,
+    /// A backup of the same scheduled run with data that this cluster never had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflicts_with: Option<BackupId>,
+    /// An earlier backup that may be another cluster's. While it exists, a restore reads all manifests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_cluster: Option<BackupId>,
     /// What the snapshot and the members say of the cluster.
     pub etcd: Etcd,
     /// The snapshot as a file: what `zstd -d` brings back.
@@ -246,6 +258,9 @@ pub struct Etcd {
     /// The cluster's id, hexadecimal, if a member told it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
+    /// The UID of the `kube-system` namespace, which identifies a Kubernetes cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kubernetes_uid: Option<String>,
     /// The newest revision in the snapshot.
     pub revision: Revision,
     /// The revision up to which history was compacted; 0 if never.
@@ -387,6 +402,12 @@ pub struct IncludedFiles {
     pub tar: ContentDigest,
     /// Names of the files in it, as they were given.
     pub paths: Vec<String>,
+    /// Whether a config file selected them, so that each host is expected to store its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub per_host: bool,
+    /// The Kubernetes encryption keys in them, as `provider:name`. `None` if that was not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_keys: Option<Vec<String>>,
 }
 
 /// How objects were compressed.

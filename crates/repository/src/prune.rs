@@ -15,6 +15,7 @@
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
+mod safeguards;
 mod sweep;
 mod unattended;
 
@@ -25,7 +26,7 @@ use crate::{
     BackupId, ClusterName,
     history::{HistoryCatalog, OldHistory, RevisionRange, plan_retention},
     lease::read_current_claim,
-    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
+    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, SharedName, total_bytes},
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
@@ -45,12 +46,14 @@ pub struct PruneOptions {
     pub grace: SignedDuration,
     /// How many folders are cleared at once.
     pub parallel: usize,
+    /// Backups that started up to this time count as this cluster's, wherever they came from.
+    pub adopted: Option<Timestamp>,
 }
 
 impl Default for PruneOptions {
     /// A day: longer than any backup takes.
     fn default() -> Self {
-        Self { grace: SignedDuration::from_hours(24), parallel: 8 }
+        Self { grace: SignedDuration::from_hours(24), parallel: 8, adopted: None }
     }
 }
 
@@ -65,6 +68,8 @@ pub struct PrunePlan {
     pub unreadable: Vec<(BackupId, String)>,
     /// Whether the backup that was made last has a lower revision than earlier ones, which are kept for that.
     pub fallen: Option<FallenRevision>,
+    /// Set if backups are kept because they may be another cluster's.
+    pub shared_name: Option<SharedName>,
     /// What `max-total-size` asks for but the floor, pins and the newest forbid, in bytes.
     pub over_size: Option<u64>,
     /// The objects of history that go.
@@ -200,8 +205,14 @@ impl PrunePlan {
         let mut decisions = decide_all(&candidates, now, policy);
         let fallen = listing.fallen_revision(now);
         if let Some(fallen) = &fallen {
-            keep_highest(fallen, &mut decisions);
+            safeguards::keep_highest(fallen, &mut decisions);
         }
+        let shared_name = listing.find_shared_name(options.adopted);
+        if let Some(shared) = &shared_name {
+            safeguards::keep_other_cluster(shared, &mut decisions);
+        }
+        safeguards::keep_host_files(&listing, &mut decisions);
+        safeguards::keep_earlier_keys(&listing, &mut decisions);
         let mut history = repository.history(&listing.cluster).await?;
         if let Some(source) = history.unreadable.pop() {
             return Err(source.into());
@@ -211,7 +222,11 @@ impl PrunePlan {
             revisions: old_revisions,
             notes: history_notes,
             interim_notes,
-        } = plan_retention(&history, &listing, policy, now, &mut decisions);
+        } = if shared_name.is_some_and(|shared| shared.is_concurrent) {
+            OldHistory::default()
+        } else {
+            plan_retention(&history, &listing, policy, now, &mut decisions)
+        };
         // Both are sorted the same way.
         let planned = listing.backups.iter().zip(decisions).map(|(backup, decision)| {
             assert_eq!(backup.id(), decision.id, "a decision for each backup, in order");
@@ -236,6 +251,7 @@ impl PrunePlan {
             orphans,
             unreadable,
             fallen,
+            shared_name,
             over_size,
             old_history,
             old_revisions,
@@ -430,21 +446,6 @@ async fn write_notes(repository: &Repository, paths: &[String]) -> Result<(), Re
             .or_else(accept_existing)?;
     }
     Ok(())
-}
-
-/// Keeps the best backup from before a fall, for who finds out that etcd has lost data. Within one cluster id the rules have kept it
-/// already; an etcd that came up empty with another id looks like a new cluster to them.
-fn keep_highest(fallen: &FallenRevision, decisions: &mut [RetentionDecision]) {
-    let highest = decisions.iter_mut().find(|decision| decision.id == fallen.highest);
-    let is_sound = |decision: &&mut RetentionDecision| {
-        let only = decision.reasons.first();
-        matches!(only, Some(RetentionReason::NoRuleKeeps | RetentionReason::OverSize { .. }))
-    };
-    if let Some(decision) = highest.filter(is_sound) {
-        let revision = fallen.highest_revision;
-        (decision.keep, decision.reasons) =
-            (true, vec![RetentionReason::HigherRevision { revision }]);
-    }
 }
 
 fn plan_orphan(

@@ -225,6 +225,18 @@ pub enum RetentionReason {
         /// The name of the mark.
         name: String,
     },
+    /// Kept: two clusters have backups under this name.
+    #[strum(to_string = "it may be another cluster's")]
+    SharedName,
+    /// Kept: the latest backup with a host's included files.
+    #[strum(to_string = "the latest files of host {host}")]
+    HostFiles {
+        /// The host's name.
+        host: String,
+    },
+    /// Kept: the last backup for earlier recipients.
+    #[strum(to_string = "no backup with the later recipients has been verified with its key")]
+    EarlierKey,
     /// Removed: it counts, but no rule wants it.
     #[strum(to_string = "no rule keeps it")]
     NoRuleKeeps,

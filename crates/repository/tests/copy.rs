@@ -96,6 +96,8 @@ async fn real(place: &Place, started: Timestamp, recipients: &Recipients) -> Bac
             tar: include.1.content.clone(),
             object: object(include),
             paths: vec!["pki/ca.crt".to_owned()],
+            per_host: false,
+            encryption_keys: None,
         }),
         object: object(db),
         compression: Compression::of(&encoding),

@@ -10,7 +10,11 @@ use etcd_live::{
     TlsOptions,
 };
 use repository::retention::Policy;
-use std::{collections::BTreeMap, io, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
 use stores::{CredentialFiles, Store, StoreError, StoreOptions, WhileWaiting};
 use userfile::Secret;
 
@@ -177,6 +181,24 @@ pub fn cleanup_policies<'a>(
     repositories.into_iter().filter(|_| cluster.prune).filter_map(policy).collect()
 }
 
+impl ClusterSettings {
+    /// Whether backups follow the control plane's files on this host. Only `init` includes the
+    /// default config file, and it adds other paths or `fill-from` only next to an etcd.
+    pub fn discovers_files(&self) -> bool {
+        self.discover_files.unwrap_or_else(|| {
+            let is_local = self.include.len() > 1 || self.local_data_dir().is_some();
+            let config = Path::new(crate::DEFAULT_FILE);
+            is_local && self.include.iter().any(|path| path == config) && config.exists()
+        })
+    }
+
+    /// The data directory of a member on this host, if a setting names it.
+    pub fn local_data_dir(&self) -> Option<&Path> {
+        let of_history = self.history.as_ref().and_then(|history| history.fill_from.as_deref());
+        of_history.or(self.defragment.as_ref().and_then(|it| it.data_dir.as_deref()))
+    }
+}
+
 /// The options of a cluster's backups, as far as the settings determine them.
 pub fn backup_options(settings: &Settings, cluster: &ClusterSettings) -> backup::Options {
     backup::Options {
@@ -188,7 +210,8 @@ pub fn backup_options(settings: &Settings, cluster: &ClusterSettings) -> backup:
         },
         include: cluster.include.clone(),
         include_plain: cluster.include_unencrypted,
-        skip_missing_includes: true,
+        is_include_configured: true,
+        discover_files: cluster.discovers_files(),
         ..backup::Options::default()
     }
 }

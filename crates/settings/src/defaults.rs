@@ -91,7 +91,8 @@ fn copy_settings(
     }
     copy! {
         tls, user, password_file, repositories, schedule, history, verify, drill, defragment,
-        retention, prune, include, include_unencrypted, hash_mismatch, stale_after
+        retention, prune, include, include_unencrypted, discover_files, keys_kept_elsewhere,
+        hash_mismatch, stale_after
     }
 }
 

@@ -48,6 +48,8 @@ clusters:
       - /etc/kubernetes/pki
       - /etc/kubernetes/manifests
     # include-unencrypted: true    # allow in repositories without recipients
+    # discover-files: true         # follow the control plane's files on this host
+    # keys-kept-elsewhere: true    # the Kubernetes encryption keys are not included
     # hash-mismatch: fail          # fail the backup if members' data differs
     # stale-after: 5h
     # prune: false

@@ -172,6 +172,15 @@ pub struct ClusterSettings {
     /// the files. Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include_unencrypted: bool,
+    /// Also include the files that the Kubernetes control plane on this host needs, and take a
+    /// backup when an included file changes. Default: `true` in a file that `init` wrote on an etcd
+    /// host, else `false`.
+    #[serde(default)]
+    pub discover_files: Option<bool>,
+    /// Declares that the Kubernetes encryption configuration is kept outside the backups, so its
+    /// absence from them is not a finding. Default: `false`.
+    #[serde(default, deserialize_with = "emptied::or_default")]
+    pub keys_kept_elsewhere: bool,
     /// Action when the members' HashKV values differ. `fail` runs a full comparison at any database
     /// size, which blocks writes on each member in turn. Default: `warn`.
     #[serde(default, deserialize_with = "emptied::or_default")]

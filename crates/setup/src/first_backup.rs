@@ -30,6 +30,8 @@ const STEP_TIMEOUT: Duration = Duration::from_mins(3);
 struct ServiceStatus {
     cluster: String,
     running: bool,
+    #[serde(default)]
+    requested: bool,
     last_success: Option<Timestamp>,
     verified: Option<Timestamp>,
     failing: Option<String>,
@@ -123,7 +125,7 @@ impl ServiceMonitor {
             0 => status.last_success.is_some() || elapsed > CATCH_UP_DELAY,
             _ => self.lacks_verification(status) && status.verified.is_some(),
         };
-        is_missing && !status.running
+        is_missing && !status.running && !status.requested
     }
 
     /// Whether a backup is being taken, or the one that was taken is being verified.

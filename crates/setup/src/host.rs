@@ -80,7 +80,7 @@ impl LocalEtcd {
             endpoints: etcd.endpoints,
             tls: etcd.certificates.into(),
             data_dir: etcd.data_dir,
-            include: include::with_api_server_files(etcd.files, root),
+            include: backup::include::with_api_server_files(etcd.files, root),
             ..Self::default()
         }
     }

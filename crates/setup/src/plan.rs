@@ -173,7 +173,10 @@ impl Draft {
         }
         let etcd = keep_if_member(LocalEtcd::find(&endpoints).await?, &connector, &live).await;
         let is_included = |file: &&PathBuf| cluster.include.iter().any(|dir| file.starts_with(dir));
-        let omitted = etcd.include.iter().filter(|file| !is_included(file));
+        let found =
+            cluster.discovers_files().then(|| backup::include::discover_files(&[], Path::new("/")));
+        let is_found = |file: &&PathBuf| found.iter().flatten().any(|path| file.starts_with(path));
+        let omitted = etcd.include.iter().filter(|file| !is_included(file) && !is_found(file));
         let mut warnings: Vec<_> = omitted.cloned().map(SetupWarning::NotIncluded).collect();
         warnings.extend(repository.recipients.is_empty().then_some(SetupWarning::NoEncryption));
         warnings.extend(cluster.history.is_none().then_some(SetupWarning::NoHistory));

@@ -6,7 +6,7 @@ use backup::{
     include::UnpackedFiles,
 };
 use history::HistoryAccess;
-use repository::{BackupId, Manifest, RepositoryError, listing::State};
+use repository::{BackupId, Manifest, RepositoryError, lease::this_host, listing::State};
 use std::path::Path;
 
 /// The backup whose included files apply to a point. It may have none.
@@ -30,10 +30,22 @@ impl FilesOfPoint {
         let of = |manifest: &Manifest, note| {
             Ok(Self { manifest: manifest.clone(), access: access.clone(), note })
         };
-        if !are_wanted || base.include.is_some() {
+        let host = this_host();
+        if !are_wanted || base.include.is_some() && base.files_host().is_none_or(|it| it == host) {
             return of(base, None);
         }
         let with_files = list_with_files(access).await?;
+        if let Some(other) = choose_of_host(&with_files, base, &host) {
+            let owner = other.files_host().unwrap_or_default();
+            let mut note = format!(
+                "the included files are those of backup {}, stored by host {owner:?}",
+                other.id
+            );
+            if owner != host {
+                note += &format!("; no backup has the current files of this host, {host:?}");
+            }
+            return of(other, Some(note));
+        }
         // A base that was built from history has no files, so those of its predecessor apply.
         let predecessor = with_files.iter().find(|other| other.started <= base.started);
         if let Some(other) = predecessor.filter(|_| base.is_history_base()) {
@@ -62,6 +74,28 @@ impl FilesOfPoint {
         let HistoryAccess { repository, identities, spool_dir, .. } = &self.access;
         fetch_include(repository.store(), &self.manifest, identities, spool_dir, directory).await
     }
+}
+
+/// Chooses among the files that hosts have stored: this host's, unless they lack a Kubernetes
+/// encryption key that those of the point have.
+fn choose_of_host<'m>(all: &'m [Manifest], base: &'m Manifest, host: &str) -> Option<&'m Manifest> {
+    let keys = |backup: &'m Manifest| {
+        backup.include.iter().flat_map(|include| include.encryption_keys.iter().flatten())
+    };
+    // The last one up to the base, and then the later ones in order.
+    let nearest = |is_meant: &dyn Fn(&Manifest) -> bool| {
+        let meant = all.iter().filter(|it| is_meant(it));
+        let (earlier, later): (Vec<_>, Vec<_>) = meant.partition(|it| it.started <= base.started);
+        let last = earlier.into_iter().max_by_key(|it| it.started);
+        Vec::from_iter(last.into_iter().chain(later.into_iter().rev()))
+    };
+    let of_point = match base.include {
+        Some(_) => base,
+        None => *nearest(&|it| it.files_host().is_some()).first()?,
+    };
+    let own = nearest(&|it| it.files_host() == Some(host));
+    let has_keys = |own: &&'m Manifest| keys(of_point).all(|key| keys(own).any(|it| it == key));
+    Some(own.into_iter().find(has_keys).unwrap_or(of_point))
 }
 
 /// Lists the usable backups that include files, the latest first.

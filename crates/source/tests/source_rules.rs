@@ -314,3 +314,36 @@ fn the_name_and_the_peer_urls_must_be_those_of_a_member() {
         MemberRequest { learners: &learners, ..listed("a=http://a:1,b=http://b:1,c=http://c:1") };
     assert_eq!(request.plan(None, "token").unwrap().notes, [MemberNote::ManyLearners(2)]);
 }
+
+#[tokio::test]
+async fn each_host_gets_its_own_files_unless_they_lack_an_encryption_key() {
+    let this_host = repository::lease::this_host();
+    for (hosts, expected, is_foreign) in [
+        ([(&*this_host, "k1"), ("second", "k1")], "0", false),
+        ([(&*this_host, "k1"), ("second", "k2")], "1", true),
+        ([("first", "k1"), ("second", "k1")], "1", true),
+    ] {
+        let site = Site::new();
+        for (number, (host, key)) in hosts.into_iter().enumerate() {
+            fs::write(site.path("server.crt"), number.to_string()).unwrap();
+            let options = Options {
+                include: vec![site.path("server.crt")],
+                include_plain: true,
+                is_include_configured: true,
+                ..Options::default()
+            };
+            let mut manifest = site.back_up("base.db", 2 - number as u64, options).await;
+            manifest.host = Some(host.to_owned());
+            manifest.include.as_mut().unwrap().encryption_keys = Some(vec![key.to_owned()]);
+            let path = site.path("plain").join(manifest.path());
+            fs::write(path, serde_json::to_vec(&manifest).unwrap()).unwrap();
+        }
+        let (point, _) = site.load("plain", "latest").await;
+        let choosing = FilesOfPoint::choose(point.in_repository().unwrap(), true, |_| "".into());
+        let (files, target) = (choosing.await.unwrap(), tempfile::tempdir().unwrap());
+        files.extract(target.path()).await.unwrap();
+        let file = target.path().join(site.path("server.crt").strip_prefix("/").unwrap());
+        assert_eq!(fs::read_to_string(file).unwrap(), expected, "{hosts:?}");
+        assert_eq!(files.note.unwrap().contains("no backup has the current files"), is_foreign);
+    }
+}

@@ -5,11 +5,15 @@ use advice::{Explain, FailureKind, advise};
 use history::KeyLoss;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
+    BackupId, Newness,
     listing::{ListedBackup, Listing, UnfitReason},
-    retention::Soundness,
+    retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
-use std::path::PathBuf;
-use units::ago;
+use std::collections::BTreeSet;
+use units::{Revision, ago};
+
+/// A deliberate deletion cannot be acknowledged, so its warning must end by itself.
+const VANISHED_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// How far a writer's clock may be ahead, as when a restore selects a backup.
 pub(crate) const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
@@ -54,18 +58,75 @@ pub(crate) fn check_age(
     })
 }
 
-/// A backup skips a missing path, and retention eventually deletes the backups that had it.
-pub(crate) fn check_includes(missing: &[&PathBuf]) -> Option<Finding> {
-    (!missing.is_empty()).then(|| {
-        let paths: Vec<_> = missing.iter().map(|path| format!("{path:?}")).collect();
-        Finding::problem(
-            FindingKind::IncludeMissing,
-            format!("the last backup lacks included paths: {}", paths.join(", ")),
-            advise!(
-                "restore the paths or correct `include` in the config file, then run `lifeboat backup`"
-            ),
-        )
+/// `host` is this host, if it is configured to back the cluster up.
+pub(crate) fn check_name(listing: &Listing, host: Option<&str>) -> Option<Finding> {
+    let shared = listing.find_shared_name(None)?;
+    let own =
+        listing.backups.iter().filter(|it| host.is_some() && it.manifest.host.as_deref() == host);
+    let own = own.map(ListedBackup::id).max_by_key(|id| id.started());
+    let (kind, help) = (FindingKind::ClusterNameShared, shared.advice());
+    Some(if shared.is_concurrent || own.is_some_and(|own| shared.may_be_other(own)) {
+        let message = format!("{shared}, so a restore may choose the wrong one");
+        Finding::problem(kind, message, help)
+    } else {
+        Finding::warning(kind, format!("{shared}, so the earlier ones are not pruned"), help)
     })
+}
+
+/// Finds backups that recent manifests and verifications name, and that are gone although the
+/// policy keeps them.
+pub(crate) fn check_vanished(
+    listing: &Listing,
+    policy: &Policy,
+    now: Timestamp,
+) -> Option<Finding> {
+    let is_recent = |time| now.duration_since(time) < VANISHED_REPORTED_FOR;
+    let manifests = listing.backups.iter().map(|backup| &backup.manifest);
+    let checks = listing.checks.iter().filter(|check| is_recent(check.at));
+    let mut gone: BTreeSet<_> =
+        checks.flat_map(|it| it.verified.iter().chain(&it.checksummed)).copied().collect();
+    gone.extend(manifests.filter(|it| is_recent(it.finished)).filter_map(|it| it.previous));
+    gone.retain(|id| {
+        listing.get(*id).is_none()
+            && listing.unreadable.iter().all(|folder| folder.id != *id)
+            && listing.checks.iter().all(|check| !check.damaged.contains(id))
+    });
+    if gone.is_empty() {
+        return None;
+    }
+    // Names have all that the rules need. As history bases, they get the weakest claim to be kept.
+    let assume = |id: &BackupId| RetentionCandidate {
+        newness: Newness {
+            dated: id.started(),
+            revision: Revision::UNSET.checked_add(id.at_least()).unwrap_or_default(),
+            is_undoubted: true,
+            started: id.started(),
+            id: *id,
+        },
+        bytes: 0,
+        soundness: Soundness::Verified,
+        pins: Vec::new(),
+        is_history_base: true,
+    };
+    let candidates: Vec<_> = listing
+        .backups
+        .iter()
+        .map(ListedBackup::candidate)
+        .chain(gone.iter().map(assume))
+        .collect();
+    let decisions = decide_all(&candidates, now, policy);
+    let kept: Vec<_> = decisions.iter().filter(|it| it.keep && gone.contains(&it.id)).collect();
+    Some(Finding::warning(
+        FindingKind::BackupVanished,
+        format!(
+            "backups that the retention policy keeps have disappeared: {}, including {}",
+            kept.len(),
+            kept.first()?.id
+        ),
+        advise!(
+            "check the bucket's lifecycle rules and audit log, and that all hosts have the same `retention`"
+        ),
+    ))
 }
 
 pub(crate) fn check_damage(listing: &Listing, last: Option<&ListedBackup>) -> Vec<Finding> {

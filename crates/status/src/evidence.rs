@@ -2,7 +2,7 @@
 
 use crate::{
     DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill, PointSource,
-    RestorablePoint, backups, history,
+    RestorablePoint, backups, files, history, keys,
 };
 use advice::Advice;
 use jiff::Timestamp;
@@ -83,8 +83,18 @@ pub struct Evidence {
     pub stored_bytes: u64,
     /// How many configured `include` paths the last backup lacks.
     pub missing_includes: usize,
+    /// Whether a backup on this host would store files that the repository lacks.
+    pub lacks_host_files: bool,
+    /// Why the last prunes of this process have failed.
+    pub prune_error: Option<String>,
     /// The backups between which the revision fell. None if only history shows the fall.
     pub fallen: Option<FallenRevision>,
+    /// When a backup with the current recipients was last decrypted, on any host.
+    pub(crate) last_decryption: Option<Timestamp>,
+    /// Whether the last backup is unencrypted, or this host has its private key.
+    pub(crate) is_key_checked: bool,
+    /// What a recovery depends on, and what could not be checked.
+    pub(crate) notes: Vec<String>,
     /// The last drill, whatever its result.
     pub(crate) drill: Option<LastDrill>,
     /// When the last drill that passed started.
@@ -128,7 +138,14 @@ impl Evidence {
             ..Self::default()
         };
         let Some(last) = last else { return evidence };
+        evidence.last_decryption = keys::find_last_decryption(facts, &last.manifest);
+        evidence.is_key_checked = last.manifest.encryption.is_none();
+        evidence.check_secret_keys(listing, &last.manifest, expected);
         let findings = &mut evidence.findings;
+        if !expected.is_name_reported_elsewhere {
+            findings.extend(backups::check_name(listing, expected.host.as_deref()));
+        }
+        findings.extend(keys::check_recipients(listing, last, expected));
         if let Some(fallen) = &evidence.fallen {
             findings.push(Finding::problem(
                 FindingKind::RevisionFell,
@@ -138,10 +155,13 @@ impl Evidence {
         } else {
             findings.extend(history::check_revision(catalog, listing, last));
             findings.extend(backups::check_keys(listing, last));
+            let policy = expected.retention.as_ref();
+            findings.extend(policy.and_then(|it| backups::check_vanished(listing, it, now)));
         }
-        let missing = listing.list_missing_includes(last, &expected.include);
+        let missing =
+            files::list_missing(files::find_own(listing, last, expected), &expected.include);
         evidence.missing_includes = missing.len();
-        findings.extend(backups::check_includes(&missing));
+        findings.extend(files::check_includes(&missing));
         findings.extend(drills.check_result(last, now));
 
         let (recorded, since) =

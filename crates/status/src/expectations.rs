@@ -1,7 +1,8 @@
 //! What a cluster's protection is measured against.
 
 use jiff::{SignedDuration, Timestamp};
-use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, Schedule};
+use repository::{lease::this_host, retention::Policy};
+use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, RepositorySettings, Schedule};
 use std::{path::PathBuf, time::Duration};
 
 /// The age at which a backup is stale if no schedule is known: one day, and time to finish.
@@ -26,6 +27,18 @@ pub struct Expectations {
     pub drill: Option<Schedule>,
     /// The paths that the last backup must include.
     pub include: Vec<PathBuf>,
+    /// Whether it must also include the files that this host's control plane needs.
+    pub discovers_files: bool,
+    /// Whether the Kubernetes encryption keys are known to be outside the backups.
+    pub keys_kept_elsewhere: bool,
+    /// This host's name, if its config file has the cluster.
+    pub host: Option<String>,
+    /// The public keys that backups must be encrypted to.
+    pub recipients: Vec<String>,
+    /// The policy that decides alone which backups are deleted, if there is one.
+    pub retention: Option<Policy>,
+    /// Whether the front end reports a shared cluster name itself, because users confirm it there.
+    pub is_name_reported_elsewhere: bool,
 }
 
 /// Whether history should be recorded.
@@ -42,8 +55,9 @@ pub enum ExpectedHistory {
 
 impl Expectations {
     /// The expectations of a cluster in the config file.
-    pub fn configured(cluster: &ClusterSettings, repository: &str) -> Self {
-        let is_history_here = cluster.history_repository() == Some(repository);
+    pub fn configured(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
+        let is_history_here = cluster.history_repository() == Some(&repository.name);
+        let policy = cluster.retention.as_ref().unwrap_or(&repository.retention);
         Self {
             schedule: cluster.schedule.schedule().ok(),
             stale_after: cluster.stale_after.map(|span| span.0),
@@ -54,6 +68,18 @@ impl Expectations {
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
             drill: cluster.drill.as_ref().and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
+            discovers_files: cluster.discovers_files(),
+            keys_kept_elsewhere: cluster.keys_kept_elsewhere,
+            host: Some(this_host()),
+            recipients: repository
+                .recipients
+                .iter()
+                .map(|key| key.trim().to_ascii_lowercase())
+                .collect(),
+            // The size of a backup that is gone is unknown, so a size limit explains any deletion.
+            retention: (cluster.prune && policy.has_rule() && policy.max_total_size.is_none())
+                .then(|| policy.clone()),
+            is_name_reported_elsewhere: false,
         }
     }
 

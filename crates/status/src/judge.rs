@@ -37,6 +37,18 @@ pub fn judge(
     } else if attention.is_empty() {
         attention.push(backups::report_no_backup("the repository has no backup of this cluster"));
     }
+    if let Some(error) = &evidence.prune_error {
+        let help = advise!("check that the credentials may delete objects, or set `prune: false`");
+        let message = format!("retention is not applied, because pruning keeps failing: {error}");
+        attention.push(Finding::warning(FindingKind::PruneFailing, message, help));
+    }
+    let mut notes = evidence.notes.clone();
+    if evidence.last_backup.is_some() && !evidence.is_key_checked {
+        notes.push(match evidence.last_decryption {
+            Some(time) => format!("a recovery needs the private key; a backup was last decrypted {}", ago(time, now)),
+            None => "a recovery needs the private key; no verification or drill has decrypted a backup with it".to_owned(),
+        });
+    }
     // After a fall or damage, `latest` restores earlier data than the capture records.
     let is_cut_off = attention.iter().any(|finding| {
         finding.severity == Severity::Problem
@@ -58,6 +70,8 @@ pub fn judge(
         last_verification: evidence.last_verification,
         last_drill: evidence.last_passed_drill,
         drill: evidence.drill,
+        last_decryption: evidence.last_decryption,
+        notes,
         ..ClusterStatus::new(Some(cluster.clone()), repository, attention)
     }
 }

@@ -10,18 +10,23 @@
 //! [`Evidence`], which is small, and judge it again as time passes without a store request.
 //!
 //! To add a finding, add a [`FindingKind`] and its rule: in [`Evidence::new`] if it follows from
-//! stored data, or in [`judge()`] if time alone can cause it. Front ends render every kind by its
-//! name, so it reaches metrics, alerts, hooks and conditions without further code.
+//! stored data, in [`Evidence::on_this_host`] if it needs local files, or in [`judge()`] if time
+//! alone can cause it. Front ends render every kind by its name, so it reaches
+//! metrics, alerts, hooks and conditions without further code.
 //!
-//! **Invariant:** it writes nothing, needs no private key and does not contact etcd.
-//! **Invariant:** the judgement is a pure function of the facts, the expectations and the time.
+//! **Invariant:** it writes nothing, decrypts nothing and does not contact etcd.
+//! **Invariant:** except for `host`, the judgement is a pure function of the facts, the
+//! expectations and the time.
 
 mod backups;
 mod drills;
 mod evidence;
 mod expectations;
+mod files;
 mod history;
+mod host;
 mod judge;
+mod keys;
 mod read;
 mod report;
 
@@ -31,6 +36,7 @@ mod tests;
 pub use drills::{DrillFacts, format_recovery_time};
 pub use evidence::{ClusterFacts, Evidence, FactsReader, LiveCapture, read_facts};
 pub use expectations::{Expectations, ExpectedHistory};
+pub use host::digest_host_files;
 pub use judge::judge;
 pub use read::{StatusOptions, StatusSource, read_status};
 pub use report::{

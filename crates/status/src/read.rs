@@ -27,6 +27,7 @@ pub struct StatusSource {
     store: Result<Store, Finding>,
     /// The clusters that are configured to back up to it.
     configured: Vec<ClusterSettings>,
+    settings: Option<RepositorySettings>,
 }
 
 /// What the user chose.
@@ -41,10 +42,15 @@ pub struct StatusOptions {
 impl StatusSource {
     /// A repository that no configuration describes.
     pub fn unconfigured(store: Store) -> Self {
-        Self { name: store.url().to_owned(), store: Ok(store), configured: Vec::new() }
+        Self {
+            name: store.url().to_owned(),
+            store: Ok(store),
+            configured: Vec::new(),
+            settings: None,
+        }
     }
 
-    /// A repository of the configuration. Its private keys are not read.
+    /// A repository of the configuration. An unusable private key is a finding, not an error.
     pub fn configured(
         settings: &Settings,
         repository: &RepositorySettings,
@@ -64,6 +70,7 @@ impl StatusSource {
             name: repository.name.clone(),
             store: store.map(|access| access.store),
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
+            settings: Some(repository.clone()),
         }
     }
 
@@ -85,12 +92,20 @@ impl StatusSource {
     /// Judges one of its clusters. `stale_after` overrides the age at which a backup is stale.
     pub fn judge(&self, facts: &ClusterFacts, stale_after: Option<Duration>) -> ClusterStatus {
         let (cluster, now) = (&facts.listing.cluster, Timestamp::now());
-        let mut expected = match self.configured.iter().find(|it| it.name == *cluster) {
-            Some(settings) => Expectations::configured(settings, &self.name),
+        let configured =
+            self.configured.iter().find(|it| it.name == *cluster).zip(self.settings.as_ref());
+        let mut expected = match configured {
+            Some((cluster, repository)) => Expectations::configured(cluster, repository),
             None => Expectations::default(),
         };
         expected.stale_after = stale_after.or(expected.stale_after);
-        judge(cluster, &self.name, &Evidence::new(facts, &expected, now), &expected, now)
+        let evidence = match (configured, &self.store) {
+            (Some((cluster, repository)), Ok(store)) => {
+                Evidence::on_this_host(facts, cluster, (repository, store.url()), &expected, now)
+            }
+            _ => Evidence::new(facts, &expected, now),
+        };
+        judge(cluster, &self.name, &evidence, &expected, now)
     }
 
     /// Opens the repository and lists its clusters.

@@ -42,8 +42,12 @@ pub struct ClusterStatus {
     pub last_drill: Option<Timestamp>,
     /// The last drill, whatever its result.
     pub drill: Option<LastDrill>,
+    /// When a verification or drill on any host last decrypted a backup with the current key.
+    pub last_decryption: Option<Timestamp>,
     /// What needs attention, problems first.
     pub attention: Vec<Finding>,
+    /// What a recovery depends on besides the repository, and what could not be checked.
+    pub notes: Vec<String>,
 }
 
 /// A cluster that was not judged.
@@ -166,8 +170,18 @@ pub enum FindingKind {
     BackupDamaged,
     /// The last backup was stored without verification, so restores skip it.
     BackupUnverified,
-    /// The last backup lacks a configured `include` path.
+    /// Different clusters have backups under this name.
+    ClusterNameShared,
+    /// The configured private key is missing, unusable or the wrong one.
+    KeyMissing,
+    /// A backup that a recovery needs is encrypted to other recipients than the configured ones.
+    KeyMismatch,
+    /// The included files lack a Kubernetes encryption key.
+    EncryptionKeyMissing,
+    /// This host's last backup lacks a configured or discovered path.
     IncludeMissing,
+    /// Included files have changed since this host's last backup.
+    IncludeChanged,
     /// The revision is lower than in an earlier backup or in earlier history.
     RevisionFell,
     /// The last backup has fewer than half of the keys of an earlier one.
@@ -188,6 +202,12 @@ pub enum FindingKind {
     HistoryGap,
     /// History is damaged or unreadable.
     HistoryDamaged,
+    /// Backups have disappeared although the retention policy keeps them.
+    BackupVanished,
+    /// The daemon's last two prunes have failed.
+    PruneFailing,
+    /// The only repository is on the file system of etcd's data.
+    RepositoryOnEtcdDisk,
 }
 
 impl FindingKind {
@@ -244,7 +264,9 @@ impl ClusterStatus {
             last_verification: None,
             last_drill: None,
             drill: None,
+            last_decryption: None,
             attention,
+            notes: Vec::new(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The judgement at fixed times, of repositories in temporary directories. Times are in minutes
 //! before noon.
 
+mod recovery;
+
 use crate::*;
 use advice::FailureKind;
 use jiff::{SignedDuration, Timestamp};
@@ -115,8 +117,14 @@ impl Stored {
 /// An hourly schedule and these further settings, or no settings.
 fn expect(more: Option<&str>) -> Expectations {
     let Some(more) = more else { return Expectations::default() };
-    let yaml = format!("clusters: [{}]\nrepositories: []", cluster("prod", "disk", more));
-    Expectations::configured(&Settings::parse(&yaml).unwrap().clusters[0], "disk")
+    let settings = configure(more, "");
+    Expectations::configured(&settings.clusters[0], &settings.repositories[0])
+}
+
+fn configure(of_cluster: &str, of_repository: &str) -> Settings {
+    let cluster = cluster("prod", "disk", of_cluster);
+    let repository = format!("{{name: disk, url: /srv, {of_repository}}}");
+    Settings::parse(&format!("clusters: [{cluster}]\nrepositories: [{repository}]")).unwrap()
 }
 
 fn judge_after(minutes: i64, evidence: &Evidence, expected: &Expectations) -> ClusterStatus {

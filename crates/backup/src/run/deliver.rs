@@ -2,12 +2,14 @@
 
 use super::{
     TargetResult, TargetWriter, newest,
+    slot::SlotOwner,
     way::{self, TargetRun},
 };
 use crate::{
     error::TargetError,
     event::Event,
     facts::Facts,
+    include::scan_for_keys,
     spool::{AttemptFate, TailError},
 };
 use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
@@ -15,7 +17,8 @@ use etcd_live::one_line;
 use repository::{
     Manifest,
     layout::object_path,
-    lease::LeaseError,
+    lease::{LeaseError, this_host},
+    listing::SharedName,
     manifest::{
         Compression, Encryption, FIRST_GENERATION, FORMAT, IncludedFiles, ManifestObject,
         ObjectKind, object_name,
@@ -77,7 +80,11 @@ impl Delivery<'_, '_> {
 
     async fn deliver(&self) -> Result<Manifest, TargetError> {
         let (db, include) = futures::try_join!(self.store_db(), self.store_include())?;
-        let manifest = self.build_manifest(db, include);
+        let mut manifest = self.build_manifest(db, include);
+        if let Some(include) = &mut manifest.include {
+            include.encryption_keys = self.list_included_keys().await;
+        }
+        self.link_to_previous(&mut manifest).await;
         self.register().await;
         self.commit(&manifest).await?;
         Ok(manifest)
@@ -219,6 +226,8 @@ impl Delivery<'_, '_> {
             object: object(ObjectKind::Include, ends.stored),
             tar: ends.content,
             paths: packed.paths.clone(),
+            per_host: self.way.job.options.is_include_configured,
+            encryption_keys: None,
         });
         Manifest {
             format: FORMAT,
@@ -232,6 +241,13 @@ impl Delivery<'_, '_> {
             scheduled_for: self.way.job.options.scheduled_for,
             history_base: self.way.job.options.history_base,
             tool: self.way.job.options.tool.clone(),
+            host: Some(this_host()),
+            previous: None,
+            conflicts_with: match self.writer.slot_owner {
+                SlotOwner::Conflicting(other) => Some(other),
+                SlotOwner::This | SlotOwner::Other => None,
+            },
+            other_cluster: None,
             etcd,
             db: db.content,
             object: object(ObjectKind::Db, db.stored),
@@ -239,6 +255,27 @@ impl Delivery<'_, '_> {
             compression: Compression::of(&target.encoding),
             encryption: Encryption::of(&target.encoding),
             verification,
+        }
+    }
+
+    async fn list_included_keys(&self) -> Option<Vec<String>> {
+        let file = self.way.packed?.file.try_clone().ok()?;
+        let scan = move || scan_for_keys(io::BufReader::new(FromStart { file, offset: 0 }));
+        Some(tokio::task::spawn_blocking(scan).await.ok()?.keyring.list_key_names())
+    }
+
+    /// Records the previous backup, and passes on any sign of another cluster under this name.
+    async fn link_to_previous(&self, manifest: &mut Manifest) {
+        manifest.previous = self.writer.lease.last_backup().await;
+        manifest.other_cluster = manifest.conflicts_with;
+        let Some(id) = manifest.previous.filter(|_| manifest.other_cluster.is_none()) else {
+            return;
+        };
+        let folder = object_path(&manifest.cluster, id, "");
+        if let Ok(Some(previous)) = newest::read_manifest(&self.writer.target.store, &folder).await
+        {
+            let shared = SharedName::find([&*previous, &*manifest]);
+            manifest.other_cluster = shared.map(|_| id).or(previous.other_cluster);
         }
     }
 

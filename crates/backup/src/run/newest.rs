@@ -6,6 +6,7 @@
 //! * Is it of this cluster? Then the name is this cluster's, whoever had it first.
 //! * Is there one at all? If not, the name is new, and may be mistyped.
 
+use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName,
     manifest::{MANIFEST_BYTES_MAX, Manifest, ManifestContent, manifest_generation},
@@ -70,8 +71,29 @@ pub(super) async fn is_only_backup(
     Ok(!folders.is_empty())
 }
 
+/// The latest backups that were taken for `slot` or a later one, the latest first.
+pub(super) async fn list_scheduled_since(
+    store: &Store,
+    cluster: &ClusterName,
+    slot: Timestamp,
+) -> Result<Vec<Manifest>, StoreError> {
+    let mut found = Vec::new();
+    for folder in list_newest_folders(store, cluster).await? {
+        let Some(manifest) = read_manifest(store, &folder).await? else { continue };
+        if manifest.scheduled_for >= Some(slot) {
+            found.push(*manifest);
+        } else if manifest.scheduled_for.is_some() {
+            break;
+        }
+    }
+    Ok(found)
+}
+
 /// The newest manifest in the folder; `None` if there is none, or none that is a backup's.
-async fn read_manifest(store: &Store, folder: &str) -> Result<Option<Box<Manifest>>, StoreError> {
+pub(super) async fn read_manifest(
+    store: &Store,
+    folder: &str,
+) -> Result<Option<Box<Manifest>>, StoreError> {
     let names = list_names(store, folder).await?;
     let manifests = names.iter().filter(|name| manifest_generation(name).is_some());
     let Some(newest) = manifests.max_by_key(|name| manifest_generation(name)) else {

@@ -9,6 +9,7 @@ use super::{
     Job, Options, Target, TargetWriter,
     deliver::{CommitProgress, Delivery, PackedFiles},
     newest,
+    slot::{self, SlotOwner},
 };
 use crate::{
     error::TargetError,
@@ -22,7 +23,7 @@ use futures::future::{Either, select};
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
-    lease::{BackupRun, WriterLease},
+    lease::{BackupRun, LeaseError, WriterLease},
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
 };
@@ -125,7 +126,7 @@ impl<'j> TargetRun<'_, 'j> {
             && self.make_room().await
         {
             // Under another name: what the first try has left is no backup, and nobody takes it for one.
-            delivered = match writer.lease.begin(self.run_of(writer.id)).await {
+            delivered = match writer.lease.begin_again(self.run_of(writer.id)).await {
                 Ok(id) => {
                     writer.id = id;
                     self.deliver(&writer).await
@@ -157,8 +158,16 @@ impl<'j> TargetRun<'_, 'j> {
             self.watcher.tell(Event::MayOverwrite { repository: index });
         }
         let begun = self.with_room(async || Ok(lease.begin(self.run_of(self.id)).await?)).await;
+        let mut slot_owner = SlotOwner::This;
+        if let Err(TargetError::Lease(LeaseError::Done { slot, .. })) = &begun {
+            slot_owner = slot::find_owner(self.job, &target.store, *slot).await;
+        }
+        let begun = match slot_owner {
+            SlotOwner::This => begun,
+            _ => lease.begin_again(self.run_of(self.id)).await.map_err(TargetError::from),
+        };
         match begun {
-            Ok(id) => Ok(TargetWriter { index, target, repository, lease, id }),
+            Ok(id) => Ok(TargetWriter { index, target, repository, lease, id, slot_owner }),
             Err(error) => {
                 // Others need not wait until it expires; the first error is the one to tell.
                 let _ = lease.release().await;

@@ -1,10 +1,12 @@
 //! Work that is wanted outside the schedules. It is kept on the board so that it survives a reload.
 
 use super::StatusBoard;
+use crate::jobs::StoreSurvey;
 use repository::{BackupId, ClusterName};
 use std::{
     collections::BTreeMap,
     sync::{MutexGuard, PoisonError},
+    time::Duration,
 };
 use tokio::sync::watch;
 
@@ -17,7 +19,18 @@ pub(super) struct Requests {
     is_backup_open: bool,
     verification: Option<BackupId>,
     pub(super) is_survey_due: bool,
+    /// When backups were requested for changed files, by the monotonic clock.
+    for_files: Vec<Duration>,
 }
+
+impl Requests {
+    pub(super) fn is_open(&self) -> bool {
+        self.is_backup_open || self.verification.is_some()
+    }
+}
+
+/// Files that keep changing must not displace the scheduled backups under the retention policy.
+const FILE_BACKUPS_PER_HOUR: usize = 6;
 
 impl StatusBoard {
     /// Changes whenever something is requested of the cluster.
@@ -42,6 +55,37 @@ impl StatusBoard {
             state.requests.is_backup_open = true;
         }
         self.runners().values().for_each(|runner| runner.send_replace(()));
+    }
+
+    /// Requests a backup if a survey shows that it would store new files. Returns whether it has.
+    pub(crate) fn request_backup_of_files(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        survey: &StoreSurvey,
+        now: Duration,
+    ) -> bool {
+        let is_requested = self.update(cluster, repository, |state| {
+            let requests = &mut state.requests;
+            requests.for_files.retain(|at| now.saturating_sub(*at) < Duration::from_hours(1));
+            // Each backup is followed by a survey, which decides again.
+            let is_outdated = state.running
+                || survey.evidence.last_backup.map(|it| it.finished) < state.last_success;
+            let is_wanted = survey.evidence.lacks_host_files
+                && !is_outdated
+                && !requests.is_backup_open
+                && requests.for_files.len() < FILE_BACKUPS_PER_HOUR;
+            if is_wanted {
+                requests.for_files.push(now);
+                requests.backups += 1;
+                requests.is_backup_open = true;
+            }
+            is_wanted
+        });
+        if is_requested {
+            self.wake_runner(cluster);
+        }
+        is_requested
     }
 
     /// The number of the latest request for a backup, unless it was served.

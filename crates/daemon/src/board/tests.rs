@@ -137,3 +137,36 @@ fn the_checksums_only_metric_follows_the_last_verification() {
         assert!(text.contains(&format!("{series} {value}")), "{text}");
     }
 }
+
+#[test]
+fn the_second_failed_prune_in_a_row_is_a_finding_until_one_succeeds() {
+    let (board, prod) = board();
+    board.configure(&prod, "disk", PlaceSettings { prunes: true, ..PlaceSettings::default() });
+    board.record_survey(&prod, "disk", &survey_with_backup(hour(0)));
+    for (fails, is_reported) in [(true, false), (true, true), (false, false), (true, false)] {
+        if fails {
+            board.record_prune_failure(&prod, "disk", &Failure::of_panic());
+        } else {
+            board.record_prune(&prod, "disk", hour(1), &PruneReport::default());
+        }
+        board.judge(&prod, "disk", hour(1));
+        assert_eq!(board.render_metrics(hour(1)).contains(r#"kind="prune_failing""#), is_reported);
+    }
+}
+
+#[test]
+fn files_that_keep_changing_get_six_backups_an_hour() {
+    let (board, prod) = board();
+    let mut survey = survey_with_backup(hour(0));
+    survey.evidence.lacks_host_files = true;
+    let is_requested = |minute: &u64| {
+        board.close_backup_request(&prod, "disk");
+        board.request_backup_of_files(
+            &prod,
+            "disk",
+            &survey,
+            std::time::Duration::from_mins(*minute),
+        )
+    };
+    assert_eq!(Vec::from_iter((0..62).filter(is_requested)), [0, 1, 2, 3, 4, 5, 60, 61]);
+}

@@ -19,6 +19,9 @@ impl StatusBoard {
         self.update(cluster, repository, |state| {
             let evidence = &mut state.evidence;
             evidence.last_verification = evidence.last_verification.max(state.verified);
+            // `prune: false`, which a reload may have set, ends the finding.
+            let keeps_failing = state.failed_prunes > 1 && state.settings.prunes;
+            evidence.prune_error = state.prune_error.clone().filter(|_| keeps_failing);
             evidence.capture = state.history.as_ref().map_or(LiveCapture::default(), |it| LiveCapture {
                 latest: it.recorded.and_then(|recorded| recorded.latest),
                 is_current: if it.is_behind(now) { Some(false) } else { it.is_current(now).then_some(true) },
@@ -41,6 +44,28 @@ impl StatusBoard {
                 reason: Some("revision-fell"),
                 error: Some(fell.message.clone()),
                 ..HookMessage::of_place(HookEvent::Damage, cluster, repository, now)
+            })
+        })
+    }
+
+    /// Whether a finding can end through something that this daemon does not see.
+    pub(crate) fn awaits_remedy(&self, cluster: &ClusterName, repository: &str) -> bool {
+        use FindingKind::{
+            ClusterNameShared, IncludeChanged, IncludeMissing, KeyMismatch, KeyMissing,
+            RevisionFell,
+        };
+        self.update(cluster, repository, |state| {
+            state.verdict.iter().flat_map(|verdict| &verdict.attention).any(|it| {
+                it.kind == IncludeChanged
+                    || it.severity == Severity::Problem
+                        && matches!(
+                            it.kind,
+                            ClusterNameShared
+                                | IncludeMissing
+                                | KeyMismatch
+                                | KeyMissing
+                                | RevisionFell
+                        )
             })
         })
     }

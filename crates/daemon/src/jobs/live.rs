@@ -19,15 +19,19 @@ use jobs::{
     verify::{SelectError, VerifyReport, VerifyRequest, VerifyScope},
 };
 use repository::{
-    ClusterName, Repository,
+    ClusterName, Manifest, Repository,
     drills::DrillReport,
     lease::{self, Clock, Holder},
+    manifest::Source,
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
 };
 use settings::{AccessError, ClusterSettings, RepositorySettings, Settings};
 use status::{Evidence, Expectations};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
-use tokio::sync::{Semaphore, watch};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::spawn_blocking,
+};
 
 /// The work, as the settings say.
 pub struct LiveJobs {
@@ -44,6 +48,18 @@ pub struct LiveJobs {
 /// Whether the config file names no identities for the repository.
 pub(crate) fn is_keyless(settings: &Settings, repository: &RepositorySettings) -> bool {
     repository.identities.is_empty() && !settings.has_unusable_identities(&repository.name)
+}
+
+/// Whether this host took the backup, from one of the configured endpoints.
+fn is_taken_here(backup: &Manifest, cluster: &ClusterSettings) -> bool {
+    let is_configured = |endpoint: &str| {
+        cluster
+            .endpoints
+            .iter()
+            .any(|it| it.parse().is_ok_and(|it: Endpoint| it.to_string() == endpoint))
+    };
+    backup.host.as_ref().is_none_or(|host| *host == lease::this_host())
+        && !matches!(&backup.source, Source::Live { endpoint, .. } if !is_configured(endpoint))
 }
 
 fn connect(
@@ -128,15 +144,38 @@ impl LiveJobs {
             .await
             .map_err(|e| Failure::from(&e))?;
         let reader = place.readers.get(cluster).ok_or_else(|| unknown_name(cluster.as_str()))?;
-        let (expected, now) =
-            (Expectations::configured(self.cluster(cluster)?, name), self.clock.now());
+        let (settings, now) = (self.cluster(cluster)?.clone(), self.clock.now());
         let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
+        let drills = drill::read_results(&facts.drills, &repository, cluster).await;
+        // A slot that another cluster may have marked as done is tried again, which checks that.
+        let latest =
+            facts.listing.backups.iter().map(|it| &it.manifest).max_by_key(|it| it.finished);
+        let is_own = latest.is_none_or(|latest| is_taken_here(latest, &settings));
+        let place = place.clone();
+        let evidence = spawn_blocking(move || {
+            let expected = Expectations::configured(&settings, &place.section);
+            Evidence::on_this_host(
+                &facts,
+                &settings,
+                (&place.section, place.store.url()),
+                &expected,
+                now,
+            )
+        });
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
-            evidence: Evidence::new(&facts, &expected, now),
-            drills: drill::read_results(&facts.drills, &repository, cluster).await,
+            is_slot_unconfirmed: !is_own,
+            evidence: evidence.await.map_err(|_| Failure::of_panic())?,
+            drills,
             create_only,
         })
+    }
+
+    async fn digest_files(&self, cluster: &ClusterName) -> Option<u64> {
+        let cluster = self.clusters.get(cluster).filter(|it| it.discovers_files())?.clone();
+        let places = cluster.repositories.iter().filter_map(|name| self.places.get(name));
+        let keys: Vec<_> = places.flat_map(|place| place.section.identities.clone()).collect();
+        spawn_blocking(move || status::digest_host_files(&cluster, &keys)).await.ok()
     }
 
     async fn backup(
@@ -237,6 +276,10 @@ impl DaemonJobs for LiveJobs {
         progress: Arc<BackupProgress>,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         self.backup(order, progress).boxed()
+    }
+
+    fn digest_files<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, Option<u64>> {
+        self.digest_files(cluster).boxed()
     }
 
     fn release_volume<'a>(

@@ -15,6 +15,7 @@ use stores::WhileWaiting;
 
 pub(super) struct ConfiguredRepository {
     pub(super) name: String,
+    pub(super) section: RepositorySettings,
     /// Whether no identities are configured. Unusable ones must fail a verification instead.
     pub(super) is_keyless: bool,
     pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
@@ -50,6 +51,7 @@ impl ConfiguredRepository {
             |name| previous.and_then(|it| it.readers.get(name).cloned()).unwrap_or_default();
         Ok(Self {
             name: section.name.clone(),
+            section: section.clone(),
             is_keyless: is_keyless(settings, section),
             readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
             access: RepositoryAccess::open(section, log)?,

@@ -9,10 +9,25 @@ const SURVEY_EVERY: Duration = Duration::from_secs(900);
 /// The same where history is captured. Its uploads show within seconds if the store fails.
 const SURVEY_WITH_HISTORY_EVERY: Duration = Duration::from_hours(1);
 
-/// The same while the store is unreachable, so that its alert ends soon after the outage.
+/// The same while the store is unreachable or a remedy is awaited, so that the alert ends soon.
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 
+/// The time between two checks of the control plane's files.
+const FILES_EVERY: Duration = Duration::from_secs(5);
+
 impl ClusterRunner {
+    /// Requests a survey when the files on this host change. The survey decides about a backup.
+    pub(super) async fn watch_files(&self) {
+        let (cluster, RunnerContext { board, jobs, .. }) = (&self.plan.cluster, &*self.shared);
+        let mut known = None;
+        while let Some(Some(digest)) = self.unless_stopped(jobs.digest_files(cluster)).await {
+            if known.replace(digest).is_some_and(|known| known != digest) {
+                self.plan.repositories.iter().for_each(|name| board.request_survey(cluster, name));
+            }
+            self.sleep(FILES_EVERY).await;
+        }
+    }
+
     /// Asks a store what it has: now and then, and after each backup.
     pub(super) async fn run_surveys(&self, repository: &str) {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
@@ -20,8 +35,9 @@ impl ClusterRunner {
         let mut has_requested_verification = false;
         let has_history = self.capture.as_ref().is_some_and(|it| it.repository == repository);
         while !self.is_stopped() {
-            let is_unreachable = board.is_store_unreachable(cluster, repository);
-            let every = match is_unreachable {
+            let is_urgent = board.is_store_unreachable(cluster, repository)
+                || board.awaits_remedy(cluster, repository);
+            let every = match is_urgent {
                 true => RETRY_EVERY,
                 false if has_history && !self.lacks_verification(repository) => {
                     SURVEY_WITH_HISTORY_EVERY

@@ -27,7 +27,7 @@ struct CaptureSettings {
     history: HistorySettings,
     repository: RepositorySettings,
     connection: (Vec<String>, ClientTls, Option<String>, Option<PathBuf>),
-    bases: (Vec<PathBuf>, bool, HashMismatch),
+    bases: (Vec<PathBuf>, Option<bool>, bool, HashMismatch),
     retention: (Option<Policy>, bool),
     spool: Option<PathBuf>,
     /// A digest of the files that a running capture does not read again.
@@ -43,7 +43,12 @@ impl CaptureSettings {
             files: digest_files(&repository),
             repository,
             connection: (cluster.endpoints, cluster.tls, cluster.user, cluster.password_file),
-            bases: (cluster.include, cluster.include_unencrypted, cluster.hash_mismatch),
+            bases: (
+                cluster.include,
+                cluster.discover_files,
+                cluster.include_unencrypted,
+                cluster.hash_mismatch,
+            ),
             retention: (cluster.retention, cluster.prune),
             spool: settings.spool.clone(),
         })

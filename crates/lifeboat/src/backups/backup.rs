@@ -341,6 +341,8 @@ impl BackupArgs {
             spool_dir: self.spool_dir.clone().unwrap_or_else(|| base.spool_dir.clone()),
             hash_kv: self.hash_kv.map_or(base.hash_kv, Into::into),
             include,
+            // Other paths than the configured ones must not replace this host's files.
+            discover_files: base.discover_files && self.include.is_empty(),
             include_plain: base.include_plain || self.include_unencrypted,
             terms: Terms { patience, ..Terms::default() },
             ..base

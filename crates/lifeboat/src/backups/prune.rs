@@ -48,7 +48,8 @@ pub(crate) struct PruneArgs {
     ///
     /// Use this when etcd was deliberately restarted empty or from older data, as after `kubeadm
     /// reset`. Earlier backups have higher revisions, so they would otherwise still count as the
-    /// latest and be restored first. The next prune treats them as older.
+    /// latest and be restored first. The next prune treats them as older. It also confirms that
+    /// this cluster takes over a name that another cluster has used.
     #[arg(
         long,
         visible_alias = "first-after-reset",
@@ -173,7 +174,7 @@ impl PruneArgs {
         let mut decisions = decisions(&plan);
         let (to_free, over_size) = (plan.bytes_to_free(), plan.over_size);
         let (fallen, old_history_objects) = (plan.fallen.clone(), plan.old_history.len());
-        let old_revisions = plan.old_revisions.clone();
+        let (old_revisions, shared_name) = (plan.old_revisions.clone(), plan.shared_name);
         let report = match self.dry_run {
             true => None,
             false => Some(plan.execute(repository).await?),
@@ -214,6 +215,10 @@ impl PruneArgs {
             );
         }
         warn_fallen(fallen.as_ref());
+        if let Some(shared) = shared_name {
+            stderr_line!("warning: {shared}, so those that may be the other cluster's are kept");
+            stderr_line!("help: {}", crate::report::in_flags(&shared.advice()));
+        }
         if let Some(over) = over_size {
             stderr_line!(
                 "warning: {cluster} exceeds --max-total-size by {}, because --min-backups, pins \

@@ -13,6 +13,7 @@ mod fleet;
 mod history;
 mod life;
 mod pair;
+mod recoverable;
 mod secrets;
 mod status;
 mod stop;

@@ -287,6 +287,9 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
         },
         verify: of_check(spec.verify.as_ref(), &status.verify),
         drill: of_check(spec.drill.as_ref().map(|drill| &drill.check), &status.drill),
+        // The operator's backups include no files.
+        keys_kept_elsewhere: true,
+        is_name_reported_elsewhere: true,
         ..Expectations::default()
     }
 }

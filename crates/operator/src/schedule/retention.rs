@@ -167,7 +167,9 @@ pub(super) async fn plan_prune(
     if may_wait && PRUNER.find_recent(&repository, &cluster, &policy, now).is_some() {
         return Ok(None);
     }
-    let plan = PrunePlan::new(&repository, &cluster, &policy, now, PruneOptions::default()).await;
+    let adopted = super::shared_name::find_adopted(schedule);
+    let options = PruneOptions { adopted, ..PruneOptions::default() };
+    let plan = PrunePlan::new(&repository, &cluster, &policy, now, options).await;
     let plan = plan.map_err(|error| Failure::caused_by(&error))?;
     Ok(Some(PlannedPrune { plan, repository, policy }))
 }

@@ -24,6 +24,7 @@ use units::Revision;
 const REGULAR_BACKUP_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(35 * 24);
 
 /// What goes of history.
+#[derive(Default)]
 pub(crate) struct OldHistory {
     pub(crate) objects: Vec<StoredObject>,
     /// The revisions that can no longer be restored afterwards, with the number of their timeline.

@@ -53,6 +53,9 @@ pub struct WriterClaim {
     /// The newest slot of the schedule that is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_scheduled: Option<Timestamp>,
+    /// The backup that was committed last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<BackupId>,
     /// Whether the holder has given it back.
     #[serde(default)]
     pub released: bool,

@@ -35,13 +35,16 @@ struct HolderProcess {
     started_ticks: u64,
 }
 
+/// The name of this host.
+pub fn this_host() -> String {
+    // A system call, because a sandbox may hide /proc/sys.
+    hostname::get().map_or("unknown host".to_owned(), |host| host.to_string_lossy().into_owned())
+}
+
 impl Holder {
     /// This process, on this host.
     pub fn this_process() -> Self {
-        // A system call, because a sandbox may hide /proc/sys.
-        let host = hostname::get().unwrap_or_else(|_| "unknown host".into());
-        let host = host.to_string_lossy();
-        let pid = std::process::id();
+        let (host, pid) = (this_host(), std::process::id());
         Self { process: HolderProcess::read(pid), ..Self::named(&format!("{host}, process {pid}")) }
     }
 

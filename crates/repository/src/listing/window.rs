@@ -49,7 +49,13 @@ impl<'t> SearchWindow<'t> {
         }
         // An error tells of all backups.
         let is_missing = !read.iter().any(|backup| self.target.admits(backup));
-        if is_missing || self.may_be_surpassed(read, &unread) { unread } else { Vec::new() }
+        let is_shared = (read.iter().filter_map(|backup| backup.manifest.other_cluster))
+            .any(|other| unread.contains(&other));
+        if is_missing || is_shared || self.may_be_surpassed(read, &unread) {
+            unread
+        } else {
+            Vec::new()
+        }
     }
 
     /// Whether a backup of this name can be the target.

@@ -68,6 +68,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         (render_heading(scope, &data))
         (render_stalled(refresh.as_ref()))
         @for finding in &data.status.attention { (render_finding(&scope.console, finding)) }
+        @for note in &data.status.notes { p.muted.small { (ui::sentence(note)) } }
     };
     let Some(all) = find_period(&data) else {
         return Ok(Page { is_incomplete: is_refreshing, ..Page::new("Timeline", head) });

@@ -1,0 +1,205 @@
+//! Finds the files that the Kubernetes control plane on this host needs.
+//!
+//! `root` is the directory that stands for `/`.
+
+use super::pack_files;
+use etcd_launch::StaticPod;
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+/// All of `/etc/kubernetes` would be too much: it can hold sockets, audit logs, and the copies of
+/// etcd's data that `kubeadm upgrade` leaves in `tmp`.
+pub const KUBERNETES_FILES: [&str; 12] = [
+    "/etc/kubernetes/pki",
+    "/etc/kubernetes/ssl",
+    "/etc/kubernetes/manifests",
+    "/etc/kubernetes/admin.conf",
+    "/etc/kubernetes/kubelet.conf",
+    "/etc/kubernetes/controller-manager.conf",
+    "/etc/kubernetes/scheduler.conf",
+    "/etc/kubernetes/kubelet-config.yaml",
+    "/var/lib/kubelet/config.yaml",
+    "/var/lib/kubelet/instance-config.yaml",
+    "/var/lib/kubelet/kubeadm-flags.env",
+    "/var/lib/kubelet/pki",
+];
+
+const STATIC_POD_DIRS: [&str; 2] =
+    ["/etc/kubernetes/manifests", "/var/lib/rancher/rke2/agent/pod-manifests"];
+
+const UNIT_DIRS: [&str; 2] = ["/etc/systemd/system", "/usr/lib/systemd/system"];
+
+const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// Returns the control plane's files that `included` does not cover. Those that cannot be read are
+/// omitted, because they would fail the backup.
+pub fn discover_files(included: &[PathBuf], root: &Path) -> Vec<PathBuf> {
+    let mut found = with_api_server_files(KUBERNETES_FILES.map(PathBuf::from).into(), root);
+    found.retain(|path| {
+        !included.iter().any(|known| path.starts_with(known))
+            && pack_files(&[below(root, path)], io::sink()).is_ok()
+    });
+    found
+}
+
+/// Adds the files that the control plane's flags name, such as the encryption configuration.
+/// Returns the paths that exist, sorted, without those that an included directory covers.
+pub fn with_api_server_files(mut paths: Vec<PathBuf>, root: &Path) -> Vec<PathBuf> {
+    let named = files_of_static_pods(root)
+        .into_iter()
+        .chain(files_of_processes(root))
+        .chain(files_of_units(root));
+    paths.extend(named.filter(|path| below(root, path).is_file()));
+    let mut existing = Vec::new();
+    for path in paths {
+        let Ok(target) = below(root, &path).canonicalize() else { continue };
+        if target.is_dir() && list(&target).is_empty() {
+            continue;
+        }
+        // A link is stored as a link, so its target is needed too.
+        if below(root, &path).is_symlink() {
+            existing.push(Path::new("/").join(target.strip_prefix(root).unwrap_or(&target)));
+        }
+        existing.push(path);
+    }
+    existing.sort();
+    existing.dedup_by(|later, earlier| later.starts_with(earlier));
+    existing
+}
+
+fn files_of_static_pods(root: &Path) -> Vec<PathBuf> {
+    let manifests = STATIC_POD_DIRS.iter().flat_map(|directory| list(&below(root, directory)));
+    let pods = manifests.filter_map(|path| {
+        StaticPod::parse(&path.to_string_lossy(), &fs::read_to_string(&path).ok()?).ok()
+    });
+    let mut files = Vec::new();
+    for (name, launch) in pods.flat_map(|pod| pod.containers) {
+        if CONTROL_PLANE.contains(&name.as_str()) {
+            files.extend(paths_in(&launch.command).filter_map(|path| launch.path_on_host(path)));
+        }
+    }
+    files
+}
+
+/// Covers a control plane that runs outside containers, as systemd units or under k0s.
+fn files_of_processes(root: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for process in list(&below(root, "/proc")) {
+        let Ok(line) = fs::read_to_string(process.join("cmdline")) else { continue };
+        let words: Vec<_> = line.split('\0').map(str::to_owned).collect();
+        let is_control_plane =
+            CONTROL_PLANE.iter().any(|name| Path::new(&words[0]).ends_with(name));
+        let is_in_pod = || {
+            fs::read_to_string(process.join("cgroup")).is_ok_and(|group| group.contains("kubepods"))
+        };
+        if is_control_plane && !is_in_pod() {
+            files.extend(paths_in(&words).map(PathBuf::from));
+        }
+    }
+    files
+}
+
+/// Covers systemd units, whose processes the sandbox of `lifeboat.service` hides.
+fn files_of_units(root: &Path) -> Vec<PathBuf> {
+    let mut units = Vec::new();
+    for directory in UNIT_DIRS {
+        for name in CONTROL_PLANE {
+            units.push(below(root, format!("{directory}/{name}.service")));
+            units.extend(list(&below(root, format!("{directory}/{name}.service.d"))));
+        }
+    }
+    let read = |path: &PathBuf| fs::read_to_string(path).unwrap_or_default();
+    let mut texts: Vec<_> = units.iter().map(read).collect();
+    let lines = texts.iter().flat_map(|text| text.lines());
+    let named = lines.filter_map(|line| line.trim().strip_prefix("EnvironmentFile="));
+    let mut files: Vec<_> = named.map(|path| PathBuf::from(path.trim_start_matches('-'))).collect();
+    texts.extend(files.iter().map(|path| read(&below(root, path))));
+    let lines = texts.iter().flat_map(|text| text.lines());
+    let words = lines.filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let words = words.flat_map(|line| line.split([' ', '\t', '"', '\'', '\\']));
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).map(str::to_owned).collect();
+    files.extend(paths_in(&words).map(PathBuf::from));
+    files
+}
+
+fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
+    root.join(path.as_ref().strip_prefix("/").unwrap_or(path.as_ref()))
+}
+
+fn list(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+/// Returns the absolute paths that are values of flags, except for log files.
+fn paths_in(command: &[String]) -> impl Iterator<Item = &str> {
+    command.iter().enumerate().filter_map(|(at, word)| {
+        let next = || Some((word.as_str(), command.get(at + 1)?.as_str()));
+        let (flag, value) = word.split_once('=').or_else(next)?;
+        let is_log = flag.ends_with("log-path") || flag.ends_with("log-file");
+        (flag.starts_with("--") && value.starts_with('/') && !is_log).then_some(value)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const API_SERVER: &str = "
+spec:
+  containers:
+  - name: kube-apiserver
+    command:
+    - kube-apiserver
+    - --encryption-provider-config=/enc/keys.yaml
+    - --audit-policy-file
+    - /enc/policy.yaml
+    - --audit-log-path=/enc/audit.log
+    - --client-ca-file=/etc/kubernetes/pki/ca.crt
+    volumeMounts:
+    - {name: enc, mountPath: /enc}
+    - {name: pki, mountPath: /etc/kubernetes/pki}
+  volumes:
+  - {name: enc, hostPath: {path: /opt/enc}}
+  - {name: pki, hostPath: {path: /etc/kubernetes/pki}}
+";
+
+    #[test]
+    fn files_named_by_the_api_server_are_included_but_logs_and_old_data_are_not() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path().canonicalize().unwrap();
+        for (file, text) in [
+            ("/etc/kubernetes/manifests/kube-apiserver.yaml", API_SERVER),
+            ("/etc/kubernetes/pki/ca.crt", ""),
+            ("/etc/kubernetes/tmp/kubeadm-backup-etcd/db", ""),
+            ("/opt/enc/keys.v2", ""),
+            ("/opt/enc/policy.yaml", ""),
+            ("/opt/enc/audit.log", ""),
+            ("/srv/scheduler.yaml", ""),
+            (
+                "/etc/systemd/system/kube-apiserver.service",
+                "EnvironmentFile=-/srv/env\n# --x=/srv/old",
+            ),
+            ("/srv/env", "FLAGS=\"--v=2 --token-auth-file=/srv/tokens\""),
+            ("/srv/tokens", ""),
+            ("/srv/old", ""),
+            ("/proc/7/cmdline", "/usr/bin/kube-scheduler\0--config=/srv/scheduler.yaml\0"),
+        ] {
+            fs::create_dir_all(below(&root, file).parent().unwrap()).unwrap();
+            fs::write(below(&root, file), text).unwrap();
+        }
+        std::os::unix::fs::symlink("keys.v2", below(&root, "/opt/enc/keys.yaml")).unwrap();
+        let expected = [
+            "/etc/kubernetes/manifests",
+            "/opt/enc/keys.v2",
+            "/opt/enc/keys.yaml",
+            "/opt/enc/policy.yaml",
+            "/srv/env",
+            "/srv/scheduler.yaml",
+            "/srv/tokens",
+        ];
+        let found = discover_files(&["/etc/kubernetes/pki".into()], &root);
+        assert_eq!(found, expected.map(PathBuf::from));
+    }
+}

@@ -1,0 +1,75 @@
+//! Mishaps after which the backups must still restore this cluster, or the verdict must change.
+
+use std::fs;
+use testbed::{Cluster, Etcd, Security, until};
+
+use crate::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
+
+const PLACE: &str = r#"cluster="c",repository="disk""#;
+
+fn start_etcd(value: &str) -> Cluster {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    cluster.put("owner", value);
+    cluster
+}
+
+fn configure(cluster: &Cluster, cron: &str, repository: &str, more: &str) -> Settings {
+    Settings::new(&format!(
+        "clusters: [{{name: c, endpoints: ['{}'], repositories: [disk], schedule: '{cron}', {more}}}]
+repositories: [{{name: disk, url: '{repository}', retention: {{keep-last: 1}}}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+        cluster.client_url(0),
+    ))
+}
+
+#[test]
+fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes() {
+    let (shared, cron) = (tempfile::tempdir().unwrap(), minutes_ago(60));
+    let repo = text(shared.path());
+    let clusters = ["staging", "production"].map(start_etcd);
+    let settings = clusters.each_ref().map(|cluster| configure(cluster, &cron, repo, ""));
+    let daemons = settings.each_ref().map(|settings| {
+        let daemon = Daemon::start(settings);
+        daemon.wait_for_metric(&format!("lifeboat_backups_total{{{PLACE}}} 1"));
+        daemon
+            .wait_for_metric(&format!("lifeboat_prune_last_success_timestamp_seconds{{{PLACE}}}"));
+        daemon
+    });
+    daemons[1].wait_for_metric(&format!("lifeboat_protected{{{PLACE}}} 0"));
+    let backups = listed(repo, None);
+    assert_eq!(backups.len(), 2);
+    let status = |at: usize| lifeboat().run(["status", "--config", text(&settings[at].file())]);
+    for at in 0..2 {
+        assert!(status(at).code_is(1).stdout.contains("cluster_name_shared"));
+    }
+    let restored = settings[1].path("restored");
+    let restore = lifeboat().run(["restore", "--repo", repo, "--data-dir", text(&restored)]);
+    restore.ok().stderr_has(&["come from different clusters"]);
+
+    lifeboat().run(["prune", "--repo", repo, "--began-anew", "latest"]).ok();
+    status(1).ok();
+}
+
+#[test]
+fn a_changed_file_is_stored_without_waiting_for_the_schedule() {
+    let (cluster, host) = (start_etcd("production"), tempfile::tempdir().unwrap());
+    let key = host.path().join("ca.key");
+    fs::write(&key, "old").unwrap();
+    let more = format!("include: [{key:?}], include-unencrypted: true, discover-files: true");
+    let settings = configure(&cluster, &minutes_ago(60), "FOLDER/disk", &more);
+    let daemon = Daemon::start(&settings);
+    daemon.wait_for_metric(&format!("lifeboat_protected{{{PLACE}}} 1"));
+
+    fs::write(host.path().join("next"), "new").unwrap();
+    fs::rename(host.path().join("next"), &key).unwrap();
+    daemon.wait_for_metric(&format!("lifeboat_backups_total{{{PLACE}}} 2"));
+    let file = settings.file();
+    let is_quiet = || lifeboat().run(["status", "-q", "--config", text(&file)]).stdout.is_empty();
+    until("a status without findings", || is_quiet().then_some(()), || daemon.said());
+    let (data, files) = (settings.path("data"), settings.path("files"));
+    let flags = ["--config", text(&file), "--data-dir", text(&data), "--include-to", text(&files)];
+    lifeboat().run([&["restore"], &flags[..]].concat()).ok();
+    assert_eq!(fs::read_to_string(files.join(key.strip_prefix("/").unwrap())).unwrap(), "new");
+}

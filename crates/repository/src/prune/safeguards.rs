@@ -1,0 +1,62 @@
+//! Backups that a recovery may need, although no retention rule keeps them.
+
+use crate::{
+    BackupId,
+    listing::{FallenRevision, Listing, SharedName},
+    retention::{RetentionDecision, RetentionReason},
+};
+use std::cmp::Reverse;
+
+/// Keeps the best backup from before a fall. Within one cluster ID the rules have already kept it,
+/// but an etcd that started empty with another ID looks like a new cluster to them.
+pub(super) fn keep_highest(fallen: &FallenRevision, decisions: &mut [RetentionDecision]) {
+    let revision = fallen.highest_revision;
+    keep(decisions, fallen.highest, RetentionReason::HigherRevision { revision });
+}
+
+/// One cluster's policy must not delete another's backups.
+pub(super) fn keep_other_cluster(shared: &SharedName, decisions: &mut [RetentionDecision]) {
+    for decision in decisions.iter_mut().filter(|it| !it.keep && shared.may_be_other(it.id)) {
+        (decision.keep, decision.reasons) = (true, vec![RetentionReason::SharedName]);
+    }
+}
+
+/// Hosts share the schedule, so one of them may rarely take the backup.
+pub(super) fn keep_host_files(listing: &Listing, decisions: &mut [RetentionDecision]) {
+    for backup in listing.list_host_files() {
+        let host = backup.manifest.files_host().unwrap_or_default().escape_debug().to_string();
+        keep(decisions, backup.id(), RetentionReason::HostFiles { host });
+    }
+}
+
+/// After a change of recipients, keeps the last backup of the earlier ones until a backup of the
+/// later ones has been decrypted. Nobody may have their key.
+pub(super) fn keep_earlier_keys(listing: &Listing, decisions: &mut [RetentionDecision]) {
+    let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+    let mut encrypted: Vec<_> =
+        usable.filter_map(|it| Some((it, &it.manifest.encryption.as_ref()?.recipients))).collect();
+    encrypted.sort_by_key(|(backup, _)| Reverse(backup.manifest.finished));
+    let is_within = |some: &[String], all: &[String]| some.iter().all(|key| all.contains(key));
+    let mut later: Option<&[String]> = None;
+    for (backup, recipients) in &encrypted {
+        if later.is_some_and(|later| is_within(recipients, later)) {
+            continue;
+        }
+        if later.replace(recipients).is_some() {
+            keep(decisions, backup.id(), RetentionReason::EarlierKey);
+        }
+        if encrypted.iter().any(|(it, keys)| it.last_check.is_some() && is_within(keys, recipients))
+        {
+            break;
+        }
+    }
+}
+
+/// Keeps a usable backup that the policy would delete.
+fn keep(decisions: &mut [RetentionDecision], id: BackupId, reason: RetentionReason) {
+    let Some(decision) = decisions.iter_mut().find(|decision| decision.id == id) else { return };
+    if let [RetentionReason::NoRuleKeeps | RetentionReason::OverSize { .. }] = decision.reasons[..]
+    {
+        (decision.keep, decision.reasons) = (true, vec![reason]);
+    }
+}

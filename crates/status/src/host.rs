@@ -1,0 +1,207 @@
+//! Compares the repository with this host: its private keys, its files and its disks.
+//!
+//! This is the only part of the judgement that reads local files.
+
+use crate::{
+    ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups,
+    files::{self, StoredKeys},
+    keys,
+};
+use advice::advise;
+use backup::include::{FilesState, discover_files};
+use codec::SealError;
+use etcd_live::one_line;
+use jiff::{SignedDuration, Timestamp};
+use repository::listing::{ListedBackup, Listing};
+use settings::{ClusterSettings, RepositorySettings};
+use std::{
+    collections::BTreeMap,
+    fs,
+    hash::{DefaultHasher, Hash, Hasher},
+    io::ErrorKind,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+/// A host stores its files again well before retention stops keeping them.
+const FILES_RENEWED_AFTER: SignedDuration = SignedDuration::from_hours(20 * 24);
+
+impl Evidence {
+    /// Like [`Evidence::new`], for a cluster in this host's config file. It reads local files, so
+    /// it can block.
+    pub fn on_this_host(
+        facts: &ClusterFacts,
+        cluster: &ClusterSettings,
+        (repository, url): (&RepositorySettings, &str),
+        expected: &Expectations,
+        now: Timestamp,
+    ) -> Self {
+        let mut evidence = Self::new(facts, expected, now);
+        if let Some(last) = backups::find_last(&facts.listing, now) {
+            evidence.check_identities(last, repository, expected);
+            evidence.check_files(&facts.listing, last, expected);
+            evidence.findings.extend(check_disk(cluster, url));
+        }
+        evidence
+    }
+
+    fn check_identities(
+        &mut self,
+        last: &ListedBackup,
+        repository: &RepositorySettings,
+        expected: &Expectations,
+    ) {
+        if repository.identities.is_empty()
+            || (expected.recipients.is_empty() && last.manifest.encryption.is_none())
+        {
+            return;
+        }
+        let message = match read_public_keys(repository) {
+            Err(error) if is_denied(&error) => {
+                return self
+                    .notes
+                    .push(format!("the private key was not checked: {}", one_line(&error)));
+            }
+            Err(error) => format!("the private key is unusable: {}", one_line(&error)),
+            Ok(own)
+                if !expected.recipients.is_empty()
+                    && !expected.recipients.iter().any(|key| own.contains(key)) =>
+            {
+                "the configured identities match none of the configured recipients".to_owned()
+            }
+            Ok(own) if !keys::needs_other_key(&last.manifest, &own) => {
+                return self.is_key_checked = true;
+            }
+            Ok(_) if self.has(FindingKind::KeyMismatch) => return,
+            Ok(_) => format!("the configured identities cannot decrypt backup {}", last.id()),
+        };
+        let help = advise!(
+            "put your copy of the key back; if it is lost, create a new one, replace `recipients` and run `lifeboat backup`; on a host without a private key, remove `identities`"
+        );
+        self.findings.push(Finding::problem(FindingKind::KeyMissing, message, help));
+    }
+
+    fn check_files(&mut self, listing: &Listing, last: &ListedBackup, expected: &Expectations) {
+        let own = files::find_own(listing, last, expected);
+        let paths = list_host_paths(&expected.include, expected.discovers_files);
+        let missing = files::list_missing(own, &paths);
+        let is_this_hosts = own.is_some_and(|own| own.files_host() == expected.host.as_deref());
+        let is_old = own.is_some_and(|own| {
+            last.manifest.finished.duration_since(own.finished) > FILES_RENEWED_AFTER
+                || keys::needs_other_key(own, &expected.recipients)
+        });
+        self.lacks_host_files =
+            !paths.is_empty() && (!missing.is_empty() || !is_this_hosts || is_old);
+        if !expected.discovers_files || self.has(FindingKind::IncludeMissing) {
+            return;
+        }
+        let help = advise!(
+            "`lifeboat serve` stores them within a minute; if it does not, check its log, and add any file that it cannot see to `include`"
+        );
+        let problem = |kind, message| Finding::problem(kind, message, help.clone());
+        if !missing.is_empty() {
+            self.missing_includes = missing.len();
+            let message = format!(
+                "the control plane needs files that this host's last backup lacks: {}",
+                files::quote(&missing)
+            );
+            return self.findings.push(problem(FindingKind::IncludeMissing, message));
+        }
+        // Earlier releases did not record the host.
+        if !is_this_hosts && own.is_some_and(|own| own.host.is_some()) {
+            let message = "no backup has this host's files".to_owned();
+            return self.findings.push(problem(FindingKind::IncludeMissing, message));
+        }
+        let Some(stored) = own.and_then(|own| own.include.as_ref()) else { return };
+        let mut paths: Vec<_> = stored.paths.iter().map(PathBuf::from).collect();
+        paths.retain(|path| !is_absent(path));
+        let state = match FilesState::read(&paths) {
+            Ok(state) if state.sha256 == stored.tar.sha256 => return,
+            Ok(state) => state,
+            Err(error) => {
+                return self.notes.push(format!(
+                    "the included files were not checked for changes: {}",
+                    one_line(&error)
+                ));
+            }
+        };
+        self.lacks_host_files = true;
+        // History may already have values that a new key encrypts.
+        let keys = StoredKeys::new(listing);
+        let new = state
+            .encryption_keys
+            .iter()
+            .find(|key| keys.is_known && !keys.names.contains(key.as_str()));
+        self.findings.push(match new {
+            Some(key) => problem(
+                FindingKind::EncryptionKeyMissing,
+                format!("the Kubernetes encryption key {key:?} is in no backup yet"),
+            ),
+            None => Finding::warning(
+                FindingKind::IncludeChanged,
+                "included files have changed since this host's last backup",
+                help.clone(),
+            ),
+        });
+    }
+}
+
+/// Returns a number that changes with the cluster's files on this host, or with these private keys.
+pub fn digest_host_files(cluster: &ClusterSettings, identities: &[PathBuf]) -> u64 {
+    let mut digest = DefaultHasher::new();
+    let paths = list_host_paths(&cluster.include, cluster.discovers_files());
+    FilesState::read(&paths).ok().hash(&mut digest);
+    identities.iter().for_each(|file| fs::read(file).ok().hash(&mut digest));
+    digest.finish()
+}
+
+/// The paths that a backup on this host would include.
+fn list_host_paths(include: &[PathBuf], discovers_files: bool) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = include.iter().filter(|path| !is_absent(path)).cloned().collect();
+    if discovers_files {
+        paths.extend(discover_files(include, Path::new("/")));
+    }
+    paths
+}
+
+fn is_absent(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
+/// Whether the key may be intact, but this user cannot open it.
+fn is_denied(error: &SealError) -> bool {
+    match error {
+        SealError::KeyFile { source, .. } => source.kind() == ErrorKind::PermissionDenied,
+        SealError::NoPassphrase { .. } => true,
+        _ => false,
+    }
+}
+
+/// The public keys of the identities. They are cached, because a passphrase takes a second to check.
+fn read_public_keys(repository: &RepositorySettings) -> Result<Vec<String>, SealError> {
+    static KNOWN: Mutex<BTreeMap<u64, Vec<String>>> = Mutex::new(BTreeMap::new());
+    let mut digest = DefaultHasher::new();
+    for file in repository.identities.iter().chain(&repository.passphrase_file) {
+        fs::read(file).ok().hash(&mut digest);
+    }
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(keys) = known.get(&digest.finish()) {
+        return Ok(keys.clone());
+    }
+    let keys = settings::read_identities(repository)?.recipients().keys();
+    known.insert(digest.finish(), keys.clone());
+    Ok(keys)
+}
+
+fn check_disk(cluster: &ClusterSettings, url: &str) -> Option<Finding> {
+    let directory = settings::local_directory(url).filter(|_| cluster.repositories.len() == 1)?;
+    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    (device(&directory)? == device(cluster.local_data_dir()?)?).then(|| {
+        Finding::warning(
+            FindingKind::RepositoryOnEtcdDisk,
+            "the only repository is on the same file system as etcd's data, and would be lost with it",
+            advise!("add a repository on another host or in object storage to the config file"),
+        )
+    })
+}

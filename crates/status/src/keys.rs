@@ -1,0 +1,58 @@
+//! Findings about the age keys that backups are encrypted to.
+
+use crate::{ClusterFacts, Expectations, Finding, FindingKind};
+use advice::advise;
+use jiff::Timestamp;
+use repository::{
+    Manifest,
+    listing::{ListedBackup, Listing},
+};
+
+/// Whether the backup is encrypted, and none of these public keys is among its recipients.
+pub(crate) fn needs_other_key(backup: &Manifest, keys: &[String]) -> bool {
+    backup.encryption.is_some() && !keys.is_empty() && !is_for(backup, keys)
+}
+
+fn is_for(backup: &Manifest, keys: &[String]) -> bool {
+    backup.encryption.iter().flat_map(|it| &it.recipients).any(|key| keys.contains(key))
+}
+
+/// The recovery sheet names the configured recipients, so their keys must decrypt the last backup
+/// and each host's files.
+pub(crate) fn check_recipients(
+    listing: &Listing,
+    last: &ListedBackup,
+    expected: &Expectations,
+) -> Option<Finding> {
+    let mut needed = listing.list_host_files();
+    needed.sort_by_key(|backup| backup.manifest.host != expected.host);
+    let mut needed = std::iter::once(last).chain(needed).map(|backup| &backup.manifest);
+    let backup = needed.find(|backup| needs_other_key(backup, &expected.recipients))?;
+    // Another host may have been retired, and the cluster can be restored without its files.
+    let is_essential = backup.id == last.id() || backup.host == expected.host;
+    let report = if is_essential { Finding::problem } else { Finding::warning };
+    let host = backup.host.as_ref().map_or(String::new(), |host| format!(" from host {host:?}"));
+    Some(report(
+        FindingKind::KeyMismatch,
+        format!("backup {}{host} is encrypted to none of the configured recipients", backup.id),
+        advise!(
+            "set the same `recipients` on all hosts, reload their daemons and run `lifeboat backup`; `lifeboat rekey --all` re-encrypts earlier backups"
+        ),
+    ))
+}
+
+/// When a verification or a drill last decrypted a backup with the last backup's recipients.
+pub(crate) fn find_last_decryption(facts: &ClusterFacts, last: &Manifest) -> Option<Timestamp> {
+    let recipients = &last.encryption.as_ref()?.recipients;
+    let others = facts.listing.backups.iter().filter(|it| !is_for(&it.manifest, recipients));
+    let changed = others.map(|backup| backup.id().started()).max();
+    let is_current = |id: &repository::BackupId| match facts.listing.get(*id) {
+        Some(backup) => is_for(&backup.manifest, recipients),
+        None => Some(id.started()) > changed,
+    };
+    let checks = facts.listing.checks.iter().filter(|it| it.verified.iter().any(is_current));
+    let drill = facts.drills.report.as_ref().filter(|report| {
+        report.passed && report.point.as_ref().is_some_and(|point| is_current(&point.backup))
+    });
+    checks.map(|check| check.at).chain(drill.map(|report| report.started)).max()
+}

@@ -1,0 +1,234 @@
+//! What a recovery needs besides a recent backup: the right cluster, the keys and the files.
+
+use super::*;
+use backup::include::FilesState;
+use codec::Identities;
+use repository::{
+    lease::this_host,
+    prune::{PruneOptions, PrunePlan},
+    retention::Policy,
+};
+use serde_json::Value;
+use std::{fs, path::PathBuf};
+
+impl Stored {
+    /// A backup whose manifest has these further fields. Objects are merged one level deep.
+    fn backup_with(&self, age: i64, fields: &[Value]) -> BackupId {
+        let id = self.backup(u64::try_from(100 * DAY - age).unwrap(), age);
+        let path = self.root.path().join(format!("prod/snapshots/{id}/manifest.json"));
+        let mut manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        for (name, value) in fields.iter().flat_map(|it| it.as_object().unwrap().clone()) {
+            match (&mut manifest[&name], value) {
+                (Value::Object(known), Value::Object(more)) => known.extend(more),
+                (known, value) => *known = value,
+            }
+        }
+        fs::write(path, manifest.to_string()).unwrap();
+        self.write(&format!("snapshots/{id}/include.tar.zst"), "x");
+        id
+    }
+
+    async fn on_host(&self, of_cluster: &str, of_repository: &str) -> (Evidence, ClusterStatus) {
+        let settings = configure(of_cluster, of_repository);
+        let (cluster, repository) = (&settings.clusters[0], &settings.repositories[0]);
+        let expected = Expectations::configured(cluster, repository);
+        let facts = FactsReader::default().read(&self.repository, &cluster.name, before(0)).await;
+        let place = (repository, self.repository.store().url());
+        let evidence =
+            Evidence::on_this_host(&facts.unwrap(), cluster, place, &expected, before(0));
+        let status = judge_after(0, &evidence, &expected);
+        (evidence, status)
+    }
+
+    async fn host_findings(&self, of_cluster: &str, of_repository: &str) -> Vec<String> {
+        names(&self.on_host(of_cluster, of_repository).await.1)
+    }
+
+    /// The backups that `keep-last: 1` would delete, oldest first.
+    async fn prunable(&self) -> Vec<BackupId> {
+        let (prod, policy) =
+            ("prod".parse().unwrap(), Policy { keep_last: 1, ..Policy::default() });
+        let plan =
+            PrunePlan::new(&self.repository, &prod, &policy, before(0), PruneOptions::default());
+        let mut removals: Vec<_> = plan.await.unwrap().removals().collect();
+        removals.sort();
+        removals
+    }
+}
+
+fn of_cluster(address: &str) -> Value {
+    json!({"source": {"endpoint": address}, "etcd": {
+        "cluster_id": address, "members": [{"id": address, "name": "m", "peer_urls": [address]}],
+    }})
+}
+
+fn for_key(recipient: &str) -> Value {
+    json!({"encryption": {"format": "age", "recipients": [recipient]}})
+}
+
+fn with_files(host: &str, paths: Value, keys: &[&str]) -> Value {
+    json!({"host": host, "include": {
+        "object": {"name": "include.tar.zst", "bytes": 1, "sha256": "00"},
+        "tar": {"bytes": 1, "sha256": "00"},
+        "paths": paths, "per_host": true, "encryption_keys": keys,
+    }})
+}
+
+#[tokio::test]
+async fn another_clusters_backups_are_a_problem_and_are_kept_until_the_user_confirms() {
+    let stored = Stored::new().await;
+    let production = stored.backup_with(30, &[of_cluster("production")]);
+    let first = stored.backup_with(20, &[of_cluster("staging")]);
+    let last = stored.backup_with(10, &[of_cluster("staging")]);
+    assert_eq!(stored.findings(PLAIN).await, ["cluster_name_shared"]);
+    assert_eq!(stored.prunable().await, []);
+
+    let prod = "prod".parse().unwrap();
+    stored.repository.note_began_anew(&prod, last, None, before(0)).await.unwrap();
+    assert_eq!(stored.findings(PLAIN).await, OK);
+    assert_eq!(stored.prunable().await, [production, first]);
+}
+
+#[tokio::test]
+async fn a_cluster_that_stopped_long_ago_is_a_problem_only_on_its_own_host() {
+    for (host, expected) in
+        [("retired".to_owned(), "(cluster_name_shared)"), (this_host(), "cluster_name_shared")]
+    {
+        let stored = Stored::new().await;
+        stored.backup_with(5 * DAY, &[of_cluster("old"), json!({"host": host})]);
+        let first = stored.backup_with(20, &[of_cluster("new")]);
+        stored.backup_with(10, &[of_cluster("new")]);
+        assert_eq!(stored.findings(PLAIN).await, [expected]);
+        assert_eq!(stored.prunable().await, [first]);
+    }
+}
+
+#[tokio::test]
+async fn the_configured_key_must_exist_and_fit_the_recipients_and_the_last_backup() {
+    let stored = Stored::new().await;
+    let [(own, own_file), (other, other_file)] = [(); 2].map(|()| {
+        let (identities, file) = Identities::generate();
+        (identities.recipients().keys().remove(0), file)
+    });
+    let key = stored.root.path().join("key.txt");
+    let settings = format!("recipients: [{own}], identities: [{key:?}]");
+    stored.backup_with(20, &[for_key(&own)]);
+    for (content, expected) in [
+        (None, &["key_missing"][..]),
+        (Some(""), &["key_missing"]),
+        (Some(other_file.as_str()), &["key_missing"]),
+        (Some(own_file.as_str()), &[]),
+    ] {
+        content.inspect(|text| fs::write(&key, text).unwrap());
+        assert_eq!(stored.host_findings("", &settings).await, expected);
+    }
+    stored.backup_with(10, &[for_key(&other)]);
+    assert_eq!(stored.host_findings("", &settings).await, ["key_mismatch"]);
+    assert_eq!(stored.host_findings("", &format!("identities: [{key:?}]")).await, ["key_missing"]);
+}
+
+#[tokio::test]
+async fn new_recipients_count_once_a_backup_was_decrypted_with_their_key() {
+    let stored = Stored::new().await;
+    let oldest = stored.backup_with(40, &[for_key("age1old")]);
+    let old = stored.backup_with(30, &[for_key("age1old")]);
+    stored.verified(old, 25).await;
+    let new = stored.backup_with(20, &[for_key("age1new")]);
+    stored.backup_with(10, &[for_key("age1new")]);
+    let (_, status) = stored.on_host("", "recipients: [age1new]").await;
+    assert!(status.protected && status.last_decryption.is_none());
+    assert!(status.notes[0].contains("no verification or drill"), "{:?}", status.notes);
+    assert_eq!(stored.prunable().await, [oldest, new]);
+
+    stored.verified(new, 5).await;
+    let (_, status) = stored.on_host("", "recipients: [age1new]").await;
+    assert_eq!(status.last_decryption, Some(before(5)));
+    assert_eq!(stored.prunable().await, [oldest, old, new]);
+}
+
+#[tokio::test]
+async fn each_host_is_judged_by_its_own_files_and_retention_keeps_them() {
+    let stored = Stored::new().await;
+    let older = stored.backup_with(40, &[with_files(&this_host(), json!(["/own.pem"]), &[])]);
+    stored.backup_with(30, &[with_files(&this_host(), json!(["/own.pem"]), &[])]);
+    stored.backup_with(20, &[with_files("second", json!(["/second.pem"]), &[])]);
+    stored.backup_with(10, &[with_files("third", json!(["/third.pem"]), &[])]);
+    assert_eq!(stored.findings(Some("include: [/own.pem]")).await, OK);
+    assert_eq!(stored.findings(Some("include: [/second.pem]")).await, ["include_missing"]);
+    assert_eq!(stored.prunable().await, [older]);
+}
+
+#[tokio::test]
+async fn values_need_their_encryption_key_in_the_files_unless_it_is_known_to_be_elsewhere() {
+    let files = |keys| with_files("h", json!(["/etc"]), keys);
+    let of_old_release = json!({"include": {"encryption_keys": null}});
+    for (provider, included, more, expected, notes) in [
+        ("aescbc", vec![files(&["aescbc:k1"])], PLAIN, None, 0),
+        ("aescbc", vec![files(&["aescbc:k0"])], PLAIN, Some("encryption_key_missing"), 0),
+        ("aescbc", vec![files(&[])], None, Some("(encryption_key_missing)"), 0),
+        ("aescbc", vec![], PLAIN, Some("(encryption_key_missing)"), 0),
+        ("aescbc", vec![files(&[])], Some("keys-kept-elsewhere: true"), None, 1),
+        ("aescbc", vec![files(&[]), of_old_release], PLAIN, None, 1),
+        ("kms-v2", vec![files(&[])], PLAIN, None, 1),
+    ] {
+        let stored = Stored::new().await;
+        let needed = json!({"etcd": {"encryption_keys": [{"provider": provider, "name": "k1", "values": 1}]}});
+        stored.backup_with(10, &[&[needed], &included[..]].concat());
+        let status = stored.status(more).await;
+        assert_eq!(names(&status), Vec::from_iter(expected), "{provider} {included:?} {more:?}");
+        assert_eq!(status.notes.len(), notes, "{:?}", status.notes);
+    }
+}
+
+#[tokio::test]
+async fn changed_files_call_for_a_backup_and_a_new_encryption_key_is_a_problem() {
+    let stored = Stored::new().await;
+    let host = tempfile::tempdir().unwrap();
+    let file = host.path().join("pki/enc.yaml");
+    fs::create_dir(file.parent().unwrap()).unwrap();
+    fs::write(&file, "none").unwrap();
+    let mut paths: Vec<PathBuf> = vec![file.clone()];
+    paths.extend(backup::include::discover_files(&paths, "/".as_ref()));
+    let digest = json!({"include": {"tar": {"bytes": 1, "sha256": FilesState::read(&paths).unwrap().sha256}}});
+    let settings = format!("include: [{file:?}], discover-files: true");
+    let check = async || {
+        let (evidence, status) = stored.on_host(&settings, "").await;
+        (evidence.lacks_host_files, names(&status).join(" "))
+    };
+
+    stored.backup_with(20, &[with_files("other", json!(paths), &[]), digest.clone()]);
+    assert_eq!(check().await, (true, "include_missing".to_owned()));
+    stored.backup_with(10, &[with_files(&this_host(), json!(paths), &[]), digest]);
+    assert_eq!(check().await, (false, String::new()));
+    fs::write(&file, "other").unwrap();
+    assert_eq!(check().await, (true, "(include_changed)".to_owned()));
+    let config = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:
+- resources: [secrets]
+  providers: [{aescbc: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]";
+    fs::write(&file, config).unwrap();
+    assert_eq!(check().await, (true, "encryption_key_missing".to_owned()));
+}
+
+#[tokio::test]
+async fn a_backup_that_retention_keeps_must_not_disappear() {
+    let stored = Stored::new().await;
+    let gone = BackupId::new(1, before(20));
+    stored.backup_with(10, &[json!({"previous": gone})]);
+    for (more, expected) in [
+        ("retention: {keep-last: 1}", None),
+        ("retention: {keep-last: 2}", Some("(backup_vanished)")),
+        ("retention: {keep-last: 2}, prune: false", None),
+    ] {
+        assert_eq!(stored.findings(Some(more)).await, Vec::from_iter(expected), "{more}");
+    }
+}
+
+#[tokio::test]
+async fn a_repository_on_the_disk_of_etcd_is_a_warning() {
+    let stored = Stored::new().await;
+    stored.backup(10, 1);
+    let data_in = |path: &str| format!("history: {{fill-from: {path:?}}}");
+    let same = data_in(stored.root.path().to_str().unwrap());
+    assert_eq!(stored.host_findings(&same, "").await, ["(repository_on_etcd_disk)"]);
+    assert_eq!(stored.host_findings(&data_in("/proc"), "").await, OK);
+}
