@@ -390,3 +390,32 @@ async fn deleted_descriptions_are_reconstructed_unless_backups_are_ambiguous() {
     assert!(catalog.timeline(first).is_none() && catalog.timeline(second).is_some());
     assert!(catalog.unreadable[0].to_string().contains("0001.json is missing"));
 }
+
+#[tokio::test]
+async fn timelines_of_an_earlier_repository_do_not_supersede_a_later_one_with_a_lower_number() {
+    let scene = Scene::new().await;
+    let HistoryAccess { repository, cluster, .. } = &scene.access;
+    let first = scene.begin("a", 0, 100, 50).await;
+    scene.record(first, 0..50, 100).await;
+    let second = scene.begin("a", 60, 110, 50).await;
+    scene.record(second, 60..110, 110).await;
+    // This is how `copy` stores what a view shows.
+    let descriptions = scene.folder.path().join("prod/history/timelines");
+    std::fs::rename(descriptions.join("0001.json"), descriptions.join(format!("{first}.json")))
+        .unwrap();
+    let current = TimelineStart::new(1, at(120), "a".into(), "a test".into());
+    repository.begin_timeline(cluster, &current).await.unwrap();
+    scene.back_up("a", 120, 120, 50);
+    scene.record(current.id, 120..170, 120).await;
+
+    scene.expect("latest", (1, 125), "").await;
+    assert_eq!(scene.choose(&time(27)).await.revision, 103);
+    assert_eq!(scene.choose(&time(87)).await.revision, 113);
+    let catalog = repository.history(cluster).await.unwrap();
+    assert_eq!(catalog.timeline_of_cluster("a").unwrap().start, current);
+    assert_eq!(catalog.next_number, 3);
+    let unknown = TimelineId { number: 1, began: at(1) };
+    for id in [first, second, current.id, unknown] {
+        assert_eq!(repository.has_timeline(cluster, id).await.unwrap(), id != unknown, "{id}");
+    }
+}

@@ -165,6 +165,11 @@ impl RepositoryError {
         )
     }
 
+    /// Returns true if a small object has content that no Lifeboat wrote.
+    pub(crate) fn is_garbage(&self) -> bool {
+        matches!(self, Self::Malformed { .. } | Self::Store(StoreError::TooLarge { .. }))
+    }
+
     /// Whether the store could not be reached; the reason for exit code 4.
     pub fn is_unreachable(&self) -> bool {
         match self {
@@ -249,11 +254,11 @@ impl Repository {
             Err(RepositoryError::NotARepository { .. }) => {
                 Err(RepositoryError::NotARepository { url, view: store.find_hidden(MARKER).await })
             }
-            Err(
-                error @ (RepositoryError::Malformed { .. }
-                | RepositoryError::Store(StoreError::TooLarge { .. })),
-            ) => {
-                let view = store.find_hidden(MARKER).await;
+            Err(error) if error.is_garbage() => {
+                let view = match store.find_hidden(MARKER).await {
+                    None => store.find_hidden("").await,
+                    view => view,
+                };
                 Err(view.map_or(error, |view| RepositoryError::Overwritten { url, view }))
             }
             found => found,
@@ -273,6 +278,8 @@ impl Repository {
                 return Ok(Self { store, marker, state: MarkerState::Stored, takes_holds: true });
             }
             Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
+            // The marker is the oldest object, so its lock ends first, and a view may lack the original.
+            Err(error) if error.is_garbage() && store.is_read_only() => {}
             Err(error) => return Err(error),
         }
         store.check_place().await?;

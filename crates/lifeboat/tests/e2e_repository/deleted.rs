@@ -42,8 +42,8 @@ impl Drop for KilledOnDrop {
     }
 }
 
-/// Captures revisions 2 and 3 of a new cluster, with the marks `r2` and `r3`.
-fn capture_history(repo: &Repo) {
+/// Captures a new cluster up to revision `last`, with the marks `r2`, `r3` and so on.
+fn capture_history(repo: &Repo, last: i64) {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     let mut capture = repo.command(["history capture", "--cluster=prod", "--segment-age=1s"]);
     capture.env("LIFEBOAT_SPOOL_DIR", cluster.folder());
@@ -53,7 +53,7 @@ fn capture_history(repo: &Repo) {
         serde_json::from_str::<serde_json::Value>(&status).ok()?["latest"]["revision"].as_i64()
     };
     until("the base", read_latest, String::new);
-    for revision in [2, 3] {
+    for revision in 2..=last {
         cluster.put("key", &format!("value-{revision}"));
         until("the write", || read_latest().filter(|it| *it == revision), String::new);
         repo.run(["history mark", &format!("r{revision}"), "--at", "latest"]).ok();
@@ -72,7 +72,7 @@ fn assert_restores(repo: &Repo, point: &str, revision: i64) {
 fn encrypted_history_is_restored_and_copied_after_everything_was_destroyed() {
     let (s3, repo) = start_locked_bucket();
     let repo = repo.encrypted(&Keys::make_in(s3.folder()));
-    capture_history(&repo);
+    capture_history(&repo, 3);
     let (names, before) = (repo.names(), Timestamp::now());
     let is_later = || (Timestamp::now().as_second() > before.as_second()).then_some(());
     until("the next second", is_later, String::new);
@@ -94,6 +94,31 @@ fn encrypted_history_is_restored_and_copied_after_everything_was_destroyed() {
         let copy = Repo { keys: repo.keys.clone(), ..Repo::folder(&s3.folder().join(name)) };
         view.run(["copy", "--all", "--to", &copy.url]).ok();
         assert_restores(&copy, "mark:r3", 3);
+    }
+}
+
+#[test]
+fn all_history_is_shown_after_a_bucket_was_emptied_twice_and_lost_its_original_marker() {
+    let (s3, repo) = start_locked_bucket();
+    // These are the oldest versions, as if the originals had expired.
+    for key in ["lifeboat.json", "prod/history/timelines/0002.json"] {
+        let path = format!("{BUCKET}/etcd/{key}");
+        s3.request(Identity::Admin, "PUT", &path, &[], Some(b"garbage")).ok();
+    }
+    destroy(&s3, "etcd/", None);
+    for last in [2, 3] {
+        capture_history(&repo, last);
+        destroy(&s3, "etcd/", None);
+    }
+    let (view, copy) = (follow_hint(&repo), Repo::folder(&s3.folder().join("copy")));
+    for _ in 0..2 {
+        view.run(["copy", "--all", "--to", &copy.url]).ok();
+    }
+    for repo in [view, copy] {
+        assert_restores(&repo, "latest", 3);
+        let status = repo.run(["history status", "-w", "json"]).ok().json();
+        assert_eq!(status["timelines"].as_array().unwrap().len(), 2, "{status}");
+        repo.run(["verify", "--all"]).ok();
     }
 }
 

@@ -267,7 +267,7 @@ impl HistoryCatalog {
     /// The newest timeline of the cluster with this id.
     pub fn timeline_of_cluster(&self, cluster_id: &str) -> Option<&TimelineHistory> {
         let own = self.timelines.iter().filter(|timeline| timeline.start.cluster_id == cluster_id);
-        own.max_by_key(|timeline| timeline.start.id)
+        own.max_by_key(|timeline| (timeline.superseded.is_none(), timeline.start.id))
     }
 
     /// The highest revision that was ever recorded.
@@ -293,20 +293,25 @@ impl Repository {
             others.filter_map(|name| name.strip_prefix(kind)?.strip_suffix(".json")).collect()
         };
         let (numbers, mark_names, mut unreadable) =
-            (stems_in("timelines/"), stems_in("marks/"), Vec::new());
+            (stems_in("timelines/"), stems_in("marks/"), Vec::<RepositoryError>::new());
         let mut taken: BTreeSet<u32> =
             numbers.iter().filter_map(|number| number.parse().ok()).collect();
         let mut starts: Vec<(_, TimelineStart)> =
             self.read_all_json(&format!("{folder}timelines/"), numbers, &mut unreadable).await?;
+        // A view of object versions has the segments of every repository that was ever at this
+        // URL, but only one description for each number, which need not be an original.
+        let is_view = self.store().is_read_only();
+        unreadable.retain(|error| !(is_view && error.is_garbage()));
         let marks =
             self.read_all_json(&format!("{folder}marks/"), mark_names, &mut unreadable).await?;
 
-        let mut undescribed = Vec::new();
-        for id in names.segments.iter().rev().map(|segment| segment.name.timeline) {
-            if taken.insert(id.number) {
-                undescribed.push(id);
-            }
-        }
+        let timelines = names.segments.chunk_by(|a, b| a.name.timeline == b.name.timeline);
+        let undescribed: Vec<_> = timelines
+            .rev()
+            .map(|segments| segments[0].name.timeline)
+            .filter(|id| starts.iter().all(|(_, start)| start.id != *id))
+            .filter(|id| taken.insert(id.number) || is_view)
+            .collect();
         for id in &undescribed {
             match self.reconstruct_timeline(cluster, *id, &names.segments).await {
                 Ok(start) => starts.push(("", start)),
@@ -314,12 +319,16 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
+        taken.extend(starts.iter().map(|(_, start)| start.id.number));
         let next_number = taken.last().map_or(1, |last| last.saturating_add(1));
         starts.sort_by_key(|(_, start)| start.id);
-        let timelines = starts.iter().map(|(_, start)| {
-            let next = starts
-                .iter()
-                .find(|(_, next)| next.id > start.id && next.cluster_id == start.cluster_id);
+        // Each repository counts from 1, so only times can order the timelines of several.
+        if !starts.is_sorted_by(|(_, a), (_, b)| a.id.number < b.id.number) {
+            starts.sort_by_key(|(_, start)| start.id.began);
+        }
+        let timelines = starts.iter().enumerate().map(|(at, (_, start))| {
+            let mut later = starts[at + 1..].iter();
+            let next = later.find(|(_, next)| next.cluster_id == start.cluster_id);
             TimelineHistory {
                 start: start.clone(),
                 superseded: next.map(|(_, next)| next.id.began),
@@ -347,7 +356,7 @@ impl Repository {
             match result {
                 Ok(value) => found.push((stem, value)),
                 Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
-                Err(error @ RepositoryError::Store(_)) => return Err(error),
+                Err(error @ RepositoryError::Store(_)) if !error.is_garbage() => return Err(error),
                 Err(error) => unreadable.push(error),
             }
         }

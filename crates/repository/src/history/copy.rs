@@ -12,7 +12,7 @@ use crate::{
     copy::{CopyOptions, CopyStorage},
 };
 use jiff::Timestamp;
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 use stores::StoreError;
 use units::Revision;
 
@@ -108,20 +108,27 @@ impl HistoryCopy<'_> {
     /// Begins all of them, also those without a base: each one ends the one before.
     async fn begin_timelines(&self, originals: &HistoryCatalog) -> Result<(), RewriteError> {
         let there = self.to.history(self.cluster).await?;
-        for TimelineHistory { start, .. } in &originals.timelines {
+        let mut starts = Vec::from_iter(originals.timelines.iter().map(|timeline| &timeline.start));
+        // In a view of a bucket that was emptied, timelines can share a number. The latest keeps it.
+        starts.sort_by_key(|start| (start.id.number, Reverse(start.id.began)));
+        for start in starts {
             let is_described =
                 there.timeline(start.id).is_some() && !there.undescribed.contains(&start.id);
             if is_described || !start.is_cluster_known() {
                 continue;
             }
-            let is_other = |id: &TimelineId| id.number == start.id.number && *id != start.id;
-            if there.undescribed.iter().any(is_other)
-                || self.to.begin_timeline(self.cluster, start).await? != *start
-            {
-                return Err(RewriteError::OtherHistory {
-                    cluster: self.cluster.clone(),
-                    number: start.id.number,
-                });
+            let number = start.id.number;
+            let is_other =
+                |id: &TimelineId| id.number == number && originals.timeline(*id).is_none();
+            let conflict = || RewriteError::OtherHistory { cluster: self.cluster.clone(), number };
+            if there.undescribed.iter().any(is_other) {
+                return Err(conflict());
+            }
+            let stored = self.to.begin_timeline(self.cluster, start).await?;
+            if stored.id != start.id && !is_other(&stored.id) {
+                self.to.add_second_timeline(self.cluster, start).await?;
+            } else if stored != *start {
+                return Err(conflict());
             }
         }
         Ok(())

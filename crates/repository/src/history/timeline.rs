@@ -66,6 +66,11 @@ fn timeline_path(cluster: &ClusterName, id: TimelineId) -> String {
     format!("{}timelines/{:04}.json", history_folder(cluster), id.number)
 }
 
+/// The description of a timeline whose number is taken by one from another repository.
+fn second_timeline_path(cluster: &ClusterName, id: TimelineId) -> String {
+    format!("{}timelines/{id}.json", history_folder(cluster))
+}
+
 impl Repository {
     /// Whether the timeline is one of this repository.
     pub async fn has_timeline(
@@ -74,7 +79,11 @@ impl Repository {
         id: TimelineId,
     ) -> Result<bool, RepositoryError> {
         match read_json::<TimelineStart>(self.store(), &timeline_path(cluster, id)).await {
-            Ok(start) => Ok(start.id == id),
+            Ok(start) if start.id == id => Ok(true),
+            Ok(_) => match self.store().size(&second_timeline_path(cluster, id)).await {
+                Err(error) if error.is_not_found() => Ok(false),
+                size => Ok(size.map(|_| true)?),
+            },
             // The description may have expired before the segments.
             Err(RepositoryError::Store(error)) if error.is_not_found() => {
                 let folder = format!("{}{id}/", history_folder(cluster));
@@ -98,6 +107,16 @@ impl Repository {
         self.create_guard_pin(cluster).await?;
         create_json(self.store(), &path, start).await.or_else(accept_existing)?;
         read_json(self.store(), &path).await
+    }
+
+    /// Describes a timeline next to another one that has its number.
+    pub(super) async fn add_second_timeline(
+        &self,
+        cluster: &ClusterName,
+        start: &TimelineStart,
+    ) -> Result<(), StoreError> {
+        let path = second_timeline_path(cluster, start.id);
+        create_json(self.store(), &path, start).await.or_else(accept_existing)
     }
 
     /// Recreates the guard pin and the timeline descriptions if they have expired. Earlier releases

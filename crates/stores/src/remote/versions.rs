@@ -91,7 +91,8 @@ impl VersionView {
             [_, "checks", _] => None,
             // Users remove pins and marks, and then reuse their names.
             [_, "keep" | "marks", ..] => changes.into_last_created(),
-            // Lifeboat never overwrites an object, so the first version is its own.
+            // Lifeboat never overwrites an object, so the first version is its own. Readers do
+            // not depend on the names that an emptied bucket reuses: the marker and timelines.
             _ => changes.versions.pop(),
         }
     }
