@@ -156,3 +156,12 @@ impl ClusterState {
         Ok(changes)
     }
 }
+
+/// Amends the changes so that the database has no alarm afterwards.
+pub(crate) fn disarm_alarms(db: &Db<'_>, changes: &mut RowChanges) -> Result<(), ReadError> {
+    changes.retain(|(name, _), _| *name != bucket::ALARM);
+    for row in db.bucket(bucket::ALARM)?.iter().flat_map(Bucket::iter) {
+        changes.insert((bucket::ALARM, row?.0.to_vec()), None);
+    }
+    Ok(())
+}

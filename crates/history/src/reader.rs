@@ -87,6 +87,8 @@ pub(crate) struct ReadSummary {
     pub(crate) cluster: Option<ClusterState>,
     /// The latest sample that was taken while the cluster was at the last revision.
     pub(crate) final_cluster: Option<ClusterState>,
+    /// The last revision that has a put.
+    pub(crate) last_put: Revision,
     /// The largest database size in any sample that was read.
     pub(crate) largest_db_bytes: u64,
     /// When users or roles last changed, before the last revision.
@@ -383,6 +385,9 @@ impl ChangeReader {
                         TimeBounds { earliest: Some(earliest), latest: Some(received) };
                     visit(revision, changes, &summary)?;
                     seen.add(revision, changes, name);
+                    if changes.changes.iter().any(|change| !change.is_delete) {
+                        summary.last_put = revision;
+                    }
                     unopened = None;
                     (missing.after, summary.auth_changed) = (revision, index.auth.changed);
                 }

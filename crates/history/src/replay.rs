@@ -2,6 +2,7 @@
 
 use crate::{
     ClusterState, HistoryAccess, HistoryError, ReplayPlan,
+    cluster_state::disarm_alarms,
     proof::check_newest_answers,
     quota::check_size,
     reader::{ReadSummary, SegmentSource},
@@ -190,10 +191,15 @@ fn finish_point(
     // Samples at the last revision may still be arriving, and a point must be the same on every host.
     let cluster = if purpose == ReplayPurpose::Base { latest } else { earlier };
     let rows = cluster.map(|state| state.find_row_changes(&database.db())).transpose();
+    let mut rows = rows.map_err(HistoryError::of_records)?.unwrap_or_default();
+    // Samples are seconds apart. etcd accepts no put under an alarm, so a later put shows its end.
+    if summary.last_put > cluster.map_or(base.etcd.revision, |state| Revision(state.revision)) {
+        disarm_alarms(&database.db(), &mut rows).map_err(HistoryError::of_records)?;
+    }
     let mut size_warning = None;
     let (checked, snapshot) = database.into_snapshot(
         summary.compacted,
-        &rows.map_err(HistoryError::of_records)?.unwrap_or_default(),
+        &rows,
         name,
         |database| check_newest_answers(database, &summary.checkpoints, base.id),
         |database, bytes| {

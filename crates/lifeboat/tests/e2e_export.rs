@@ -133,6 +133,7 @@ fn etcd_starts_on_an_export_without_its_alarm_and_watchers_must_relist() {
         until("the quota is exceeded", fill, || old.members()[0].log());
         old.etcdctl(["snapshot", "save", space.path("full.db").to_str().unwrap()]);
         let seen = old.revision();
+        space.export("plain.db --from full.db").ok().stderr_has(&["has an active alarm"]);
         let run = space.export("talos.db --format talos --from full.db").ok();
         let run = run.stderr_has(&["NOSPACE alarm"]);
         assert!(run.stdout.contains("`lifeboat recover plan --platform talos "), "{run}");

@@ -198,6 +198,12 @@ impl ExportArgs {
             rewritten.kops_backup = staged.commit()?;
         } else {
             staged.commit()?;
+            if !snapshot.survey().alarms.is_empty() {
+                stderr_line!(
+                    "warning: the snapshot has an active alarm, so a cluster that etcd's tools \
+                     restore from it rejects writes; pass --bump-revision 0 to export it without alarms"
+                );
+            }
         }
         let source = rewritten.as_ref().map_or(&snapshot, |rewritten| &rewritten.source);
         let report = ExportedJson {
