@@ -39,6 +39,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// daemon share a client, and their bursts have hundreds of requests.
 const IDLE_CONNECTIONS_MAX: usize = 512;
 
+/// A request fails if the server closes its idle connection at that moment, as MinIO does after
+/// 30 s. This is well below that, and above the default interval between history segments.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// How long a metadata service is waited for: it is on the same machine.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -78,6 +82,7 @@ pub(super) fn build_transport(
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(patience)
         .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+        .pool_idle_timeout(IDLE_TIMEOUT)
         .user_agent(concat!("lifeboat/", env!("CARGO_PKG_VERSION")))
         .build();
     let client =

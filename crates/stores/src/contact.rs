@@ -138,7 +138,9 @@ impl StoreContact {
         let Some(told) = &self.told.0 else { return };
         {
             let (now, mut times) = (Instant::now(), self.times());
-            if times.last_told.is_some_and(|last| now - last < TOLD_EVERY) {
+            // A server may close an idle connection just as it is reused. The retry then succeeds.
+            let is_brief = !times.is_unheard() && times.asked.is_none_or(|at| now - at < QUIET);
+            if is_brief || times.last_told.is_some_and(|last| now - last < TOLD_EVERY) {
                 return;
             }
             times.last_told = Some(now);
@@ -232,6 +234,24 @@ mod tests {
         assert!(store.list("").await.unwrap_err().is_unreachable());
         assert!(store.size("x").await.unwrap_err().is_unreachable());
         assert!(begun.elapsed() < FIRST_CONTACT + ANEW, "whoever asks again does not wait as long");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_that_has_answered_is_reported_only_if_it_keeps_failing() {
+        let (while_waiting, said) = told();
+        let contact = StoreContact::new(while_waiting, None);
+        let fail = || {
+            contact.note_request();
+            contact.report_waiting("http://host".to_owned(), Some("connection reset".to_owned()));
+            said.lock().unwrap().len()
+        };
+        for _ in 0..2 {
+            contact.note_answer();
+            tokio::time::advance(Duration::from_secs(30)).await;
+            assert_eq!(fail(), 0);
+        }
+        tokio::time::advance(QUIET).await;
+        assert_eq!(fail(), 1);
     }
 
     #[tokio::test(start_paused = true)]
