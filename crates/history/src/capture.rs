@@ -13,6 +13,7 @@ mod cluster;
 mod copies;
 mod event;
 mod options;
+mod orphans;
 mod pace;
 mod recorder;
 mod recording;
@@ -85,9 +86,11 @@ pub async fn capture(
         last_stored: watch::Sender::default(),
         repository_id: job.known_repository.clone().map(OnceCell::from).unwrap_or_default(),
         was_marker_missing: Cell::new(false),
+        recorded: Cell::default(),
         spooled: Notify::new(),
         troubles: RefCell::default(),
     };
+    capture.report_orphans().await;
     let outcome = tokio::select! {
         outcome = capture.record_timelines(stop) => outcome,
         never = capture.keep_uploading() => match never {},
@@ -124,6 +127,8 @@ struct Capture<'j> {
     was_marker_missing: Cell<bool>,
     /// What was sampled during the current recording.
     cluster: RefCell<ClusterSamples>,
+    /// The timeline that is being recorded, or was when the capture stopped.
+    recorded: Cell<Option<TimelineId>>,
     /// Wakes the upload.
     spooled: Notify,
     /// What fails at present, and when that was last told.
@@ -144,16 +149,18 @@ impl Capture<'_> {
         let (mut stop, mut pause) = (pin!(stop), Backoff::up_to(PAUSE_MAX));
         let mut start = tokio::select! {
             () = &mut stop => return Ok(()),
-            start = Box::pin(self.find_start(None)) => start?,
+            start = Box::pin(self.find_first_start()) => start?,
         };
         loop {
             let (timeline, began) = (start.index.timeline, Instant::now());
             self.cluster.take();
+            self.recorded.set(Some(timeline));
             let ended = match Recording::run(self, start, &mut stop).await {
                 RecordingEnd::Stopped => return Ok(()),
                 RecordingEnd::Diverged(reason) => Some((timeline, reason)),
                 RecordingEnd::Interrupted => None,
             };
+            self.recorded.set(None);
             if began.elapsed() > PAUSE_MAX {
                 pause = Backoff::up_to(PAUSE_MAX);
             }
@@ -188,9 +195,15 @@ impl Capture<'_> {
             for name in names {
                 // The spool may have segments for another repository that has had this URL.
                 let Some(repository) = self.open_for_upload(name).await? else {
-                    for name in names {
-                        self.spool.remove_from_memory(name);
+                    // More of it would follow, until the next survey ends the recording.
+                    if self.recorded.get() == Some(name.timeline) {
+                        let url = self.job.target.store.url().to_owned();
+                        return Err(HistoryError::TimelineGone {
+                            url,
+                            number: name.timeline.number,
+                        });
                     }
+                    self.set_aside(names).await?;
                     break;
                 };
                 let blocks = self.spool.read(name)?;

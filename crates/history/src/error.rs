@@ -28,6 +28,8 @@ pub enum HistoryError {
     UnfitLog { path: PathBuf, after: Revision, why: String },
     #[error("the capture stopped without storing {revisions}: {why}")]
     Unstored { revisions: RevisionRange, kind: FailureKind, why: String },
+    #[error("the repository at {url} does not have timeline {number}, which is being recorded")]
+    TimelineGone { url: String, number: u32 },
     #[error("cannot write to {}", dir.display())]
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
@@ -106,6 +108,10 @@ impl HistoryError {
                 advise!(
                     "start the capture again with the same spool directory, before etcd compacts these revisions"
                 ),
+            ),
+            Self::TimelineGone { .. } => (
+                FailureKind::Store,
+                advise!("find out what deleted the history; the capture starts a new timeline within five minutes"),
             ),
             Self::Spool { .. } | Self::Build(_) => (
                 FailureKind::Spool,

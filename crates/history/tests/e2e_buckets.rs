@@ -61,11 +61,19 @@ impl Rig {
             is_backup_pending: Default::default(),
             backup_slots: Some(Arc::new(Semaphore::new(0))),
         };
-        let ((sender, events), stop) = (mpsc::unbounded(), Arc::new(Notify::new()));
-        let (own, stopped) = (job.clone(), stop.clone());
+        let (running, events) = (std::future::pending().boxed_local(), mpsc::unbounded().1);
+        let mut rig = Self { running, events, stop: Arc::default(), job, etcd, s3 };
+        rig.restart();
+        rig
+    }
+
+    /// Kills the capture, and starts another.
+    fn restart(&mut self) {
+        let ((sender, events), own, stop) =
+            (mpsc::unbounded(), self.job.clone(), self.stop.clone());
         let tell = move |event| drop(sender.unbounded_send(event));
-        let running = async move { capture(&own, &tell, stopped.notified()).await }.boxed_local();
-        Self { running, events, stop, job, etcd, s3 }
+        self.running = async move { capture(&own, &tell, stop.notified()).await }.boxed_local();
+        self.events = events;
     }
 
     async fn run_until(&mut self, is_awaited: impl Fn(&CaptureEvent) -> bool) {
@@ -157,6 +165,32 @@ async fn a_capture_that_stops_reports_what_it_uploaded_to_an_emptied_bucket() {
     rig.stop.notify_one();
     let Err(HistoryError::Unstored { revisions, why, .. }) = rig.running.await else { panic!() };
     assert!(revisions.last == written && why.contains("no longer exists"), "{revisions}: {why}");
+}
+
+#[tokio::test]
+async fn a_capture_resumes_from_its_spool_while_the_store_hangs_or_the_repository_is_gone() {
+    let mut rig = Rig::new();
+    let (store, faults) = stores::testing::faulty(rig.job.target.store.clone());
+    rig.job.target.store = store.clone();
+    rig.restart();
+    rig.run_until_surveyed().await;
+    let written = rig.write().await;
+    rig.job.known_repository = Some(Repository::open(store).await.unwrap().id().to_owned());
+    faults.cut_at(0);
+    rig.run_until(|it| {
+        matches!(it, CaptureEvent::Failed { activity: CaptureActivity::Upload, .. })
+    })
+    .await;
+
+    faults.hang_at(0);
+    for _ in 0..2 {
+        rig.restart();
+        rig.run_until(|it| matches!(it, CaptureEvent::Watching { after, .. } if *after == written))
+            .await;
+        rig.run_until(|it| matches!(it, CaptureEvent::Spooled { .. })).await;
+        faults.heal();
+        rig.empty_bucket().await;
+    }
 }
 
 #[tokio::test]

@@ -38,6 +38,16 @@ pub enum CaptureEvent {
     LeftInSpool {
         dir: PathBuf,
     },
+    /// Segments up to revision `last` are kept in `dir`, because the repository lacks their timeline.
+    Orphaned {
+        dir: PathBuf,
+        last: Revision,
+        bytes: u64,
+    },
+    Reclaimed {
+        dir: PathBuf,
+    },
+    Discarded(RevisionRange),
     Behind {
         endpoint: Endpoint,
         revisions: RevisionRange,
@@ -93,6 +103,8 @@ pub enum CaptureActivity {
     Spool,
     #[strum(to_string = "store segments")]
     Upload,
+    #[strum(to_string = "move the spooled segments of a lost repository")]
+    SetAside,
     #[strum(to_string = "list the repository")]
     List,
     #[strum(to_string = "create a base backup")]
@@ -116,6 +128,8 @@ impl CaptureEvent {
             | Self::Proxy(_)
             | Self::SpoolFull { .. }
             | Self::LeftInSpool { .. }
+            | Self::Orphaned { .. }
+            | Self::Discarded(_)
             | Self::Behind { .. }
             | Self::StoppedBehind(_)
             | Self::StoppedUnproved(_)
@@ -176,6 +190,21 @@ impl fmt::Display for CaptureEvent {
                 f,
                 "some segments were not uploaded; the next capture will upload them from {}",
                 dir.display()
+            ),
+            Self::Orphaned { dir, last, bytes } => write!(
+                f,
+                "spooled segments up to revision {last} ({}) belong to a timeline that the repository does not have, and are kept in {}; restore the lost repository to upload them, or delete that directory (docs/restore/deleted-repository.md)",
+                humanize_bytes(*bytes),
+                dir.display()
+            ),
+            Self::Reclaimed { dir } => write!(
+                f,
+                "uploading the segments from {}: the repository has their timeline again",
+                dir.display()
+            ),
+            Self::Discarded(revisions) => write!(
+                f,
+                "discarded {revisions} from memory: the repository does not have their timeline, and the spool could not be written"
             ),
             Self::Behind { endpoint, revisions } => write!(
                 f,

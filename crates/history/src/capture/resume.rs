@@ -10,14 +10,20 @@ use etcd_live::{Candidate, Connection, Header, LiveError};
 use etcd_schema::ClusterId;
 use jiff::Timestamp;
 use repository::{
-    Manifest,
+    Manifest, RepositoryError,
     history::{
         AuthState, BASE_SKEW_MAX, BlockIndex, HistoryCatalog, TimelineHistory, TimelineId,
         TimelineStart,
     },
+    layout::MARKER,
     listing::Listing,
 };
+use std::time::Duration;
+use tokio::time::timeout;
 use units::Revision;
+
+/// How long a capture that can resume from its spool waits for the store's first response.
+const STORE_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where a recording begins.
 pub(super) struct RecordingStart {
@@ -38,38 +44,73 @@ struct LiveState {
 }
 
 impl Capture<'_> {
+    /// Like [`find_start`](Self::find_start), but does not wait for the retries of a silent store
+    /// if etcd can confirm that it continues the spool. Later starts must not do this: a slow store
+    /// would send them back to the timeline that they have just left.
+    pub(super) async fn find_first_start(&self) -> Result<RecordingStart, HistoryError> {
+        let (live, spooled) = (self.ask_cluster().await?, self.read_spool_end()?);
+        if let Some(index) = &spooled
+            && index.fingerprint != 0
+            && self.is_store_silent().await
+            && live.can_repeat(index.revisions().last).await
+        {
+            return Ok(live.start_after(self.resume_spool(index.clone())));
+        }
+        self.choose_start(&live, spooled, None).await
+    }
+
     /// `ended` is a timeline that the cluster has left, and how that was seen.
     pub(super) async fn find_start(
         &self,
         ended: Option<&(TimelineId, String)>,
     ) -> Result<RecordingStart, HistoryError> {
         let live = self.ask_cluster().await?;
-        // The spool comes first: what leaves it meanwhile is in the repository by then.
+        self.choose_start(&live, self.read_spool_end()?, ended).await
+    }
+
+    /// Call this before reading the repository: what leaves the spool meanwhile is there by then.
+    fn read_spool_end(&self) -> Result<Option<BlockIndex>, HistoryError> {
         let names = self.spool.list()?;
         let last_live = names.iter().max_by_key(|name| name.until).map(|name| name.timeline);
         let spooled = names.iter().rfind(|name| Some(name.timeline) == last_live);
         let spooled = spooled.map(|name| self.spool.read(name)).transpose()?;
-        let spooled = spooled.and_then(|mut blocks| blocks.pop()).map(|block| block.index);
-        let index = match (self.find_stored_start(&live, spooled.as_ref(), ended).await, spooled) {
+        Ok(spooled.and_then(|mut blocks| blocks.pop()).map(|block| block.index))
+    }
+
+    async fn is_store_silent(&self) -> bool {
+        match timeout(STORE_PROBE_TIMEOUT, self.job.target.store.size(MARKER)).await {
+            Ok(response) => response.is_err_and(|error| error.is_unreachable()),
+            Err(_) => true,
+        }
+    }
+
+    fn resume_spool(&self, index: BlockIndex) -> BlockIndex {
+        let (timeline, after) = (index.timeline, index.revisions().last);
+        (self.tell)(CaptureEvent::Resumed { timeline, after });
+        index
+    }
+
+    async fn choose_start(
+        &self,
+        live: &LiveState,
+        spooled: Option<BlockIndex>,
+        ended: Option<&(TimelineId, String)>,
+    ) -> Result<RecordingStart, HistoryError> {
+        // A disk that is not mounted looks like a repository that is gone.
+        let is_outage = |error: &HistoryError| {
+            error.kind() == FailureKind::StoreUnreachable
+                || matches!(error, HistoryError::Repository(RepositoryError::Gone { .. }))
+        };
+        let index = match (self.find_stored_start(live, spooled.as_ref(), ended).await, spooled) {
             // The watch will show by the fingerprint whether this is still the same cluster.
             (Err(error), Some(spooled))
-                if error.kind() == FailureKind::StoreUnreachable
-                    && ended.is_none()
-                    && spooled.fingerprint != 0 =>
+                if is_outage(&error) && ended.is_none() && spooled.fingerprint != 0 =>
             {
-                spooled
+                self.resume_spool(spooled)
             }
             (found, _) => found?,
         };
-        // A clock that was once far ahead must not date all that follows.
-        Ok(RecordingStart {
-            index: BlockIndex {
-                until: index.until.min(live.time),
-                caught_up: index.caught_up.min(live.time),
-                ..index
-            },
-            cluster_id: live.header.cluster_id,
-        })
+        Ok(live.start_after(index))
     }
 
     async fn ask_cluster(&self) -> Result<LiveState, HistoryError> {
@@ -262,6 +303,20 @@ impl Recording<'_> {
 }
 
 impl LiveState {
+    fn start_after(&self, index: BlockIndex) -> RecordingStart {
+        // A clock that was once far ahead must not date all that follows.
+        let (until, caught_up) = (index.until.min(self.time), index.caught_up.min(self.time));
+        let index = BlockIndex { until, caught_up, ..index };
+        RecordingStart { index, cluster_id: self.header.cluster_id }
+    }
+
+    /// Whether a watch can deliver this revision again, to be compared with its fingerprint.
+    async fn can_repeat(&self, revision: Revision) -> bool {
+        let before = Revision(revision.0 - 1);
+        revision <= self.header.revision
+            && self.connection.find_compact_revision(before).await.is_ok_and(|to| to == before)
+    }
+
     /// Explains why the cluster cannot continue the timeline that has its id, if backups show that.
     async fn find_divergence(
         &self,

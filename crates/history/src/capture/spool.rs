@@ -224,8 +224,9 @@ impl SegmentSpool {
         Ok(())
     }
 
-    pub(super) fn remove_from_memory(&self, name: &SegmentName) {
-        self.overflow().segments.remove(name);
+    /// Returns whether the segment was in memory.
+    pub(super) fn remove_from_memory(&self, name: &SegmentName) -> bool {
+        self.overflow().segments.remove(name).is_some()
     }
 
     fn overflow(&self) -> MutexGuard<'_, Overflow> {
@@ -267,7 +268,7 @@ pub(super) fn parse_file_name(entry: &fs::DirEntry) -> Option<SegmentName> {
     SegmentName::parse(&entry.file_name().to_str()?.replace('_', "/"))
 }
 
-fn unless_gone<T: Default>(outcome: io::Result<T>) -> io::Result<T> {
+pub(super) fn unless_gone<T: Default>(outcome: io::Result<T>) -> io::Result<T> {
     outcome.or_else(|error| {
         if error.kind() == io::ErrorKind::NotFound { Ok(T::default()) } else { Err(error) }
     })

@@ -183,6 +183,7 @@ impl<'c> Recording<'c> {
             return None;
         };
         capture.record_check(&access.repository, self.timeline);
+        capture.reclaim_orphans(&survey.catalog).await;
         if let Some(need) = self.find_base_need(timeline, survey.listing) {
             if was_backup_pending || self.is_backup_pending() {
                 return Some(NextRound::AfterBackup);

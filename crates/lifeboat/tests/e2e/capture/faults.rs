@@ -262,6 +262,40 @@ fn the_spool_is_bounded_and_what_it_has_no_room_for_comes_later() {
 }
 
 #[test]
+fn a_full_spool_of_a_lost_repository_blocks_nothing_and_is_uploaded_if_that_returns() {
+    const FLAGS: &str = "--segment-age 1s --max-spool-size 1MiB";
+    let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    let (mut writer, mut random) = (Workload::new(&cluster, 1), SplitMix(1));
+    let rename = |from, to| {
+        std::fs::rename(cluster.folder().join(from), cluster.folder().join(to)).unwrap();
+    };
+    let capture = RunningCapture::start(&cluster, FLAGS);
+    capture.wait_until_stored(&cluster, 1);
+    rename("repo", "lost");
+    writer.put("noise", &Vec::from_iter((0..1 << 17).flat_map(|_| random.draw().to_le_bytes())));
+    capture.wait_for_line("the spool is full");
+    drop(capture);
+
+    let capture = RunningCapture::start(&cluster, FLAGS);
+    capture.wait_for_line("segments up to revision 2 ");
+    capture.wait_for_line("created base backup");
+    writer.put("after", b"the loss");
+    capture.wait_until_stored(&cluster, writer.revision);
+    capture.stop();
+
+    // Now only the spool has revision 2.
+    writer.compact(writer.revision);
+    rename("repo", "replacement");
+    rename("lost", "repo");
+    let capture = RunningCapture::start(&cluster, FLAGS);
+    capture.wait_for_line("/orphaned/0001-");
+    capture.wait_for_line("has their timeline again");
+    capture.stop();
+    let (snapshot, _) = replay(&cluster, "revision:2");
+    assert_eq!((snapshot.survey().revision().0, snapshot.live_keys().unwrap()), (2, 1));
+}
+
+#[test]
 fn what_a_killed_capture_has_spooled_is_stored_though_etcd_is_gone() {
     let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     let capture = RunningCapture::start(&cluster, "--segment-age 5m");
