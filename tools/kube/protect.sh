@@ -4,7 +4,8 @@
 #
 # Installs the .deb and runs `lifeboat init`. Backups and history must continue after a certificate
 # renewal, a rotation of the store's keys and a power loss. Then etcd's data, /etc/kubernetes and the
-# kubelet's files are deleted, and the cluster is recovered by running the recovery sheet as printed.
+# kubelet's files are deleted, and kubeadm creates another CA and service account key. The recovery
+# sheet, run as printed, must restore the cluster with its own.
 # Without LIFEBOAT_EXHAUSTIVE=1, the reboot is skipped, and the test ends when the API server is back.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -75,15 +76,21 @@ fi
 # --- total loss; the last object is in no backup, only in history
 kubectl create configmap latest >/dev/null
 pause=1 until_true 60 'history has the last object' is_recorded latest
+own_keys() { inside sh -c 'cd /etc/kubernetes/pki && sha256sum ca.crt sa.key'; }
+keys=$(own_keys)
 cut_power
 rm -rf "$NODE"/disk/{var/lib/etcd,etc/kubernetes,etc/lifeboat,var/lib/lifeboat,var/cache/lifeboat} \
   "$NODE"/kubelet/{pki,config.yaml,instance-config.yaml,kubeadm-flags.env}
 power_on
+inside kubeadm init phase certs ca --config /etc/kubeadm.yaml >"$work/certs.log" 2>&1
+inside kubeadm init phase certs sa >>"$work/certs.log" 2>&1
 
 started=$SECONDS
 with_key second sh -c "cd '$work/recovery' && sh ../sheet"
 until_true 120 'the API server responds' kubectl get configmap latest --request-timeout=2s
-say "recovered with the sheet's $(grep -v '^set ' "$work/sheet" | grep -c '^[[a-z]') commands in $((SECONDS - started)) s"
+say "recovered with the sheet in $((SECONDS - started)) s"
+[ "$(own_keys)" = "$keys" ] || fail 'the cluster has another CA or service account key'
+inside sh -c 'test -s /var/backups/lifeboat-*/etc/kubernetes/pki/ca.key' || fail 'the replaced CA was not kept'
 [ "$(inside stat -c %a / /etc /var/lib | sort -u)" = 755 ] || fail 'the sheet changed system directories'
 is_exhaustive || exit 0
 

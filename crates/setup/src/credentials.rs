@@ -3,7 +3,7 @@
 //! Access keys go into files, because the daemon rereads those after a rotation. Other variables
 //! go into the unit's environment file.
 
-use crate::{FileContent, SetupWarning};
+use crate::{Change, FileContent, SetupWarning};
 use settings::ENVIRONMENT_FILE;
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
@@ -33,6 +33,17 @@ pub(crate) fn key_variables(url: &str) -> impl Iterator<Item = (&'static str, &'
     let names = stores::credential_variables(url);
     let provider = KEY_VARIABLES.into_iter().find(|provider| names.contains(&provider[0]));
     FILE_NAMES.into_iter().zip(provider.into_iter().flatten())
+}
+
+/// Returns the variables that the service will have once `changes` are made.
+pub(crate) fn service_variables(changes: &[Change]) -> BTreeMap<String, String> {
+    let path = Path::new(ENVIRONMENT_FILE);
+    let planned = changes.iter().find_map(|change| match change {
+        Change::Write(file) if file.path == path => Some(file.text.clone()),
+        _ => None,
+    });
+    let text = planned.or_else(|| userfile::read_text(path).ok()).unwrap_or_default();
+    etcd_launch::parse_environment_file(&text).into_iter().collect()
 }
 
 /// How the caller accesses a store.

@@ -21,6 +21,7 @@ pub(crate) struct LocalEtcd {
     pub(crate) manager: Manager,
     /// Client URLs to try, in order.
     pub(crate) endpoints: Vec<String>,
+    pub(crate) peer_urls: Vec<String>,
     pub(crate) tls: TlsOptions,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) wal_dir: Option<PathBuf>,
@@ -28,6 +29,8 @@ pub(crate) struct LocalEtcd {
     pub(crate) include: Vec<PathBuf>,
     /// Units that use etcd, in the order in which they start.
     pub(crate) client_units: Vec<String>,
+    /// The readiness URL of the API server on this host.
+    pub(crate) ready_url: Option<String>,
 }
 
 /// What starts and stops etcd.
@@ -104,11 +107,13 @@ impl LocalEtcd {
             title: etcd.title.clone(),
             manager: etcd.service.clone().map_or(Manager::Unknown, Manager::Service),
             endpoints,
+            peer_urls: etcd.config.peer_urls(),
             include: include::for_etcd(etcd, &tls, &client_units, root),
             tls,
             data_dir: etcd.data_dir.clone(),
             wal_dir: etcd.wal_dir.clone(),
             client_units,
+            ready_url: report.clients.iter().find_map(|client| client.ready.clone()),
         }
     }
 

@@ -96,9 +96,11 @@ impl SetupPlan {
         {
             draft.changes.push(Change::StartService);
         }
+        let environment = crate::credentials::service_variables(&draft.changes);
+        let Draft { settings, cluster, etcd, live, .. } = &draft;
         Ok(Self {
             found: draft.describe_etcd(),
-            sheet: sheet::render(&draft.settings, &draft.cluster, &draft.etcd, &draft.live),
+            sheet: sheet::render(settings, cluster, etcd, live, &environment),
             cluster: draft.cluster.name,
             config: draft.config,
             changes: draft.changes,
@@ -323,6 +325,7 @@ fn select_repository<'s>(
         let Some(wanted) = wanted else { return true };
         let directory = local_repository::directory_of(wanted);
         [&repository.name, &repository.url].iter().any(|text| *text == wanted)
+            || sheet::configured_url(repository) == wanted
             || directory.is_some() && directory == local_repository::directory_of(&repository.url)
     };
     let mut used = cluster.repositories.iter().filter_map(|name| settings.repository(name));

@@ -2,50 +2,52 @@
 //!
 //! It is shell code with comments, and contains no secret. People paste all of it, so the steps run
 //! in a subshell that stops at the first failure, and a command that needs a decision, or belongs
-//! on another host, is commented out.
+//! on another host, is commented out or needs an argument.
+
+mod location;
+mod steps;
+
+pub(crate) use location::configured_url;
 
 use crate::{
     cluster::LiveCluster,
     host::{LocalEtcd, Manager},
 };
 use hosts::{
-    discover::host_of_url,
     platform::{ExportSource, Installation, Procedure, ProcedureInput},
     quote, quote_path,
-    spec::Service,
 };
+use location::Location;
 use settings::{ClusterSettings, RepositorySettings, Settings};
+use std::collections::BTreeMap;
+use steps::{StepInput, Steps};
 
-/// Copies back the included files that are missing. A file that exists may be newer than the
-/// backup, like an encryption configuration that has since got another key.
-const COPY_FILES: &str = "tar -C files -cf - . | tar -C / -xf - --skip-old-files";
-
-const STOP_CONTROL_PLANE: &str = "crictl ps -q --label io.kubernetes.pod.namespace=kube-system \\
-  --name '^(etcd|kube-(apiserver|controller-manager|scheduler))$' | xargs -r crictl stop";
-
+/// `environment` has the variables of the service.
 pub(crate) fn render(
     settings: &Settings,
     cluster: &ClusterSettings,
     etcd: &LocalEtcd,
     live: &LiveCluster,
+    environment: &BTreeMap<String, String>,
 ) -> String {
     let name = cluster.history_repository().unwrap_or(&cluster.repositories[0]);
     let repository = settings.repository(name).expect("the settings were checked");
-    let url = full_url(repository);
+    let location = Location::of(repository, environment);
+    let url = &quote(&location.url);
     let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };
-    let source = format!("--repo {} --cluster {}{identity}", quote(&url), cluster.name);
+    let source = &format!("--repo {url} --cluster {}{identity}", cluster.name);
     let mut lines = vec![
         format!("# Recovery sheet for the etcd cluster {}. Keep it off this host.", cluster.name),
         "#".to_owned(),
     ];
     let used = cluster.repositories.iter().filter_map(|name| settings.repository(name));
-    lines.extend(used.map(|repository| format!("# Backups:  {}", full_url(repository))));
-    if !stores::credential_variables(&url).is_empty() {
+    lines.extend(used.map(|used| format!("# Backups:  {}", Location::of(used, environment).url)));
+    if !stores::credential_variables(&location.url).is_empty() {
         lines.push(
             "#           Export the store's credentials first. They are not on this sheet.".into(),
         );
     }
-    let variables = crate::credentials::key_variables(&url);
+    let variables = crate::credentials::key_variables(&location.url);
     for (name, variable) in variables {
         if let Some(file) = repository.credential_files.get(name) {
             lines.push(format!(
@@ -53,6 +55,9 @@ pub(crate) fn render(
                 quote_path(file)
             ));
         }
+    }
+    for file in &location.files {
+        lines.push(format!("#           Keep a copy of {file}, and put it back first."));
     }
     for key in &repository.recipients {
         lines.push(format!("# Key:      the private key for {key}"));
@@ -67,131 +72,61 @@ pub(crate) fn render(
     lines.push(format!("# Version:  etcd {}", live.version));
     // Member names come from etcd, and a line break in one would end its comment.
     let header: Vec<_> = lines.iter().map(|line| line.replace(char::is_control, " ")).collect();
-    let steps = match &etcd.manager {
-        Manager::Platform(installation) => platform_steps(installation, live, &source),
-        _ => single_member_steps(etcd, live, &source)
-            .unwrap_or_else(|| cluster_steps(cluster, live, &quote(&url), identity, &source)),
-    };
-    let user = cluster.user.as_deref().map(|user| format!(" --user {}", quote(user)));
-    let directory = if identity.is_empty() { "" } else { " that has the key as key.txt" };
-    // Without a private key on the host, `init` must not be given one.
-    let resume = match &repository.recipients[..] {
-        [key, ..] if repository.identities.is_empty() => {
-            source.replace(identity, &format!(" --recipient {key}"))
+    let (Steps { usage, script }, place_of_flag) = match &etcd.manager {
+        Manager::Platform(installation) => {
+            let usage = "# Run this as root, in a new directory.".to_owned();
+            let script = platform_steps(installation, live, source);
+            (Steps { usage, script }, " to each command that names the repository")
         }
-        _ => source,
+        _ => (StepInput { cluster, etcd, live, url, identity, source }.to_steps(), ""),
+    };
+    let key = match identity {
+        "" => "",
+        _ => "\n# The current directory must have the private key as key.txt.",
     };
     format!(
         "{}
 #
-# Run this as root, in a new directory{directory}.
-# To restore an earlier time, add --at 'time:2 hours ago' to each command that names the repository.
+{usage}
+#{key}
+# To restore an earlier time, add --at 'time:2 hours ago'{place_of_flag}.
 # If etcd has restarted with no data, the latest point is empty too: use the --at that the warning
 # suggests, and first run `systemctl stop lifeboat` on every host.
 (
 set -e
 
-{steps}
+{script}
 )
 
-# Once etcd is healthy, check `lifeboat status`. If the service is not running, resume it first:
-#      lifeboat init --yes {resume}{}
+# Once etcd is healthy, check `lifeboat status` on each host. If the service is not running, resume it:
+#      {}
 ",
         header.join("\n"),
-        user.unwrap_or_default().replace(char::is_control, " ")
+        resume_command(cluster, repository, &location).replace(char::is_control, " ")
     )
 }
 
-/// Returns the URL with the repository's `options`, so that it works without the config file.
-fn full_url(repository: &RepositorySettings) -> String {
-    if repository.options.is_empty() {
-        return repository.url.clone();
-    }
-    let mut query = url::form_urlencoded::Serializer::new(String::new());
-    let query = query.extend_pairs(&repository.options).finish();
-    // Of two values for an option, the later one counts, and that must be the URL's own.
-    match repository.url.split_once('?') {
-        Some((base, own)) => format!("{base}?{query}&{own}"),
-        None => format!("{}?{query}", repository.url),
-    }
-}
-
-/// Returns none if the host's layout needs `recover` or a manual restore.
-fn single_member_steps(etcd: &LocalEtcd, live: &LiveCluster, source: &str) -> Option<String> {
-    let data_dir = etcd.data_dir.as_deref().filter(|_| live.members.len() == 1)?;
-    let (Manager::Service(service), None) = (&etcd.manager, &etcd.wal_dir) else { return None };
-    let copy = format!(
-        "# Copy back the certificates and configuration that are missing. Existing files are kept, so
-# on a new host, first delete the packages' defaults, such as /etc/default/etcd.
-[ ! -d files ] || {COPY_FILES}"
-    );
-    let stopping = "# Stop etcd and its clients.";
-    // The kubelet starts etcd as soon as its manifest is back, but a unit must be back to be
-    // stopped.
-    let (prepare, start) = match service {
-        Service::StaticPod(_) => (
-            format!("{stopping}\nsystemctl stop kubelet\n{STOP_CONTROL_PLANE}\n\n{copy}"),
-            "systemctl enable --now kubelet".to_owned(),
-        ),
-        Service::Systemd(unit) => {
-            let units: Vec<_> =
-                [unit].into_iter().chain(&etcd.client_units).map(|u| quote(u)).collect();
-            let units = units.join(" ");
-            (
-                format!("{copy}\nsystemctl daemon-reload\n\n{stopping}\nsystemctl stop {units}"),
-                format!("systemctl enable --now {units}"),
-            )
-        }
-        Service::Command(commands) => {
-            (format!("{stopping}\n{}\n\n{copy}", commands.stop), commands.start.clone())
-        }
-    };
-    let owner =
-        crate::service::run("stat", &["-L", "-c", "%U:%G %u:%g", data_dir.to_str()?]).ok()?;
-    let (names, numbers) = owner.trim().split_once(' ')?;
-    // The user of a container has no name on the host.
-    let owner = if names.contains("UNKNOWN") { numbers } else { names };
-    let (data_dir, owner) = (quote_path(data_dir), quote(owner));
-    Some(format!(
-        "# On this host, or on a new one with the same name, address and packages:
-lifeboat restore {source} \\
-  --data-dir restored --include-to files
-
-{prepare}
-
-# Put the data in place and start. Old data is kept as member.~N~.
-mkdir -p -m 700 {data_dir}
-mv --backup=numbered restored/member {data_dir}/
-chown -R {owner} {data_dir}
-{start}"
-    ))
-}
-
-fn cluster_steps(
+/// The config file is restored but the environment file is not, so `init` gets its variables again.
+fn resume_command(
     cluster: &ClusterSettings,
-    live: &LiveCluster,
-    url: &str,
-    identity: &str,
-    source: &str,
+    repository: &RepositorySettings,
+    location: &Location,
 ) -> String {
-    let hosts = live.members.iter().filter_map(|member| host_of_url(member.peer_urls.first()?));
-    let hosts = hosts.collect::<Vec<_>>().join(",");
-    let (hosts, name) = (quote(if hosts.is_empty() { "HOSTS" } else { &hosts }), &cluster.name);
+    let variables = location.variables.iter();
+    let variables: String =
+        variables.map(|(name, value)| format!("{name}={} ", quote(value))).collect();
+    let key = match &repository.recipients[..] {
+        [] => String::new(),
+        // Without a private key on the host, `init` must not be given one.
+        [key, ..] if repository.identities.is_empty() => format!(" --recipient {key}"),
+        _ => " --identity key.txt".to_owned(),
+    };
+    let user = cluster.user.as_deref().map(|user| format!(" --user {}", quote(user)));
     format!(
-        "# If only one member is lost, do not restore. Replace it, in a new directory:
-#      lifeboat recover replace {name}.yaml MEMBER --cluster {name} --discover {hosts}
-
-# If the hosts are lost, first extract the CAs and one host's configuration into files/:
-#      lifeboat restore {source} \\
-#        --all-members unused --include-to files
-# Adapt the names, addresses and certificates in files/ to each new host, and copy them there:
-#      {COPY_FILES}
-
-# Restore all members from any machine with SSH access. If etcd is running, add --allow-healthy.
-[ -e {name}.yaml ] || lifeboat recover plan {name}.yaml --cluster {name} --backup {url} \\
-  --discover {hosts}
-lifeboat recover run {name}.yaml --backup {url}{identity}
-# Check the cluster. Then run `lifeboat recover commit {name}`, or `rollback` to undo it."
+        "{variables}lifeboat init --yes --repo {} --cluster {}{key}{}",
+        quote(&configured_url(repository)),
+        cluster.name,
+        user.unwrap_or_default()
     )
 }
 
@@ -230,7 +165,7 @@ mod tests {
         let member = etcd_live::Member { name: "m\necho ran".to_owned(), ..Default::default() };
         let live = LiveCluster { members: vec![member; members], ..LiveCluster::default() };
         let etcd = LocalEtcd { manager, ..LocalEtcd::default() };
-        let sheet = render(&settings, &settings.clusters[0], &etcd, &live);
+        let sheet = render(&settings, &settings.clusters[0], &etcd, &live, &BTreeMap::new());
         let directory = tempfile::tempdir().unwrap();
         let programs = "systemctl k3s rke2 rke2-killall.sh k0s snap install mv cp rm tar";
         let script = format!(

@@ -1,7 +1,8 @@
 //! `lifeboat init` on hosts with systemd. `tools/kube/protect.sh` covers a kubeadm host.
 
+use std::{os::unix::fs::PermissionsExt, path::Path, process::Command};
 use testbed::{
-    Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, S3, from_environment, until,
+    Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, Run, S3, from_environment, until,
 };
 
 use crate::stripped_binary;
@@ -17,6 +18,20 @@ fn install(host: &Host) {
 fn init_command(repo: &str, identity: Identity) -> String {
     let variables = identity.env().into_iter().map(|(name, value)| format!("{name}={value} "));
     format!("{}lifeboat init --repo '{repo}'", variables.collect::<String>())
+}
+
+/// Leaves the host as Debian's package does: etcd runs on its defaults, and its user has other IDs.
+fn reinstall(host: &Host) {
+    host.ssh(
+        "systemctl stop etcd && rm -rf /etc/lifeboat /etc/etcd /var/lib/etcd/* \
+         /var/lib/lifeboat /etc/systemd/system/etcd.service.d && echo '# defaults' >/etc/default/etcd && \
+         groupmod -g 770 etcd && usermod -u 770 etcd && chown etcd: /var/lib/etcd && \
+         systemctl daemon-reload && systemctl start etcd",
+    );
+}
+
+fn resume_command(sheet: &str) -> &str {
+    sheet.trim_end().lines().last().unwrap().trim_start_matches('#')
 }
 
 #[test]
@@ -134,7 +149,8 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     let cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
     let host = &hosts[0];
     install(host);
-    host.write("/etc/systemd/system/etcd.service.d/newer.conf", "# in the backup\n");
+    const ENCRYPTION: &str = "# kind: EncryptionConfiguration\n# - secret: older\n";
+    host.write("/etc/etcd/pki/keys.yaml", ENCRYPTION);
     let init = host.ssh("lifeboat init --yes --repo '/srv/etcd backups'");
     let sheet = init.stderr_has(&["/srv/etcd backups is on etcd's own disk"]).stdout;
     host.write("/srv/sheet", &sheet);
@@ -146,20 +162,101 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     // A stopping capture records the hash that a base needs. The base has no files of its own.
     host.ssh("systemctl stop lifeboat && lifeboat history base | grep ^created");
 
-    host.ssh(
-        "cp /etc/lifeboat/key.txt /srv && systemctl stop lifeboat etcd && \
-         rm -r /etc/lifeboat /etc/etcd /etc/default/etcd /var/lib/etcd/* /var/lib/lifeboat",
-    );
-    host.write("/etc/systemd/system/etcd.service.d/newer.conf", "# newer than the backup\n");
+    host.ssh("cp /etc/lifeboat/key.txt /srv");
+    reinstall(host);
+    host.write("/etc/etcd/pki/ca.pem", "another CA\n");
+    host.write("/etc/etcd/pki/keys.yaml", format!("{ENCRYPTION}# - secret: newer\n"));
     // Without the key, nothing after the first command may run.
+    let started = host.active_since("etcd");
     host.try_ssh("sh /srv/sheet").code_is(2);
-    assert!(!host.is_active("etcd"));
-    host.ssh("cd /srv && sh sheet").stderr_has(&["the included files are those of backup"]);
-    let resume = sheet.trim_end().lines().last().unwrap().trim_start_matches('#');
-    host.ssh(&format!("cd /srv && {resume} && lifeboat status"));
-    host.ssh("grep -q newer /etc/systemd/system/etcd.service.d/newer.conf");
+    host.ssh("cd /srv && sh sheet --dry-run");
+    assert_eq!(host.active_since("etcd"), started);
+
+    // No backup has this drop-in, so it stays, and keeps etcd on the package's defaults.
+    let drop_in = "/etc/systemd/system/etcd.service.d/z.conf";
+    host.write(drop_in, "[Service]\nEnvironmentFile=\nExecStart=\nExecStart=/usr/bin/etcd\n");
+    host.try_ssh("cd /srv && WAIT_SECONDS=0 sh sheet").code_is(1).stderr_has(&[
+        "the included files are those of backup",
+        "replaced /etc/default/etcd",
+        "replaced /etc/etcd/pki/ca.pem",
+        "kept /etc/etcd/pki/keys.yaml",
+        "etcd does not serve the restored revision",
+    ]);
+    host.ssh("grep -q another /var/backups/lifeboat-*/etc/etcd/pki/ca.pem");
+    host.ssh(&format!("grep -q newer /etc/etcd/pki/keys.yaml && rm {drop_in}"));
+
+    host.ssh("cd /srv && sh sheet");
+    cluster.client().put("after-the-restore", "1");
+    let revision = cluster.client().revision();
+    let repeated = host.ssh("cd /srv && sh sheet");
+    assert!(!repeated.stderr.contains("replaced /"), "{repeated}");
+    assert!(cluster.client().revision() > revision);
     assert_eq!(cluster.client().keys_at(cluster.client().revision()), keys);
+    host.ssh(&format!("cd /srv && {} && lifeboat status", resume_command(&sheet)));
     assert_eq!(host.ssh("stat -c %a / /etc /etc/default").stdout, "755\n755\n755\n");
+    assert_eq!(host.ssh("ls /srv").stdout, "etcd backups\nkey.txt\nsheet\n");
+}
+
+#[test]
+fn the_recovery_sheet_restores_three_lost_hosts() {
+    let hosts = Hosts::start(3);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let s3 = S3::start();
+    let proxy = FaultProxy::at(hosts.gateway(), s3.endpoint(), |_| Fault::Pass);
+    let repo = s3.url_through(&proxy.url(), "etcd");
+    let init = init_command(repo.split('?').next().unwrap(), Identity::Admin);
+    let credentials = Identity::Admin.env().into_iter();
+    let credentials: String = credentials.map(|(name, it)| format!("{name}={it} ")).collect();
+    cluster.client().put("key", "1");
+    let keys = cluster.client().keys_at(cluster.client().revision());
+    let key = codec::Identities::generate().1;
+    let (mut sheet, mut backups) = (String::new(), Vec::new());
+    for host in hosts.iter() {
+        install(host);
+        host.write("/srv/key.txt", key.as_bytes());
+        let endpoint = proxy.url();
+        let flags = "--yes --no-service --identity /srv/key.txt";
+        sheet = host.ssh(&format!("AWS_ENDPOINT_URL={endpoint} {init} {flags}")).stdout;
+        let backup = host.ssh("lifeboat backup --json").json();
+        backups.push(backup["results"][0]["name"].as_str().unwrap().to_owned());
+    }
+    assert!(sheet.contains(&format!("?endpoint={}", proxy.url())), "{sheet}");
+    assert!(!sheet.contains(Identity::Admin.secret()), "{sheet}");
+    for host in hosts.iter() {
+        reinstall(host);
+        host.write("/srv/sheet", &sheet);
+    }
+
+    let admin = hosts.folder();
+    std::fs::write(admin.join("key.txt"), key.as_bytes()).unwrap();
+    let path = std::env::var("PATH").unwrap();
+    let ssh = format!("#!/bin/sh\nPATH='{path}' exec ssh -F {:?} \"$@\"\n", hosts.ssh_config());
+    std::fs::write(admin.join("ssh"), ssh).unwrap();
+    std::fs::set_permissions(admin.join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
+    let build = Path::new(env!("CARGO_BIN_EXE_lifeboat")).parent().unwrap();
+    let recover = || {
+        let mut sh = Command::new("sh");
+        sh.args(["-c", &sheet, "sheet", "--yes", "--agent"]).arg(hosts.lifeboat_launcher());
+        sh.env("PATH", format!("{}:{}:{path}", admin.display(), build.display()));
+        sh.env("LIFEBOAT_STATE_DIR", admin.join("state")).envs(Identity::Admin.env());
+        Run::of(sh.current_dir(&admin))
+    };
+    recover().code_is(1).stderr_has(&["needs step 1", "/etc/etcd/pki/ca.pem"]);
+
+    // No backup is from this host name, so the files are those of the backup that is named.
+    let files = |backup: &str| format!("cd /srv && {credentials}sh sheet files --at {backup}");
+    let renamed = format!("unshare -u sh -c 'hostname other && {}'", files(&backups[1]));
+    let other = format!("the files of the host at {}", hosts[1].address());
+    hosts[0].try_ssh(&renamed).code_is(1).stderr_has(&[&other]);
+    assert!(hosts[0].is_active("etcd") && !hosts[0].path("/etc/etcd").exists());
+
+    for (host, backup) in hosts.iter().zip(&backups) {
+        host.ssh(&files(backup));
+    }
+    recover().ok();
+    assert_eq!(cluster.client().keys_at(cluster.client().revision()), keys);
+    let resume = resume_command(&sheet);
+    hosts[0].ssh(&format!("cd /srv && {credentials}{resume} --no-service && lifeboat backup"));
 }
 
 #[test]
