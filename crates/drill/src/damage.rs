@@ -1,9 +1,9 @@
 //! Records damage that a drill has found, so that restores avoid it and `status` keeps reporting it.
 
 use crate::{DrillError, recorder::Recorder};
-use history::{ProofOptions, ProofReport};
+use history::{HistoryAccess, ProofOptions, ProofReport};
 use jobs::verify::{VerifyRequest, VerifyScope};
-use repository::drills::DrillCause;
+use repository::{BackupId, drills::DrillCause};
 use source::RepositoryPoint;
 
 /// If `error` reports damage, verifies the point's backup and then the history. Either may be at
@@ -18,10 +18,7 @@ pub(crate) async fn record_damage(
         return;
     }
     let id = backup.id();
-    let scope = VerifyScope::Suspect(id);
-    let request = VerifyRequest::new(&access.repository, &access.cluster, &access.spool_dir, scope);
-    let checked = request.run(&access.identities).await.unwrap_or_default();
-    if checked.sound > 0 {
+    if verify_backup(id, access, recorder).await {
         // The damaged part may have passed an earlier verification.
         let verified = access.verify(ProofOptions { again: true, record: true }).await;
         recorder.warn(match verified.as_ref().ok().and_then(ProofReport::find_damage) {
@@ -30,9 +27,25 @@ pub(crate) async fn record_damage(
             }
             None => format!("backup {id} is intact; run `lifeboat verify` to check the history"),
         });
-    } else if checked.damaged.is_empty() || !checked.unrecorded.is_empty() {
+    }
+}
+
+/// Marks a backup as damaged if a verification confirms it. Returns true if it is intact.
+pub(crate) async fn verify_backup(
+    id: BackupId,
+    access: &HistoryAccess,
+    recorder: &Recorder,
+) -> bool {
+    let scope = VerifyScope::Suspect(id);
+    let request = VerifyRequest::new(&access.repository, &access.cluster, &access.spool_dir, scope);
+    let checked = request.run(&access.identities).await.unwrap_or_default();
+    if checked.sound > 0 {
+        return true;
+    }
+    if checked.damaged.is_empty() || !checked.unrecorded.is_empty() {
         recorder.warn(format!("the damage was not recorded; run `lifeboat verify {id}`"));
     } else {
         recorder.warn(format!("backup {id} is now marked as damaged"));
     }
+    false
 }

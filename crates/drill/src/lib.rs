@@ -9,6 +9,8 @@ mod data;
 mod error;
 mod etcd;
 mod find_etcd;
+mod included;
+mod latest;
 mod point;
 mod process;
 mod pruned;
@@ -78,6 +80,9 @@ pub struct Drill {
     pub etcd: Option<PathBuf>,
     /// The API server to start, if any.
     pub api_server: Option<ApiServerOptions>,
+    /// Whether the user keeps the Kubernetes encryption configuration outside the backups. A key
+    /// that they lack is then a warning instead of a failure.
+    pub keys_kept_elsewhere: bool,
     /// Receives each step when it has ended.
     pub on_step: Arc<dyn Fn(&DrillStep) + Send + Sync>,
 }

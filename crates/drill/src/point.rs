@@ -5,8 +5,7 @@ use etcd_schema::EtcdRelease;
 use history::{HistoryError, RestorePoint};
 use repository::{
     drills::{DrillCause, DrillPoint},
-    history::HistoryStatus,
-    listing::{ListedBackup, UnfitReason},
+    listing::ListedBackup,
 };
 use source::{Notice, Notices, ReadOptions, RepositoryPoint};
 
@@ -132,46 +131,6 @@ impl Drill {
         let (at, identities) = (RestorePoint::Latest, || (self.identities)());
         let point = RepositoryPoint::resolve(repository, cluster, &at, identities, &options);
         point.await.ok()?.etcd_version
-    }
-
-    /// Returns the failure of a drill of `latest` if damage or a gap makes newer data unrestorable.
-    pub(crate) async fn find_newer_damage(
-        &self,
-        point: &RepositoryPoint,
-    ) -> Result<Option<DrillError>, HistoryError> {
-        if !matches!(self.target, DrillTarget::Point(RestorePoint::Latest)) {
-            return Ok(None);
-        }
-        // The choice may have listed only the backups and the history near the point.
-        let listing = self.repository.backups(&self.cluster).await?;
-        let status = HistoryStatus::new(&self.repository.history(&self.cluster).await?, &listing);
-        let (chosen, revision) = (&point.chosen, point.chosen.revision());
-        let unfit = listing.backups.iter().filter(|backup| {
-            backup.unfit_reason().is_some_and(|it| !matches!(it, UnfitReason::Unverified))
-        });
-        // Contiguous history makes up for a damaged backup on its way.
-        let is_lost = |id: &repository::BackupId| {
-            id.started() >= chosen.backup.id().started()
-                && (id.at_least() > revision.to_unsigned()
-                    || chosen.replay.is_none() && id.started() > chosen.backup.id().started())
-        };
-        let unreadable = listing.unreadable.iter().map(|backup| backup.id);
-        let backup = unfit.map(|backup| backup.id()).chain(unreadable).filter(is_lost).max();
-        let mut holes = status.timelines.last().into_iter().flat_map(|timeline| &timeline.holes);
-        // A timeline from before a reinitialisation has higher revisions, but earlier times.
-        let started = chosen.backup.manifest.started;
-        let hole = holes.find(|it| it.after.revision >= revision && it.after.time >= started);
-        let problem = match (backup, hole) {
-            (Some(id), _) => format!("the latest backup, {id}, is damaged"),
-            (None, Some(hole)) if hole.is_damage => "the latest history is damaged".to_owned(),
-            (None, Some(_)) => "the latest history follows a gap".to_owned(),
-            (None, None) => return Ok(None),
-        };
-        Ok(Some(DrillError::new(
-            DrillCause::DamagedBackup,
-            format!("{problem}; only the earlier revision {revision} was restored"),
-            "create a new backup, and run `lifeboat verify` to check the others",
-        )))
     }
 }
 

@@ -8,6 +8,9 @@ use std::sync::Arc;
 /// How many points are tried.
 const ATTEMPTS: usize = 3;
 
+/// The steps that download objects of the point.
+const FETCHING_STEPS: [&str; 3] = ["fetch", "included_files", "encryption_keys"];
+
 impl Drill {
     pub(crate) async fn run_despite_pruning(
         &self,
@@ -19,8 +22,9 @@ impl Drill {
             let choosing = self.choose_stored_point(scratch, recorder);
             let point = Arc::new(recorder.step("choose_point", choosing).await?);
             let result = self.run_steps(Arc::clone(&point), scratch, recorder).await;
-            let was_fetching =
-                recorder.update(|report| report.steps.last().is_some_and(|it| it.name == "fetch"));
+            let was_fetching = recorder.update(|report| {
+                report.steps.last().is_some_and(|step| FETCHING_STEPS.contains(&&*step.name))
+            });
             if !was_fetching || !is_pruned(&point).await {
                 return result;
             }

@@ -4,6 +4,7 @@ use crate::{
     Drill, DrillError, api_server, damage, data,
     etcd::ScratchEtcd,
     find_etcd::{EtcdBinary, find_etcd},
+    included,
     recorder::Recorder,
     run_blocking,
     scratch::Scratch,
@@ -21,8 +22,8 @@ impl Drill {
         scratch: &Arc<Scratch>,
         recorder: &Recorder,
     ) -> Result<(), DrillError> {
-        let newer_damage = match self.find_newer_damage(&point).await {
-            Ok(damage) => damage,
+        let not_latest = match self.check_latest(&point.chosen).await {
+            Ok(failure) => failure,
             Err(error) => return recorder.fail("fetch", error.into()).await,
         };
         // Without a key count, history was not read, and may show another version.
@@ -48,12 +49,13 @@ impl Drill {
             let loaded = recorder.step("fetch", fetching).await?;
             let shared = Arc::clone(&point);
             let verifying = run_blocking(move || {
-                let verified = data::verify(loaded, &shared)?;
-                Ok((verified, "all pages and records are intact".to_owned()))
+                let (checked, keys) = data::verify(loaded, &shared)?;
+                let encrypted = checked.find_encrypted_values()?;
+                Ok(((checked, keys, encrypted), "all pages and records are intact".to_owned()))
             });
             recorder.step("verify", verifying).await
         };
-        let (checked, keys) = match loading.await {
+        let (checked, keys, encrypted) = match loading.await {
             Ok(loaded) => loaded,
             Err(error) => {
                 damage::record_damage(&error, &point, recorder).await;
@@ -62,6 +64,8 @@ impl Drill {
         };
         recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(keys.len() as u64)));
         data::record_warnings(&keys, recorder);
+        included::check_files(&point, recorder).await?;
+        self.check_encryption_keys(&encrypted, &point, recorder).await?;
 
         // The manifest of an imported snapshot may have no version.
         let binary = match binary {
@@ -100,7 +104,7 @@ impl Drill {
         recorder.record_recovery_time();
         // Releasing gigabytes of memory and temporary files takes a while.
         run_blocking(move || drop((etcd, keys))).await;
-        match newer_damage {
+        match not_latest {
             Some(error) => recorder.fail("check_latest", error).await,
             None => Ok(()),
         }

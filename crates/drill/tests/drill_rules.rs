@@ -13,7 +13,13 @@ use repository::{
     history::HistoryStatus,
 };
 use serde_json::{Value, json};
-use std::{fs, future, path::PathBuf, process::Command, sync::Arc};
+use std::{
+    fs, future,
+    path::PathBuf,
+    process::Command,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 use stores::Store;
 use testbed::{Run, fixtures::fixture};
 
@@ -53,6 +59,33 @@ impl Site {
         fs::write(path, manifest.to_string()).unwrap();
     }
 
+    /// Backs up a fixture. `files` is the content of the only included file, if there is one.
+    async fn back_up(&self, snapshot: &str, files: Option<&str>) {
+        // A backup of a file is dated by the file's modification time.
+        let (path, included) = (self.path("snapshot"), self.path("included"));
+        fs::write(&path, fs::read(fixture(snapshot)).unwrap()).unwrap();
+        let earlier = self.path("repo/prod/snapshots").read_dir().into_iter().flatten().count();
+        let time = SystemTime::now() - Duration::from_mins(60 - earlier as u64);
+        fs::File::open(&path).unwrap().set_modified(time).unwrap();
+        fs::write(&included, files.unwrap_or_default()).unwrap();
+        let (store, encoding) = (Store::local(self.path("repo")), Encoding::default());
+        let (digest, identities) = (snapshot::DigestRule::Required, Identities::none());
+        let include = Vec::from_iter(files.map(|_| included));
+        let job = backup::Job {
+            cluster: "prod".parse().unwrap(),
+            source: backup::Source::File { path, digest, identities },
+            targets: vec![backup::Target {
+                name: "test".into(),
+                store,
+                encoding,
+                may_expose: false,
+            }],
+            options: backup::Options { include, include_plain: true, ..Default::default() },
+        };
+        let report = backup::run(&job, &backup::Watcher::none(), future::pending()).await;
+        assert_eq!(report.unwrap().failure(), None);
+    }
+
     async fn prepare(&self, at: &str) -> Drill {
         Drill {
             repository: Repository::open(Store::local(self.path("repo"))).await.unwrap(),
@@ -66,6 +99,7 @@ impl Site {
             reserve_backup_space: false,
             etcd: Some(self.path("etcd")),
             api_server: None,
+            keys_kept_elsewhere: false,
             on_step: Arc::new(|_| {}),
         }
     }
@@ -230,6 +264,58 @@ async fn damage_is_marked_on_the_backup_or_on_the_history_whichever_has_it() {
         let in_history = status.timelines[0].holes.iter().any(|hole| hole.is_damage);
         assert_eq!((in_backups, in_history), expected, "{report:?}");
         assert_eq!(site.drill(BACKUP_16).await.1.cause(), cause_of_backup, "{files}");
+    }
+}
+
+#[tokio::test]
+async fn damaged_included_files_fail_the_drill_and_are_marked() {
+    let site = Site::new("rm -r repo");
+    site.back_up("3.5.16/base.db", Some("private-key")).await;
+    let (report, _) = site.drill("latest").await;
+    assert_eq!((&*report.steps[4].name, failed_step(&report)), ("included_files", "start_etcd"));
+
+    let damage = "for it in repo/prod/snapshots/*/include*; do \
+                  size=$(wc -c <$it); rm $it; yes | head -c $size >$it; done";
+    Run::of(Command::new("sh").args(["-ec", damage]).current_dir(&site.0)).ok();
+    let (report, error) = site.drill("latest").await;
+    assert_eq!((error.cause(), failed_step(&report)), (DamagedBackup, "included_files"));
+    assert_warnings(&report, &["now marked as damaged"]);
+}
+
+#[tokio::test]
+async fn a_kubernetes_encryption_key_must_be_in_a_backup_that_includes_files() {
+    let read = |name| fs::read_to_string(fixture(&format!("kubernetes/{name}/encryption.yaml")));
+    let (local, kms) = ("1.34-encrypted", "1.34-kms");
+    let (keys, plugins) = (read(local).unwrap(), read(kms).unwrap());
+    // The same names with other keys.
+    let swapped = keys.replace("key1", "keyX").replace("key2", "key1").replace("keyX", "key2");
+    let (missing, other) = ("no backup was found to include", Some("certificate"));
+    // The included file of each backup, whether keys are kept elsewhere, the warnings, the failure.
+    let cases: [(_, &[Option<&str>], _, &[&str], _); 9] = [
+        (local, &[Some(&keys)], false, &[], false),
+        (local, &[other], false, &[], true),
+        (local, &[Some(&swapped)], false, &[], true),
+        (local, &[other], true, &[missing], false),
+        (local, &[None], false, &["they include no files"], false),
+        (local, &[Some(&keys), other], false, &["EncryptionConfiguration that backup"], false),
+        (local, &[other, None], true, &["this backup includes no files", missing], false),
+        (kms, &[Some(&plugins)], false, &["that KMS and its plugin"], false),
+        (kms, &[other], false, &["that KMS, its plugin and a copy"], false),
+    ];
+    for (name, backups, keys_kept_elsewhere, warnings, fails) in cases {
+        let site = Site::new("rm -r repo");
+        for files in backups {
+            site.back_up(&format!("kubernetes/{name}/snapshot.db.zst"), *files).await;
+        }
+        let drill = Drill { keys_kept_elsewhere, ..site.prepare("latest").await };
+        let (report, error) = site.run(drill).await;
+        let expected = match fails {
+            true => (MissingEncryptionKey, "encryption_keys"),
+            false => (EtcdFailed, "start_etcd"),
+        };
+        assert_eq!((error.cause(), failed_step(&report)), expected, "{report:?}");
+        assert!(!fails || error.to_string().contains("aescbc:key1"), "{error}");
+        assert_warnings(&report, warnings);
     }
 }
 

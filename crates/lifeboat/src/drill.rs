@@ -102,6 +102,7 @@ impl DrillArgs {
                     encryption_config,
                     etcd_prefix,
                 }),
+                keys_kept_elsewhere: false,
                 on_step: Arc::new(|step| info_line!("{}: {}", step.name, step.detail)),
             };
             Ok(drill.run(Interrupt::watch()?.wait()).await)

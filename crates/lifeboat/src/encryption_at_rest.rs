@@ -1,11 +1,14 @@
 //! The `--encryption-config` flag, and the output of a check of Kubernetes objects.
 
 use crate::{
+    context::block_on,
     control_characters::escape_bytes,
+    interrupt::Interrupt,
     report::{Failure, help},
 };
 use kube_encryption::{DecryptError, KeyName, KeyUsage, Keyring, ObjectReport, PluginError};
 use serde::Serialize;
+use source::CheckedPoint;
 use std::path::PathBuf;
 
 /// More undecodable objects than this are only counted in text output.
@@ -22,6 +25,17 @@ impl EncryptionArgs {
     pub(crate) fn load(&self) -> Result<Option<Keyring>, Failure> {
         Ok(self.encryption_config.as_deref().map(Keyring::load).transpose()?)
     }
+}
+
+/// Warns of the keys that a restored cluster needs, but that the point's included files lack.
+pub(crate) fn warn_of_key_dependencies(
+    point: &CheckedPoint,
+    interrupt: &Interrupt,
+) -> Result<(), Failure> {
+    block_on(interrupt.cut_short(async {
+        point.warn_of_key_dependencies().await;
+        Ok(())
+    }))
 }
 
 /// Such as `aescbc:key1 (12 values)`.

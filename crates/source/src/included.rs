@@ -3,7 +3,7 @@
 use crate::RepositoryPoint;
 use backup::{
     fetch::{FetchError, fetch_include},
-    include::UnpackedFiles,
+    include::{UnpackedFiles, read_included_keys},
 };
 use history::HistoryAccess;
 use repository::{BackupId, Manifest, RepositoryError, lease::this_host, listing::State};
@@ -73,6 +73,14 @@ impl FilesOfPoint {
     pub async fn extract(&self, directory: &Path) -> Result<Option<UnpackedFiles>, FetchError> {
         let HistoryAccess { repository, identities, spool_dir, .. } = &self.access;
         fetch_include(repository.store(), &self.manifest, identities, spool_dir, directory).await
+    }
+
+    /// Downloads, decrypts and verifies the archive as [`extract`](Self::extract) does, but writes
+    /// no file.
+    pub async fn verify(&self) -> Result<(), FetchError> {
+        let HistoryAccess { repository, identities, .. } = &self.access;
+        read_included_keys(repository.store(), &self.manifest, identities).await?;
+        Ok(())
     }
 }
 

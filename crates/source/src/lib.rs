@@ -12,6 +12,7 @@
 mod bump;
 mod check;
 mod data_dir;
+mod encryption;
 mod error;
 mod external;
 mod included;
@@ -27,6 +28,7 @@ mod restoring;
 pub use self::repository::RepositoryPoint;
 pub use bump::{LowBump, RequestedBump, query_live_floor};
 pub use check::CheckedPoint;
+pub use encryption::{EncryptedValues, KeyDependency, KeyLocation};
 pub use error::SourceError;
 pub use included::FilesOfPoint;
 pub use keys::{KeyView, StoredChange};

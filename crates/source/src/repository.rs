@@ -5,7 +5,7 @@ use backup::{Watcher, fetch::fetch_backup_into};
 use codec::{CodecError, Identities};
 use history::{ChosenPoint, FetchedPoint, HistoryAccess, HistoryError, KeyLoss, RestorePoint};
 use jiff::Timestamp;
-use repository::{ClusterName, Repository};
+use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
 use std::{fs::File, path::Path};
 
@@ -25,7 +25,7 @@ pub struct RepositoryPoint {
     pub etcd_version: Option<String>,
     /// The point that was requested.
     pub requested: RestorePoint,
-    notices: Notices,
+    pub(crate) notices: Notices,
 }
 
 impl RepositoryPoint {
@@ -117,6 +117,15 @@ impl RepositoryPoint {
             object: manifest.db_path(),
             recipients: encryption.recipients.clone(),
         })
+    }
+
+    /// Returns true if any backup of the cluster includes files, even a damaged one.
+    pub async fn has_backup_with_files(&self) -> Result<bool, RepositoryError> {
+        if self.chosen.backup.manifest.include.is_some() {
+            return Ok(true);
+        }
+        let listing = self.access.repository.backups_by_index(&self.access.cluster).await?;
+        Ok(listing.backups.iter().any(|backup| backup.manifest.include.is_some()))
     }
 
     /// Fetches the point as a snapshot with a checksum. `watcher` receives progress, and is dropped

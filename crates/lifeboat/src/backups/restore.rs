@@ -6,6 +6,7 @@ use super::{args::setting, events::Show, export::report_extracted};
 use crate::{
     commands::findings::print_finding,
     context::CommandContext,
+    encryption_at_rest::warn_of_key_dependencies,
     interrupt::Interrupt,
     quiet::is_quiet,
     report::{Exit, Failure},
@@ -174,6 +175,7 @@ impl RestoreArgs {
             return Ok(());
         }
         let checked = loaded.check(print_finding)?;
+        warn_of_key_dependencies(&checked, interrupt)?;
         if planned.lacks_members {
             planned = self.new_cluster.plan_cluster_of_snapshot(&checked, pinned)?;
         }

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     commands::findings,
     context::{CommandContext, block_on},
+    encryption_at_rest::warn_of_key_dependencies,
     interrupt::Interrupt,
     output,
     progress::ByteProgress,
@@ -234,6 +235,7 @@ impl RunArgs {
         let begun = Instant::now();
         let loaded = self.backup.fetch_backup(context, source, journal.folder(), interrupt)?;
         let point = loaded.check(findings::print_finding)?;
+        warn_of_key_dependencies(&point, interrupt)?;
         let (folder, progress) = (journal.build_dir(), ByteProgress::of_restore());
         let built =
             build_member_data(plan, point, &folder, progress, &|| interrupt.is_requested())?;

@@ -2,7 +2,7 @@
 
 use crate::{Site, step_names};
 use std::{fs, process::Command};
-use testbed::{Etcd, Run};
+use testbed::{Etcd, Run, fixtures::fixture};
 
 impl Site {
     /// Runs a command after `setup`, in a mount namespace of its own.
@@ -38,6 +38,52 @@ fn a_damaged_latest_backup_fails_even_when_an_older_one_is_restored() {
 
     fs::write(latest.join("manifest.json"), "{").unwrap();
     site.assert_failed(site.drill(""), 3, "damaged_backup").stderr_has(&["the latest backup"]);
+}
+
+#[test]
+fn an_unreadable_timeline_fails_a_drill_of_the_latest_point() {
+    let site = Site::at(String::new(), Etcd::V3_5);
+    let archive = fixture("history-format-2.tar.gz");
+    Run::of(Command::new("tar").arg("-xf").arg(archive).current_dir(&site.directory)).ok();
+    let timeline = site.path("repo/prod/history/timelines/0001.json");
+    fs::remove_file(&timeline).unwrap();
+    fs::write(&timeline, "{").unwrap();
+    let run = site.assert_failed(site.drill(""), 3, "damaged_backup");
+    run.stderr_has(&["timelines/0001.json, which is unusable", "earlier revision 16"]);
+
+    fs::remove_file(timeline).unwrap();
+    assert_eq!(site.drill("").ok().json()["point"]["revision"], 19);
+}
+
+#[test]
+fn an_emptied_etcd_fails_until_it_is_declared_as_reinitialised() {
+    let (mut cluster, site) = Site::start(Etcd::V3_7);
+    site.run("backup").ok();
+    cluster.stop_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    site.run("backup").ok();
+    let run = site.assert_failed(site.drill(""), 1, "other").stderr_has(&["was emptied"]);
+    let backup = run.json()["point"]["backup"].as_str().unwrap().to_owned();
+    site.run(&format!("prune --keep-last 2 --began-anew {backup}")).ok();
+    site.drill("").ok();
+}
+
+#[test]
+fn a_key_that_only_history_needs_is_missed_by_a_drill_and_a_restore() {
+    let (cluster, site) = Site::start(Etcd::V3_7);
+    fs::write(site.path("ca.key"), "key").unwrap();
+    site.run("backup --include-unencrypted --include ca.key").ok();
+    let _capture = site.capture("");
+    let value = |key| format!("k8s:enc:aescbc:v1:{key}:{}", "x".repeat(32));
+    cluster.put("/registry/secrets/default/private-name", &value("retired"));
+    cluster.put("/registry/secrets/default/private-name", &value("later"));
+    site.run("history mark end").ok();
+
+    let finding = ["1 value needs the Kubernetes encryption key aescbc:later, which no backup"];
+    let run = site.assert_failed(site.drill(""), 1, "missing_encryption_key").stderr_has(&finding);
+    assert!(!site.stored_report(&run).contains("private-"), "{run}");
+    site.run("restore --all-members restored").ok().stderr_has(&finding);
 }
 
 #[test]

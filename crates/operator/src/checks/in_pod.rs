@@ -85,6 +85,7 @@ pub async fn run_in_pod(
         // A bare name is looked up on the image's PATH.
         etcd: Some("etcd".into()),
         api_server: None,
+        keys_kept_elsewhere: false,
         on_step: Arc::new(move |step: &DrillStep| {
             log(&format!("{} ({:.1} s): {}", step.name, step.seconds, step.detail));
         }),

@@ -71,6 +71,7 @@ impl LiveJobs {
                     encryption_config: settings.encryption_config,
                     etcd_prefix: settings.etcd_prefix,
                 }),
+                keys_kept_elsewhere: false,
                 on_step: Arc::new(move |step| {
                     tracing::debug!(cluster = %logged, step = step.name, seconds = step.seconds, "{}", step.detail);
                 }),

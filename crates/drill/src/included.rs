@@ -1,0 +1,96 @@
+//! Checks what a recovery needs besides the data: the included files, and the encryption keys.
+
+use crate::{Drill, DrillError, damage, recorder::Recorder};
+use history::HistoryError;
+use repository::drills::DrillCause;
+use source::{EncryptedValues, FilesOfPoint, KeyLocation, RepositoryPoint};
+use units::humanize_bytes;
+
+/// Reads the files that a restore of the point would extract. Without any, there is no step.
+pub(crate) async fn check_files(
+    point: &RepositoryPoint,
+    recorder: &Recorder,
+) -> Result<(), DrillError> {
+    const STEP: &str = "included_files";
+    let choosing = async {
+        if !point.has_backup_with_files().await? {
+            return Ok(None);
+        }
+        let advise = |_| "a recovery needs a second restore to get them".to_owned();
+        FilesOfPoint::choose(point, true, advise).await.map(Some)
+    };
+    let files = match choosing.await {
+        Ok(Some(files)) => files,
+        Ok(None) => return Ok(()),
+        Err(error) => return recorder.fail(STEP, HistoryError::from(error).into()).await,
+    };
+    let (id, store) = (files.manifest.id, point.access.repository.store());
+    let Some(include) = &files.manifest.include else {
+        // A base that was built from history takes the files of an earlier backup.
+        if files.manifest.is_history_base() && !has_intact_files(point).await {
+            let message = "no intact backup includes the files that a recovery needs";
+            let error = DrillError::new(DrillCause::DamagedBackup, message, "create a new backup");
+            return recorder.fail(STEP, error).await;
+        }
+        files.note.iter().for_each(|note| recorder.warn(note));
+        return Ok(());
+    };
+    let verifying = async {
+        let size = humanize_bytes(include.tar.bytes);
+        let Err(error) = files.verify().await else {
+            return Ok(((), format!("the {size} archive of backup {id} is intact")));
+        };
+        // If the point's own backup is pruned, the drill starts again.
+        let is_own = id == point.chosen.backup.id();
+        if !is_own && store.size(&files.manifest.path()).await.is_err_and(|it| it.is_not_found()) {
+            recorder.warn(format!("{id} was pruned during the drill; its files were not checked"));
+            return Ok(((), "not checked".to_owned()));
+        }
+        let error = DrillError::from(HistoryError::from(error));
+        let message = format!("cannot read the included files of backup {id}: {error}");
+        Err(error.with_message(message))
+    };
+    let result = recorder.step(STEP, verifying).await;
+    if result.as_ref().is_err_and(|error| error.cause() == DrillCause::DamagedBackup) {
+        damage::verify_backup(id, &point.access, recorder).await;
+    }
+    result
+}
+
+async fn has_intact_files(RepositoryPoint { access, .. }: &RepositoryPoint) -> bool {
+    let Ok(listing) = access.repository.backups(&access.cluster).await else { return true };
+    listing.backups.iter().any(|it| it.manifest.include.is_some() && it.unfit_reason().is_none())
+}
+
+impl Drill {
+    /// Fails if the backups include files, but not a key that the values need.
+    pub(crate) async fn check_encryption_keys(
+        &self,
+        values: &EncryptedValues,
+        point: &RepositoryPoint,
+        recorder: &Recorder,
+    ) -> Result<(), DrillError> {
+        if values.is_empty() {
+            return Ok(());
+        }
+        let checking = async {
+            let dependencies = values.find_dependencies(point).await.map_err(HistoryError::from)?;
+            let mut result = Ok(match dependencies.is_empty() {
+                true => "the included files have all Kubernetes encryption keys",
+                false => "recovery needs keys that are not in the included files",
+            });
+            for dependency in dependencies {
+                if dependency.location != KeyLocation::Missing || self.keys_kept_elsewhere {
+                    recorder.warn(dependency.to_string());
+                    continue;
+                }
+                let help = "include the API server's EncryptionConfiguration and create a backup, \
+                            or set `keys-kept-elsewhere: true` for the cluster if you keep a copy";
+                let cause = DrillCause::MissingEncryptionKey;
+                result = Err(DrillError::new(cause, dependency.to_string(), help));
+            }
+            result.map(|detail| ((), detail.to_owned()))
+        };
+        recorder.step("encryption_keys", checking).await
+    }
+}
