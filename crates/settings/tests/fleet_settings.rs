@@ -104,3 +104,14 @@ fn anchors_that_expand_without_bound_are_refused() {
     let error = userfile::parse_yaml::<serde::de::IgnoredAny>(&yaml).unwrap_err().to_string();
     assert!(error.contains("too large"), "{error}");
 }
+
+#[test]
+fn nested_merge_keys_are_refused_before_they_are_expanded() {
+    // Only the check before the expansion mentions merge keys.
+    for (levels, is_refused) in [(4, false), (16, true), (60, true)] {
+        let merge = |n: u32| format!("a{n}: &a{n} {{<<: [*a{0}, *a{0}]}}\n", n - 1);
+        let yaml = "a0: &a0 {k: v}\n".to_owned() + &(1..=levels).map(merge).collect::<String>();
+        let error = load_error(&yaml);
+        assert_eq!(error.contains("merge keys"), is_refused, "{levels}: {error}");
+    }
+}

@@ -1,5 +1,7 @@
 //! Settings in YAML: read, and told where they are wrong.
 
+mod aliases;
+
 use crate::secret::may_be_secret;
 use serde::{
     Deserialize, Deserializer,
@@ -29,6 +31,10 @@ fn place(line: u64, character: u64) -> String {
 
 /// Reads settings. Keys that the type does not know are its own matter.
 pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
+    if let Some((line, character)) = aliases::find_excessive_alias(text) {
+        let what = format!("{TOO_LARGE}; use fewer aliases and merge keys (<<) within anchors");
+        return Err(YamlError { line, character, what, oddity: None });
+    }
     serde_saphyr::from_str_with_options(text, options())
         .map_err(|error| YamlError::new(&error, text))
 }
@@ -100,12 +106,12 @@ fn what_is_wrong(error: &Error) -> String {
         Error::NullIntoString { .. } => "expected a string, found no value".to_owned(),
         Error::Eof { .. } => "unexpected end of file; expected a setting".to_owned(),
         Error::MultipleDocuments { .. } => "a second YAML document starts here (---)".to_owned(),
-        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
-            "the file is too large or too deeply nested, with its aliases expanded".to_owned()
-        }
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => TOO_LARGE.to_owned(),
         _ => "invalid setting".to_owned(),
     }
 }
+
+const TOO_LARGE: &str = "the file is too large or too deeply nested, with its aliases expanded";
 
 const NAMELESS: &str = "(name not shown)";
 
