@@ -1,5 +1,7 @@
 //! Hides the values of Secrets.
 
+use base64::{Engine, prelude::BASE64_STANDARD};
+use memchr::memmem;
 use serde_json::Value;
 
 use crate::UNKNOWN_FIELDS;
@@ -17,23 +19,28 @@ const COPYING_ANNOTATIONS: [&str; 5] = [
     "openshift.io/token-secret.value",
 ];
 
+/// A shorter value occurs in other words by chance, so it counts only as a word of its own.
+const SUBSTRING_BYTES_MIN: usize = 4;
+
+/// Bounds the search. All annotations of a Secret with more values are masked.
+const SEARCHED_VALUES_MAX: usize = 500;
+
 /// Replaces each value of a core Secret with `placeholder`, and returns whether there was any.
 ///
-/// This covers `data`, `stringData`, unknown fields, and annotations that copy the object. Key
-/// names stay visible. Other objects, including custom kinds named `Secret`, are not changed.
+/// This covers `data`, `stringData`, unknown fields, and annotations that copy the object or one of
+/// its values. Key names stay visible. Other objects, including custom kinds named `Secret`, are
+/// not changed.
 pub fn mask_secrets(object: &mut Value, placeholder: &str) -> bool {
     type_of(object) == Some(("v1", "Secret")) && mask_as_secret(object, placeholder)
 }
 
 /// Like [`mask_secrets`], whatever the object's type is: that of a Secret can be damaged.
 pub fn mask_as_secret(object: &mut Value, placeholder: &str) -> bool {
-    let mut masked = false;
+    let mut masked = mask_annotations(object, placeholder);
     for (name, field) in object.as_object_mut().into_iter().flatten() {
         masked |= match name.as_str() {
             "apiVersion" | "kind" | "type" | "immutable" => false,
-            "metadata" => {
-                mask_annotations(field, placeholder) | mask_unknown_fields(field, placeholder)
-            }
+            "metadata" => mask_unknown_fields(field, placeholder),
             _ => mask_field(field, placeholder),
         };
     }
@@ -55,17 +62,54 @@ fn mask_field(field: &mut Value, placeholder: &str) -> bool {
     }
 }
 
-fn mask_annotations(metadata: &mut Value, placeholder: &str) -> bool {
-    let Some(Value::Object(annotations)) = metadata.get_mut("annotations") else { return false };
+fn mask_annotations(secret: &mut Value, placeholder: &str) -> bool {
+    let spellings = secret["metadata"]["annotations"].is_object().then(|| spell_values(secret));
+    let Some((spellings, Value::Object(annotations))) =
+        spellings.zip(secret.pointer_mut("/metadata/annotations"))
+    else {
+        return false;
+    };
+    let has_value = |text: &str| {
+        spellings.as_ref().is_none_or(|all| all.iter().any(|it| contains(text.as_bytes(), it)))
+    };
     let mut masked = false;
     for (name, value) in annotations {
         let is_copy = COPYING_ANNOTATIONS.iter().any(|part| name.contains(part));
-        if is_copy || value.as_str().is_some_and(has_data_field) {
+        if is_copy || value.as_str().is_some_and(|text| has_data_field(text) || has_value(text)) {
             *value = placeholder.into();
             masked = true;
         }
     }
     masked
+}
+
+/// Returns each value as it is, in base64 and as in a JSON string; `None` if there are too many.
+fn spell_values(secret: &Value) -> Option<Vec<Vec<u8>>> {
+    let texts = |field| {
+        let entries = secret.get(field).and_then(Value::as_object);
+        entries.into_iter().flat_map(|entries| entries.values().filter_map(Value::as_str))
+    };
+    let data = texts("data").map(|text| BASE64_STANDARD.decode(text).unwrap_or(text.into()));
+    let mut spellings = Vec::new();
+    for (index, value) in data.chain(texts("stringData").map(Vec::from)).enumerate() {
+        if index == SEARCHED_VALUES_MAX {
+            return None;
+        }
+        let json = Value::from(String::from_utf8_lossy(value.trim_ascii())).to_string();
+        spellings.push(json.as_bytes()[1..json.len() - 1].to_vec());
+        spellings.push(BASE64_STANDARD.encode(&value).trim_end_matches('=').into());
+        spellings.push(value.trim_ascii().to_vec());
+    }
+    spellings.retain(|spelling| !spelling.is_empty());
+    Some(spellings)
+}
+
+fn contains(text: &[u8], value: &[u8]) -> bool {
+    let is_word = |at: usize| text.get(at).is_some_and(u8::is_ascii_alphanumeric);
+    let stands_alone = |at: usize| !is_word(at.wrapping_sub(1)) && !is_word(at + value.len());
+    value.len() <= text.len()
+        && memmem::find_iter(text, value)
+            .any(|at| value.len() >= SUBSTRING_BYTES_MIN || stands_alone(at))
 }
 
 /// Recognises the copies that other tools make: JSON or YAML with a field for a Secret's data.

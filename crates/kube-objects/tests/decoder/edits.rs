@@ -43,6 +43,31 @@ fn every_copy_of_a_secret_value_is_masked_and_names_stay() {
 }
 
 #[test]
+fn an_annotation_that_contains_a_value_is_masked_whatever_its_name() {
+    // The first two are "hunter2\n" and "42".
+    let data = json!({"password": "aHVudGVyMgo=", "pin": "NDI=", "binary": "//79/A==", "none": ""});
+    for (text, is_masked) in [
+        ("hunter2", true),
+        ("postgres://app:hunter2@db", true),
+        ("was aHVudGVyMgo=", true),
+        ("//79/A", true),
+        ("pin=42;", true),
+        (r#"{"old":"say \"hi\""}"#, true),
+        ("c2F5ICJoaSI=", true),
+        ("ticket 1420", false),
+        ("hunter", false),
+        ("", false),
+    ] {
+        let mut object = json!({
+            "apiVersion": "v1", "kind": "Secret", "data": data, "stringData": {"a": "say \"hi\""},
+            "metadata": {"annotations": {"note": text}},
+        });
+        mask_secrets(&mut object, MASK);
+        assert_eq!(object["metadata"]["annotations"]["note"], if is_masked { MASK } else { text });
+    }
+}
+
+#[test]
 fn only_core_secrets_with_values_are_masked() {
     for original in [
         json!({"apiVersion": "example.com/v1", "kind": "Secret", "data": {"a": "b"}}),
