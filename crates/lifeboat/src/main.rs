@@ -52,6 +52,7 @@ mod member_data;
 #[cfg(feature = "operator")]
 mod operator;
 mod output;
+mod permissions;
 mod progress;
 mod quiet;
 mod real_tool;

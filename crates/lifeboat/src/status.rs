@@ -1,21 +1,27 @@
 //! `status`: whether each cluster is protected.
 
 use crate::{
-    backups::{RepositoryArgs, load_settings, read_cluster_setting, report_waiting, setting},
+    backups::{
+        RepositoryArgs, find_settings_file, load_settings, read_cluster_setting, report_waiting,
+        setting,
+    },
     context::CommandContext,
-    default_config,
     output::{self, Format, escape_to_one_line},
+    permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
     report::{Failure, in_flags},
 };
 use jiff::Timestamp;
 use repository::ClusterName;
-use settings::{ENVIRONMENT_FILE, Span};
+use settings::{DEFAULT_FILE, Settings, Span};
 use status::{
     ClusterStatus, Finding, FindingKind, StatusOptions, StatusReport, StatusSource,
     format_recovery_time, read_status,
 };
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 /// Show whether each cluster is protected
 ///
@@ -59,6 +65,7 @@ impl StatusArgs {
             Ok(read_status(select_sources(&self.repository)?, &options).await)
         })?;
 
+        let denied = find_denied(&self.repository, &report);
         let (rows, details) = (render_rows(&report), render_details(&report));
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&report))?;
@@ -67,7 +74,7 @@ impl StatusArgs {
             stderr_text!("{details}");
         } else if !is_quiet() || !details.is_empty() {
             // Monitoring systems show the first line of stdout, and ignore stderr.
-            let (summary, table) = (summarize(&report), align(rows));
+            let (summary, table) = (summarize(&report, &denied), align(rows));
             let separator = if details.is_empty() { "" } else { "\n" };
             output::print_result(&format!("{summary}\n\n{table}{separator}{details}"))?;
         }
@@ -88,12 +95,9 @@ impl StatusArgs {
             info_line!("note: not in the config file, so not checked: {names}");
         }
         report.failure().map_or(Ok(()), |kind| {
-            let error = format!("not protected: {}", list_unprotected(&report)).into();
-            let lacks_credentials = default_config::are_credentials_unreadable()
-                && report.clusters.iter().any(is_unreadable);
-            let help = lacks_credentials.then(|| {
-                format!("use sudo: the store credentials in {ENVIRONMENT_FILE} are not readable")
-            });
+            let error =
+                describe_failure(&report, &denied, ["not protected", "cannot check"]).into();
+            let help = (!denied.is_empty()).then(|| "run the command with sudo".to_owned());
             Err(Failure { exit: kind.into(), error, help })
         })
     }
@@ -111,25 +115,70 @@ pub(crate) fn select_sources(args: &RepositoryArgs) -> Result<Vec<StatusSource>,
             return Ok(sources);
         }
     }
+    // The name of a configured repository must not be taken for a directory that does not exist.
+    let is_name = repo.is_some_and(|repo| !repo.contains(['/', '.']) && !Path::new(&repo).exists());
+    let may_use_default = args.config.is_none() && std::env::var_os("LIFEBOAT_CONFIG").is_none();
+    if is_name && may_use_default && is_denied(Path::new(DEFAULT_FILE)) {
+        load_settings(Some(Path::new(DEFAULT_FILE)))?;
+    }
     Ok(vec![StatusSource::unconfigured(args.place()?.store)])
+}
+
+/// For each repository that could not be checked for lack of a permission, the path that needs it.
+type DeniedPaths<'a> = BTreeMap<&'a str, PathBuf>;
+
+fn find_denied<'a>(args: &RepositoryArgs, report: &'a StatusReport) -> DeniedPaths<'a> {
+    let failed = report.clusters.iter().filter(|it| !it.protected && is_unreadable(it));
+    let names: BTreeSet<_> = failed.map(|status| status.repository.as_str()).collect();
+    if names.is_empty() {
+        return DeniedPaths::new();
+    }
+    // A pipe cannot be read again.
+    let file = find_settings_file(args.config.as_deref()).filter(|file| file.is_file());
+    let settings = file.and_then(|file| Settings::load(&file).ok());
+    let find = |name| {
+        let configured = settings.as_ref().and_then(|settings| settings.repository(name));
+        Some((name, find_denied_path(configured.map_or(name, |it| &it.url), configured)?))
+    };
+    names.into_iter().filter_map(find).collect()
 }
 
 fn is_unreadable(status: &ClusterStatus) -> bool {
     status.find(FindingKind::RepositoryError).is_some()
 }
 
-fn summarize(report: &StatusReport) -> String {
+fn summarize(report: &StatusReport, denied: &DeniedPaths<'_>) -> String {
     let names = report.clusters.iter().filter_map(|status| status.cluster.as_ref());
     match report.protected {
         true => format!("Protected: {}", list_names(names.map(ClusterName::as_str))),
-        false => format!("NOT PROTECTED: {}", list_unprotected(report)),
+        false => describe_failure(report, denied, ["NOT PROTECTED", "UNKNOWN"]),
     }
 }
 
-fn list_unprotected(report: &StatusReport) -> String {
-    list_names(report.clusters.iter().filter(|status| !status.protected).map(|status| {
-        status.cluster.as_ref().map_or(status.repository.as_str(), ClusterName::as_str)
-    }))
+/// Names the clusters that are not protected, and those that this user may not check.
+fn describe_failure(
+    report: &StatusReport,
+    denied: &DeniedPaths<'_>,
+    [unprotected_label, unknown_label]: [&str; 2],
+) -> String {
+    let failed = report.clusters.iter().filter(|status| !status.protected);
+    let (unknown, unprotected): (Vec<_>, Vec<_>) =
+        failed.partition(|status| denied.contains_key(status.repository.as_str()));
+    let list = |statuses: &[&ClusterStatus]| {
+        list_names(statuses.iter().map(|status| {
+            status.cluster.as_ref().map_or(status.repository.as_str(), ClusterName::as_str)
+        }))
+    };
+    let mut parts = Vec::new();
+    if !unprotected.is_empty() || unknown.is_empty() {
+        parts.push(format!("{unprotected_label}: {}", list(&unprotected)));
+    }
+    if !unknown.is_empty() {
+        let paths: Vec<_> = denied.values().map(|path| userfile::name_of(path)).collect();
+        let paths = list_names(paths.iter().map(String::as_str));
+        parts.push(format!("{unknown_label}: {} (no permission to read {paths})", list(&unknown)));
+    }
+    parts.join("; ")
 }
 
 fn list_names<'a>(names: impl Iterator<Item = &'a str>) -> String {

@@ -3,6 +3,7 @@
 use super::encoding::usage;
 use crate::{
     default_config,
+    permissions::find_denied_path,
     report::{self, Exit, Failure},
 };
 use codec::{Identities, SecretString};
@@ -215,7 +216,7 @@ pub(crate) fn open_configured(
             "correct its settings, or use sudo if its files are not readable",
         )
     })?;
-    suggest_sudo(repository, &opened.store);
+    suggest_sudo(repository);
     Ok(ChosenRepository {
         name: repository.name.clone(),
         store: opened.store.clone(),
@@ -225,16 +226,8 @@ pub(crate) fn open_configured(
 }
 
 /// Warns a user who can read the service's config file, but not its backups or its credentials.
-fn suggest_sudo(repository: &RepositorySettings, store: &Store) {
-    let denied = match settings::local_directory(store.url()) {
-        Some(directory) => std::fs::read_dir(&directory)
-            .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-            .then_some(directory),
-        None => (default_config::are_credentials_unreadable()
-            && repository.credential_files.is_empty())
-        .then(|| settings::ENVIRONMENT_FILE.into()),
-    };
-    if let Some(path) = denied {
+fn suggest_sudo(repository: &RepositorySettings) {
+    if let Some(path) = find_denied_path(&repository.url, Some(repository)) {
         stderr_line!(
             "warning: no permission to read {}; run the command with sudo",
             path.display()

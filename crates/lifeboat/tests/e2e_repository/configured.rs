@@ -167,6 +167,34 @@ fn the_default_file_is_read_only_when_nothing_else_is_named() {
 }
 
 #[test]
+fn status_names_the_file_that_it_may_not_read() {
+    let script = r#"
+        lifeboat backup --from-file $SNAPSHOT
+        # denied CODE PATH FLAG...
+        denied() {
+            chmod 0 $2
+            fails $1 sudo setpriv --bounding-set -all "$LIFEBOAT" status "${@:3}" >output
+            chmod 700 $2
+            grep -qF -- $2 errors
+            test -z "$(grep -i 'not protected' output errors)"
+        }
+        denied 2 /etc/lifeboat
+        denied 2 /etc/lifeboat/lifeboat.yaml
+        denied 2 /etc/lifeboat/lifeboat.yaml --repo disk
+        denied 1 $PWD/stored/lifeboat.json --repo $PWD/stored
+        denied 1 $PWD/stored
+        grep -qxF "UNKNOWN: prod (no permission to read $PWD/stored)" output
+
+        echo secret >key
+        bucket="s3://bucket, options: {endpoint: 'http://127.0.0.1:1', region: r}"
+        files="credential-files: {access-key-id: $PWD/key, secret-access-key: $PWD/key}"
+        sed -i "s|url: .*|url: $bucket, $files}]|" /etc/lifeboat/lifeboat.yaml
+        denied 2 $PWD/key
+    "#;
+    with_default_file(script).ok();
+}
+
+#[test]
 fn the_variables_of_the_service_apply_unless_the_caller_has_its_own() {
     let script = r#"
         umask 077
