@@ -20,9 +20,11 @@
 
 mod kind;
 mod means;
+mod quote;
 
 pub use kind::FailureKind;
 pub use means::Means;
+pub use quote::{controls_terminal, quote, quote_bytes, quote_local_path};
 
 use std::error::Error;
 

@@ -122,7 +122,7 @@ impl Explain for OfflineError {
     fn advice(&self) -> Advice {
         match self {
             Self::NotADataDir { below: Some(dir), .. } => {
-                advise!("specify etcd's data directory: {}").about(dir.display().to_string())
+                advise!("specify etcd's data directory: {}").about(advice::quote_local_path(dir))
             }
             Self::NotADataDir { .. } => {
                 advise!("specify etcd's data directory: the parent of `member`")

@@ -16,6 +16,7 @@ use std::path::Path;
 
 mod wait;
 
+pub use advice::{quote, quote_bytes};
 pub use wait::wait_until;
 pub(crate) use wait::{UPTIME, wait_while_doing};
 
@@ -34,27 +35,6 @@ const LOCK_SECONDS: u32 = 600;
 
 /// The first line of every script. sudo's `secure_path` often lacks the folders in which `etcdutl`, `crictl` and `docker` are installed.
 pub const EXTEND_PATH: &str = "export PATH=\"$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:/snap/bin\"\n";
-
-/// Quotes a text, so that the shell takes it as one word.
-pub fn quote(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,+%".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
-}
-
-/// Quotes a word. Control characters and bytes that are not UTF-8 are written as `$'\xNN'`.
-pub fn quote_bytes(word: &[u8]) -> String {
-    if let Some(text) = str::from_utf8(word).ok().filter(|text| !text.contains(char::is_control)) {
-        return quote(text);
-    }
-    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./:".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("\\x{byte:02x}"),
-    };
-    format!("$'{}'", word.iter().map(escape).collect::<String>())
-}
 
 /// Quotes a path, so that the shell takes it as one word.
 pub fn quote_path(path: &Path) -> String {

@@ -121,10 +121,11 @@ impl View {
                 let own = directory(catalog.prefix());
                 let shared = kv.key.iter().zip(&own).take_while(|(a, b)| a == b).count();
                 let rest = kv.key[shared..].iter().take_while(|byte| **byte != b'/').count();
+                let quoted = advice::quote_bytes(&kv.key[..shared + rest]);
                 let (own, other) = (own.escape_ascii(), kv.key[..shared + rest].escape_ascii());
                 return self.notices.emit(Notice::Doubt(format!(
                     "Kubernetes objects outside {own} are omitted, such as those under {other}; \
-                     select them separately with --etcd-prefix {other}"
+                     select them separately with --etcd-prefix {quoted}"
                 )));
             }
         }

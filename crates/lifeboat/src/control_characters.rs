@@ -1,9 +1,10 @@
 //! Text from outside, made safe for a terminal: names and notes come from stores and clusters, where anybody may have
 //! written escape sequences into them.
 
+use advice::controls_terminal;
 use std::{borrow::Cow, fmt::Write as _};
 
-/// Writes control characters as `\u001b`, but keeps line breaks and tabs. JSON stays JSON.
+/// Writes control and text-direction characters as `\u001b`, but keeps line breaks and tabs. JSON stays JSON.
 pub(crate) fn escape_control_characters(text: &str) -> Cow<'_, str> {
     escape(text, |character| matches!(character, '\n' | '\t'))
 }
@@ -29,7 +30,7 @@ pub(crate) fn escape_bytes(bytes: &[u8]) -> String {
 }
 
 fn escape(text: &str, is_kept: impl Fn(char) -> bool) -> Cow<'_, str> {
-    let is_escaped = |character: char| character.is_control() && !is_kept(character);
+    let is_escaped = |character: char| controls_terminal(character) && !is_kept(character);
     if !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
@@ -58,6 +59,9 @@ mod tests {
             ("\u{1b}]0;title\u{7}", "\\u001b]0;title\\u0007"),
             ("over\rwritten", "over\\u000dwritten"),
             ("\u{9b}31m\u{7f}", "\\u009b31m\\u007f"),
+            ("a\u{202e}txt.exe\u{202c}", "a\\u202etxt.exe\\u202c"),
+            ("\u{2066}\u{2069}\u{200f}\u{61c}", "\\u2066\\u2069\\u200f\\u061c"),
+            ("שלום", "שלום"),
         ] {
             assert_eq!(escape_control_characters(text), shown);
         }

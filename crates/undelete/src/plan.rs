@@ -2,15 +2,13 @@
 
 use std::fmt;
 
+use advice::quote;
 use jiff::Timestamp;
 use kube_objects::ObjectRef;
 use serde::{Serialize, Serializer};
 use units::Revision;
 
-use crate::{
-    raw::report::{EtcdSkip, EtcdWarning},
-    warnings::quote,
-};
+use crate::raw::report::{EtcdSkip, EtcdWarning};
 
 /// What an undelete would do.
 #[derive(Clone, Debug, Serialize)]

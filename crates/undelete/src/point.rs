@@ -139,7 +139,7 @@ pub async fn choose_view<E: From<InspectError>>(
                     "an earlier deletion is not undone (keys: {missing}, {}); to undo it, pass \
                      --at {}",
                     earlier.start().describe_time(),
-                    earlier.start().before.at
+                    advice::quote(&earlier.start().before.at.to_string())
                 )));
                 break;
             }

@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
+use advice::quote;
 use inspect::View;
 use kube_objects::Catalog;
 use serde_json::Value;
@@ -83,18 +84,13 @@ pub(crate) fn about_claim(
 ) -> Option<Warning> {
     let (claim, volume) = (object::claim_of(volume)?, text(&volume["metadata"]["name"]));
     let (name, namespace) = (quote(&claim.name), quote(claim.namespace.as_deref()?));
-    let command = format!("lifeboat undelete pvc/{name} -n {namespace} --at {}{flags}", source.at);
+    let at = quote(&source.at);
+    let command = format!("lifeboat undelete pvc/{name} -n {namespace} --at {at}{flags}");
     (live_claim["spec"]["volumeName"] != volume).then(|| Warning::ClaimUsesOtherVolume {
         claim,
         volume: volume.to_owned(),
         command,
     })
-}
-
-/// Quotes a name for the shell. Those that Kubernetes has validated need no quotes.
-pub(crate) fn quote(name: &str) -> String {
-    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
-    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
 fn about_volume(

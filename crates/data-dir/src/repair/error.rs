@@ -76,7 +76,7 @@ impl Explain for RepairError {
                 "if the other members have quorum, replace this one: `lifeboat recover replace CLUSTER.yaml {}`",
                 "restore all members: `lifeboat restore --from-data-dir DIR --all-members NEW`",
             )
-            .about(name),
+            .about(advice::quote(name)),
             Self::NotAMember { .. } => advise!("create a new cluster from this data: `lifeboat restore --from-data-dir DIR`"),
             Self::MembersLost { .. } => advise!(
                 "specify a backup of this cluster" => BaseBackup,

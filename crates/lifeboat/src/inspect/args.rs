@@ -76,7 +76,8 @@ impl ViewArgs {
         if let Some(file) =
             selection.target_text().filter(|it| Path::new(it).is_file() && !has_source)
         {
-            info_line!("note: {file} is taken as TARGET; to read that file, pass --from {file}");
+            let quoted = advice::quote(file);
+            info_line!("note: {file} is taken as TARGET; to read that file, pass --from {quoted}");
         }
     }
 

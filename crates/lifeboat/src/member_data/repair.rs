@@ -6,6 +6,7 @@ use crate::{
     output::{self, Format, humanize_bytes},
     report::Failure,
 };
+use advice::quote_local_path;
 use data_dir::repair::{
     LaterWrites, OutdatedRepair, RepairError, RepairOptions, RepairPlan, UndoReport,
     find_outdated_repair, repair, undo_repair,
@@ -240,11 +241,12 @@ fn report_later_writes(LaterWrites { repaired_at, reached, source }: &LaterWrite
         (None, Some(to)) => format!(", up to revision {to}"),
         (_, None) => String::new(),
     };
-    let wal_dir = source.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", dir.display()));
+    let wal_dir =
+        source.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", quote_local_path(dir)));
     stderr_line!(
         "warning: etcd has run since the repair{revisions}; the undo removes its writes from the database\n\
          help: after the undo, save them with `lifeboat snapshot save later.db --data-dir {}{}`",
-        source.data_dir.display(),
+        quote_local_path(&source.data_dir),
         wal_dir.unwrap_or_default()
     );
 }

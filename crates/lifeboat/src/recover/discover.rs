@@ -253,10 +253,10 @@ fn print_findings(file: &Path, found: &Discovery) -> Result<(), Failure> {
     if open == 0 {
         return Ok(());
     }
-    let file = file.display();
+    let (file, quoted) = (file.display(), advice::quote_local_path(file));
     Err(Failure::new(
         Exit::Failed,
         format!("{file} needs editing (unresolved items: {open}); see the comments in the file"),
-        format!("correct the file, then run `lifeboat recover plan {file}`"),
+        format!("correct the file, then run `lifeboat recover plan {quoted}`"),
     ))
 }

@@ -72,7 +72,7 @@ fn no_space_hint(database_bytes: u64) -> String {
 /// Names the `chown` without which etcd may be unable to open its files.
 pub(super) fn print_owner_note(destination: &Destination, report: &RestoreReport) {
     let dirs = destination.named_dirs();
-    let shown = dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(" ");
+    let shown = dirs.iter().map(|dir| advice::quote_local_path(dir)).collect::<Vec<_>>().join(" ");
     let owns_all = |owner: DirectoryOwner| {
         dirs.iter().all(|dir| owner.owns(dir))
             && report.data_dirs.iter().all(|(_, dir)| owner.owns(&dir.join("member")))

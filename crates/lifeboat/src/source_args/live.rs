@@ -31,7 +31,7 @@ impl SourceArgs {
                     format!("{flag} cannot be combined with cluster {name} of the config file"),
                     format!(
                         "omit {flag}, or also pass --endpoints {} to connect with flags only",
-                        cluster.endpoints.join(",")
+                        advice::quote(&cluster.endpoints.join(","))
                     ),
                 ));
             }

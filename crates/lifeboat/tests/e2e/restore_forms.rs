@@ -66,6 +66,7 @@ fn files_belong_to_the_owner_of_the_directory_or_chown_is_named() {
     let owners = dir.shell("find a b c wal new-wal -printf '%U:%G\\n' | sort -u").ok();
     assert_eq!(owners.stdout, "12345:54321\n");
     dir.lifeboat("restore s.db --data-dir new").ok().stderr_has(&["chown -R USER: new"]);
+    dir.lifeboat("restore s.db --data-dir $(id)").ok().stderr_has(&["chown -R USER: '$(id)'"]);
     let denied = dir.shell(
         "setpriv --bounding-set -chown --inh-caps -chown \"$0\" restore s.db --data-dir denied",
     );

@@ -1,7 +1,7 @@
 //! Checks that the disks of a host's directories are mounted, as one may be missing after a reboot.
 
 use super::{HostCommands, StepBuilder};
-use hosts::quote;
+use hosts::{quote, quote_path};
 use std::{collections::BTreeSet, path::Path};
 
 impl StepBuilder<'_> {
@@ -40,9 +40,9 @@ pub(super) fn test_mounted(point: &Path) -> String {
 }
 
 pub(super) fn report_missing_disk(disk: &Path) -> String {
-    let disk = disk.display();
+    let (disk, quoted) = (disk.display(), quote_path(disk));
     let message = format!(
-        "{disk} is no longer mounted: mount it. If the disk is permanently lost, run: mount --bind '{disk}' '{disk}'"
+        "{disk} is no longer mounted: mount it. If the disk is permanently lost, run: mount --bind {quoted} {quoted}"
     );
     format!("echo {} >&2", quote(&message))
 }
