@@ -1,7 +1,7 @@
 //! `drill`: restores a point, starts a real etcd on it, and prints the report.
 
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
+    backups::{IdentityArgs, RepositoryArgs, load_settings, one_cluster, spool_dir},
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
@@ -77,6 +77,7 @@ fn parse_target(text: &str) -> Result<DrillTarget, units::InvalidPoint> {
 impl DrillArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let place = self.repository.place()?;
+        let config = load_settings(self.repository.config.as_deref())?;
         let scratch_parent = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
         let (store, identity_args) = (place.store.clone(), self.identities);
         let load_identities = move || {
@@ -89,8 +90,11 @@ impl DrillArgs {
         let (encryption_config, etcd_prefix) = (self.encryption_config, self.etcd_prefix);
         let outcome = context.block_on(async {
             let repository = Repository::open(store).await?;
+            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
             let drill = Drill {
-                cluster: one_cluster(&repository, self.cluster.as_ref()).await?,
+                keys_kept_elsewhere: configured.is_some_and(|it| it.keys_kept_elsewhere),
+                cluster,
                 repository,
                 target: self.at,
                 identities: Arc::new(move || Identities::clone(&identities)),
@@ -102,7 +106,6 @@ impl DrillArgs {
                     encryption_config,
                     etcd_prefix,
                 }),
-                keys_kept_elsewhere: false,
                 on_step: Arc::new(|step| info_line!("{}: {}", step.name, step.detail)),
             };
             Ok(drill.run(Interrupt::watch()?.wait()).await)

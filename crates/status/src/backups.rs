@@ -124,7 +124,7 @@ pub(crate) fn check_vanished(
             kept.first()?.id
         ),
         advise!(
-            "check the bucket's lifecycle rules and audit log, and that all hosts have the same `retention`"
+            "unless you pruned them yourself, check what else deletes from the store, such as a lifecycle rule or a host with another `retention`; this warning ends within seven days"
         ),
     ))
 }

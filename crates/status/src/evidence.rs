@@ -7,7 +7,7 @@ use crate::{
 use advice::Advice;
 use jiff::Timestamp;
 use repository::{
-    ClusterName, Repository, RepositoryError,
+    BackupId, ClusterName, Repository, RepositoryError,
     checks::find_last_success,
     history::{DatedRevision, HistoryCatalog, HistoryStatus, HistorySurveyor, find_latest},
     listing::{FallenRevision, Listing, Target},
@@ -23,6 +23,9 @@ pub struct ClusterFacts {
     pub catalog: HistoryCatalog,
     /// Its drills.
     pub drills: DrillFacts,
+    /// The latest base, if the history after it is encrypted to other recipients. Only
+    /// [`read_facts`] checks that.
+    pub base_with_other_keys: Option<BackupId>,
 }
 
 /// Reads the facts once, with the name of every history segment.
@@ -30,7 +33,9 @@ pub async fn read_facts(
     repository: &Repository,
     cluster: &ClusterName,
 ) -> Result<ClusterFacts, RepositoryError> {
-    read_with(None, repository, cluster, Timestamp::now()).await
+    let facts = read_with(None, repository, cluster, Timestamp::now()).await?;
+    let base_with_other_keys = keys::find_base_with_other_keys(repository, &facts).await;
+    Ok(ClusterFacts { base_with_other_keys, ..facts })
 }
 
 /// Reads one cluster's facts repeatedly, at a cost that does not grow with its history.
@@ -64,7 +69,7 @@ async fn read_with(
         }
     };
     let (catalog, drills) = futures::join!(catalog, DrillFacts::read(repository, cluster, now));
-    Ok(ClusterFacts { listing, catalog: catalog?, drills })
+    Ok(ClusterFacts { listing, catalog: catalog?, drills, base_with_other_keys: None })
 }
 
 /// What a verdict is based on. The default is an empty repository. A process that has created a
@@ -122,7 +127,7 @@ pub struct LiveCapture {
 impl Evidence {
     /// Applies the rules about stored data to facts that were read at `now`.
     pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
-        let ClusterFacts { listing, catalog, drills } = facts;
+        let ClusterFacts { listing, catalog, drills, base_with_other_keys } = facts;
         let last = backups::find_last(listing, now);
         let mut evidence = Self {
             last_backup: last.map(|last| LastBackup::new(&last.manifest)),
@@ -145,7 +150,10 @@ impl Evidence {
         if !expected.is_name_reported_elsewhere {
             findings.extend(backups::check_name(listing, expected.host.as_deref()));
         }
-        findings.extend(keys::check_recipients(listing, last, expected));
+        let of_history = base_with_other_keys.map(keys::report_history);
+        let mismatches =
+            keys::check_recipients(listing, last, expected).into_iter().chain(of_history);
+        findings.extend(mismatches.min_by_key(|finding| finding.severity));
         if let Some(fallen) = &evidence.fallen {
             findings.push(Finding::problem(
                 FindingKind::RevisionFell,

@@ -57,7 +57,7 @@ pub(crate) fn check_includes(missing: &[&PathBuf]) -> Option<Finding> {
             FindingKind::IncludeMissing,
             format!("the last backup lacks included paths: {}", quote(missing)),
             advise!(
-                "restore the paths or correct `include` in the config file, then run `lifeboat backup`"
+                "check that the paths exist and that `include` is correct, then reload the daemon and run `lifeboat backup`"
             ),
         )
     })
@@ -134,7 +134,7 @@ impl Evidence {
             FindingKind::EncryptionKeyMissing,
             message,
             advise!(
-                "add the API server's encryption configuration to `include` and run `lifeboat backup`; if you keep it elsewhere, set `keys-kept-elsewhere: true`"
+                "include an encryption configuration that has these keys, and run `lifeboat backup`; if you keep it elsewhere, set `keys-kept-elsewhere: true`"
             ),
         ));
     }

@@ -77,7 +77,7 @@ impl Evidence {
             Ok(_) => format!("the configured identities cannot decrypt backup {}", last.id()),
         };
         let help = advise!(
-            "put your copy of the key back; if it is lost, create a new one, replace `recipients` and run `lifeboat backup`; on a host without a private key, remove `identities`"
+            "put your copy of the key back; if it is lost, create a new one, replace `recipients`, reload the daemons, and then run `lifeboat backup`; on a host without a private key, remove `identities`"
         );
         self.findings.push(Finding::problem(FindingKind::KeyMissing, message, help));
     }
@@ -97,7 +97,7 @@ impl Evidence {
             return;
         }
         let help = advise!(
-            "`lifeboat serve` stores them within a minute; if it does not, check its log, and add any file that it cannot see to `include`"
+            "run `lifeboat backup`; the daemon does that by itself up to six times an hour, but cannot see every file, so add missing paths to `include`"
         );
         let problem = |kind, message| Finding::problem(kind, message, help.clone());
         if !missing.is_empty() {
@@ -133,6 +133,7 @@ impl Evidence {
             .encryption_keys
             .iter()
             .find(|key| keys.is_known && !keys.names.contains(key.as_str()));
+        self.findings.retain(|it| new.is_none() || it.kind != FindingKind::EncryptionKeyMissing);
         self.findings.push(match new {
             Some(key) => problem(
                 FindingKind::EncryptionKeyMissing,

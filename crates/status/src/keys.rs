@@ -1,10 +1,11 @@
 //! Findings about the age keys that backups are encrypted to.
 
 use crate::{ClusterFacts, Expectations, Finding, FindingKind};
-use advice::advise;
+use advice::{Advice, advise};
 use jiff::Timestamp;
 use repository::{
-    Manifest,
+    BackupId, Manifest, Repository,
+    history::{RevisionRange, find_latest},
     listing::{ListedBackup, Listing},
 };
 
@@ -35,10 +36,44 @@ pub(crate) fn check_recipients(
     Some(report(
         FindingKind::KeyMismatch,
         format!("backup {}{host} is encrypted to none of the configured recipients", backup.id),
-        advise!(
-            "set the same `recipients` on all hosts, reload their daemons and run `lifeboat backup`; `lifeboat rekey --all` re-encrypts earlier backups"
-        ),
+        advise_same_recipients(),
     ))
+}
+
+/// Reads the first and the last segment with changes after the latest base. A capture that was not
+/// reloaded, on this host or another, still encrypts to the earlier recipients.
+pub(crate) async fn find_base_with_other_keys(
+    repository: &Repository,
+    facts: &ClusterFacts,
+) -> Option<BackupId> {
+    let stretches = facts.catalog.stretches(&facts.listing);
+    let stretch = find_latest(&stretches)?;
+    let base = Some(&stretch.last_base().manifest).filter(|base| base.encryption.is_some())?;
+    let is_needed =
+        |revisions: RevisionRange| !revisions.is_empty() && revisions.last > base.etcd.revision;
+    let mut names =
+        stretch.timeline.segments.iter().map(|it| it.name).filter(|it| is_needed(it.revisions));
+    for name in [names.next(), names.next_back()].into_iter().flatten() {
+        // It may have been merged since the listing. Damage is for a verification to find.
+        let Ok((blocks, _)) = repository.read_segment(&base.cluster, name).await else { continue };
+        if blocks.iter().any(|it| is_needed(it.index.revisions()) && it.has_other_keys(base)) {
+            return Some(base.id);
+        }
+    }
+    None
+}
+
+pub(crate) fn report_history(base: BackupId) -> Finding {
+    let message = format!(
+        "the history after backup {base} is encrypted to other recipients than that backup"
+    );
+    Finding::problem(FindingKind::KeyMismatch, message, advise_same_recipients())
+}
+
+fn advise_same_recipients() -> Advice {
+    advise!(
+        "set the same `recipients` on all hosts, reload their daemons, and then run `lifeboat backup`; `lifeboat rekey --all` re-encrypts earlier backups"
+    )
 }
 
 /// When a verification or a drill last decrypted a backup with the last backup's recipients.
@@ -46,7 +81,7 @@ pub(crate) fn find_last_decryption(facts: &ClusterFacts, last: &Manifest) -> Opt
     let recipients = &last.encryption.as_ref()?.recipients;
     let others = facts.listing.backups.iter().filter(|it| !is_for(&it.manifest, recipients));
     let changed = others.map(|backup| backup.id().started()).max();
-    let is_current = |id: &repository::BackupId| match facts.listing.get(*id) {
+    let is_current = |id: &BackupId| match facts.listing.get(*id) {
         Some(backup) => is_for(&backup.manifest, recipients),
         None => Some(id.started()) > changed,
     };

@@ -150,7 +150,8 @@ impl LiveJobs {
         // A slot that another cluster may have marked as done is tried again, which checks that.
         let latest =
             facts.listing.backups.iter().map(|it| &it.manifest).max_by_key(|it| it.finished);
-        let is_own = latest.is_none_or(|latest| is_taken_here(latest, &settings));
+        let is_own =
+            latest.is_none_or(|latest| place.was_known && is_taken_here(latest, &settings));
         let place = place.clone();
         let evidence = spawn_blocking(move || {
             let expected = Expectations::configured(&settings, &place.section);

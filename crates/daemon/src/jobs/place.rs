@@ -18,6 +18,8 @@ pub(super) struct ConfiguredRepository {
     pub(super) section: RepositorySettings,
     /// Whether no identities are configured. Unusable ones must fail a verification instead.
     pub(super) is_keyless: bool,
+    /// Whether this daemon had written to it before these settings were loaded.
+    pub(super) was_known: bool,
     pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
     access: RepositoryAccess,
     /// The URL and the endpoint, because one URL is another place at another endpoint.
@@ -53,6 +55,7 @@ impl ConfiguredRepository {
             name: section.name.clone(),
             section: section.clone(),
             is_keyless: is_keyless(settings, section),
+            was_known: known.id(&section.name, &address).is_some(),
             readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
             access: RepositoryAccess::open(section, log)?,
             address,

@@ -73,3 +73,34 @@ fn a_changed_file_is_stored_without_waiting_for_the_schedule() {
     lifeboat().run([&["restore"], &flags[..]].concat()).ok();
     assert_eq!(fs::read_to_string(files.join(key.strip_prefix("/").unwrap())).unwrap(), "new");
 }
+
+#[test]
+fn history_that_a_capture_still_encrypts_to_a_replaced_key_is_a_problem() {
+    let cluster = start_etcd("production");
+    let [old, new] = [(); 2].map(|()| age::x25519::Identity::generate().to_public().to_string());
+    let settings =
+        configure(&cluster, &minutes_ago(60), "FOLDER/disk", "history: {segment-age: 1s}");
+    let yaml = fs::read_to_string(settings.file()).unwrap();
+    let encrypt_to = |key| yaml.replace("retention:", &format!("recipients: [{key}], retention:"));
+    settings.write(&encrypt_to(&old));
+    let daemon = Daemon::start(&settings);
+    let file = settings.file();
+    let run = |command| lifeboat().run([command, "--json", "--config", text(&file)]);
+    let record = |key| {
+        cluster.put(key, "value");
+        let is_recorded = || {
+            let status = run("status").json()["clusters"][0].clone();
+            let point = &status["restorable_until"];
+            (point["source"] == "history" && point["revision"] == cluster.revision())
+                .then_some(status)
+        };
+        until("the write in history", is_recorded, || daemon.said())
+    };
+    assert_eq!(record("first")["protected"], true);
+
+    settings.write(&encrypt_to(&new));
+    run("backup").ok();
+    let finding = &record("second")["attention"][0];
+    assert_eq!(finding["kind"], "key_mismatch");
+    assert!(finding["message"].as_str().unwrap().contains("the history after"), "{finding}");
+}

@@ -49,7 +49,8 @@ impl LiveJobs {
         stop: BoxFuture<'static, ()>,
     ) -> Result<DrillReport, Failure> {
         let settings = self.cluster(cluster)?.drill.clone().ok_or_else(|| unknown_name("drill"))?;
-        let place = self.place(name)?;
+        let (place, keys_kept_elsewhere) =
+            (self.place(name)?, self.cluster(cluster)?.keys_kept_elsewhere);
         let (store, identities) = (place.store.clone(), place.identities.clone());
         let (scratch_parent, logged) = (self.spool.clone(), cluster.clone());
         let (cluster, name) = (cluster.clone(), name.to_owned());
@@ -71,7 +72,7 @@ impl LiveJobs {
                     encryption_config: settings.encryption_config,
                     etcd_prefix: settings.etcd_prefix,
                 }),
-                keys_kept_elsewhere: false,
+                keys_kept_elsewhere,
                 on_step: Arc::new(move |step| {
                     tracing::debug!(cluster = %logged, step = step.name, seconds = step.seconds, "{}", step.detail);
                 }),
