@@ -15,10 +15,10 @@ use jobs::plain_command;
 use repository::ClusterName;
 use serde::Serialize;
 use settings::{Hook, HookEvent};
-use std::{process::Stdio, sync::Arc};
-use tokio::{io::AsyncWriteExt, sync::mpsc};
+use std::{process::Stdio, sync::Arc, time::Duration};
+use tokio::{io::AsyncWriteExt, sync::mpsc, time::timeout};
 use units::Revision;
-use userfile::Secret;
+use userfile::{Secret, command::UserCommand};
 
 /// Events that may wait for a slow hook. An outage causes several for every cluster at once.
 const QUEUE_EVENTS: usize = 8192;
@@ -172,12 +172,7 @@ async fn deliver_events(
     failures: HookFailures,
 ) {
     while let Some(event) = queue.recv().await {
-        let done = tokio::time::timeout(hook.timeout.0, run_hook(&hook, &event)).await;
-        let error = match done {
-            Ok(Ok(())) => continue,
-            Ok(Err(error)) => error,
-            Err(_) => HookError::Timeout,
-        };
+        let Err(error) = run_hook(&hook, &event).await else { continue };
         failures.add(error.reason());
         tracing::warn!(event = event.event, cluster = event.cluster, error = %one_line(&error), "hook failed");
     }
@@ -224,8 +219,13 @@ impl HookError {
 async fn run_hook(hook: &Hook, event: &HookMessage) -> Result<(), HookError> {
     let json = serde_json::to_vec(event).expect("an event is plain data");
     match (&hook.command[..], &hook.webhook_file) {
-        ([program, arguments @ ..], _) => run_command(program, arguments, event, &json).await,
-        ([], Some(file)) => call_webhook(hook, file, json).await,
+        ([program, arguments @ ..], _) => {
+            run_command(program, arguments, event, &json, hook.timeout.0).await
+        }
+        ([], Some(file)) => {
+            let called = timeout(hook.timeout.0, call_webhook(hook, file, json)).await;
+            called.unwrap_or(Err(HookError::Timeout))
+        }
         ([], None) => Ok(()),
     }
 }
@@ -235,20 +235,24 @@ async fn run_command(
     arguments: &[String],
     event: &HookMessage,
     json: &[u8],
+    limit: Duration,
 ) -> Result<(), HookError> {
     let run = |source| HookError::Run { program: program.to_owned(), source };
-    let mut child = plain_command(program, arguments)
-        .envs(event.variables())
-        .stdin(Stdio::piped())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(run)?;
-    if let Some(mut input) = child.stdin.take() {
-        // A command that does not read its input is no failure; its status tells.
-        let _ = input.write_all(json).await;
-    }
-    let status = child.wait().await.map_err(run)?;
+    let mut command = plain_command(program, arguments);
+    command.envs(event.variables()).stdin(Stdio::piped()).stderr(Stdio::null());
+    let mut child = UserCommand::spawn(&mut command).map_err(run)?;
+    let exit = async {
+        if let Some(mut input) = child.take_pipes().0 {
+            // A command that does not read its input is no failure; its status tells.
+            let _ = input.write_all(json).await;
+        }
+        child.wait().await
+    };
+    let Ok(status) = timeout(limit, exit).await else {
+        child.end().await;
+        return Err(HookError::Timeout);
+    };
+    let status = status.map_err(run)?;
     if !status.success() {
         return Err(HookError::Status { program: program.to_owned(), status });
     }
@@ -279,7 +283,6 @@ async fn call_webhook(hook: &Hook, file: &std::path::Path, json: Vec<u8>) -> Res
 mod tests {
     use super::*;
     use settings::Span;
-    use std::time::Duration;
 
     fn hook(command: &[&str]) -> Hook {
         Hook {

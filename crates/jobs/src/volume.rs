@@ -9,13 +9,10 @@ use futures::{
     future::{BoxFuture, pending},
 };
 use repository::ClusterName;
-use rustix::process::{Pid, Signal, kill_process_group};
 use settings::{ClusterSettings, VolumeSnapshotSettings};
-use std::{process::Stdio, time::Duration};
+use std::process::Stdio;
 use tokio::time::timeout;
-
-/// How long a killed command is waited for. One that runs as another user survives the signal.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+use userfile::command::UserCommand;
 
 /// The cluster's volume, if its backups are read from volume snapshots.
 pub fn configured_volume(cluster: &ClusterSettings) -> Option<Volume> {
@@ -43,8 +40,7 @@ struct ConfiguredCommands {
 }
 
 impl ConfiguredCommands {
-    /// The command gets its own process group, so that Ctrl-C does not reach a release, and a
-    /// timeout also ends a script's children.
+    /// Returns only when the command has ended, so that its cleanup never overlaps a release.
     async fn run(&self, line: &[String], stop: impl Future<Output = ()>) -> Result<(), String> {
         let (program, arguments) = line.split_first().expect("the config file was checked");
         let cannot_run = |error: std::io::Error| {
@@ -52,7 +48,7 @@ impl ConfiguredCommands {
         };
         let mut command = plain_command(program, arguments);
         command.env("LIFEBOAT_CLUSTER", self.cluster.as_str()).stdin(Stdio::null());
-        let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
+        let mut child = UserCommand::spawn(&mut command).map_err(cannot_run)?;
         tokio::select! {
             ended = timeout(self.settings.timeout.0, child.wait()) => if let Ok(status) = ended {
                 let status = status.map_err(cannot_run)?;
@@ -63,10 +59,7 @@ impl ConfiguredCommands {
             },
             () = stop => {}
         }
-        if let Some(group) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-        let _ = timeout(KILL_TIMEOUT, child.wait()).await;
+        child.end().await;
         Err(format!("timed out after {:?} (volume-snapshot.timeout)", self.settings.timeout.0))
     }
 }

@@ -75,5 +75,7 @@ use std::{path::Path, process::ExitCode};
 fn main() -> ExitCode {
     let program = std::env::args_os().next().unwrap_or_default();
     let invoked_as = InvokedAs::from_program(Path::new(&program));
-    cli::Cli::parse_or_exit(invoked_as).run(invoked_as)
+    let code = cli::Cli::parse_or_exit(invoked_as).run(invoked_as);
+    userfile::command::end_user_commands();
+    code
 }

@@ -12,6 +12,8 @@
 //! **Invariant:** no error has a byte of a file. Errors of libraries, which often quote their input, end here: each is
 //! turned into a [`TextDefect`], a [`PemDefect`](pem::PemDefect) or a [`YamlError`], none of which has room for it.
 
+#[cfg(feature = "commands")]
+pub mod command;
 pub mod pem;
 mod secret;
 mod text;

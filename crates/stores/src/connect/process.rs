@@ -12,7 +12,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt},
     process::Command,
 };
-use userfile::name_of;
+use userfile::{command::UserCommand, name_of};
 
 /// How long the program may run. This is less than the default timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,16 +84,13 @@ async fn run(command: &str, timeout: Duration) -> Result<Vec<u8>, String> {
     let words = shlex::split(command).ok_or("the command has an unclosed quotation mark")?;
     let (program, arguments) = words.split_first().ok_or("the command is empty")?;
     let name = name_of(Path::new(program)).escape_debug().to_string();
-    let mut child = Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = UserCommand::spawn_in_foreground(&mut command)
         .map_err(|error| format!("cannot run {name}: {error}"))?;
-    let stdout = read_stream(child.stdout.take().expect("it is piped"));
-    let stderr = read_stream(child.stderr.take().expect("it is piped"));
+    let (_, stdout, stderr) = child.take_pipes();
+    let stdout = read_stream(stdout.expect("it is piped"));
+    let stderr = read_stream(stderr.expect("it is piped"));
     let finished = futures::future::try_join3(stdout, stderr, child.wait());
     let (stdout, stderr, status) = tokio::time::timeout(timeout, finished)
         .await
