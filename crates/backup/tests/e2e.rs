@@ -318,3 +318,56 @@ fn a_file_copy_that_the_wal_does_not_confirm_is_rejected_or_imported_with_a_warn
     let source = manifests(store("imported", import).unwrap()).remove(0).source;
     assert!(format!("{source:?}").contains("keys may be missing"), "{source:?}");
 }
+
+fn mounted(member: &data_dir::StoppedMember, before: &backup::LiveState) -> Source {
+    let (member, before) = (member.clone(), before.clone());
+    Source::MountedSnapshot { member, before, taken_at: None, is_file_copy: false }
+}
+
+#[test]
+fn no_source_with_a_corrupt_alarm_gives_an_ordinary_backup() {
+    let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    let (url, folder) = (cluster.client_url(0), cluster.folder().to_owned());
+    let read_state = || block_on(backup::LiveState::read(&connector(), &[endpoint(&url)])).unwrap();
+    let healthy = read_state();
+    // The alarm names another member, as it does if the leader is the one that differs.
+    let alarm = r#"{"action": "ACTIVATE", "memberID": "1", "alarm": "CORRUPT"}"#;
+    let mut curl = Command::new("curl");
+    curl.args(["-sf", "--noproxy", "*", "-d", alarm, &format!("{url}/v3/maintenance/alarm")]);
+    Run::of(&mut curl).ok();
+    let alarmed = read_state();
+    assert!(healthy.check_alarms().is_ok() && alarmed.check_alarms().is_err());
+    let path = folder.join("snapshot.db");
+    cluster.etcdctl(["snapshot", "save", path.to_str().unwrap()]);
+    cluster.kill(0);
+
+    let member = data_dir::StoppedMember::new(cluster.members()[0].data_dir(), None);
+    let store = |source| make(&job(source, vec![target("a", &folder)])).0;
+    for before in [&healthy, &alarmed] {
+        let error = store(mounted(&member, before)).unwrap_err();
+        assert_eq!(error.kind(), FailureKind::MembersDiffer, "{error}");
+    }
+    for source in [
+        Source::File { path, digest: DigestRule::Required, identities: Identities::none() },
+        Source::DataDir(member.clone()),
+        Source::ImportedSnapshot { member, taken_at: None, is_file_copy: false },
+    ] {
+        let stored = manifests(store(source).unwrap()).remove(0);
+        assert_eq!(stored.etcd.doubt, Some(manifest::SourceDoubt::Corrupt), "{stored:?}");
+    }
+}
+
+#[test]
+fn a_snapshot_is_not_stale_if_its_wal_has_not_recorded_the_last_commit() {
+    let mut cluster = Cluster::builder(Etcd::V3_6).members(2).security(Security::Plain).start();
+    cluster.put("acknowledged", "x");
+    let endpoints = [0, 1].map(|index| endpoint(&cluster.client_url(index)));
+    let before = block_on(backup::LiveState::read(&connector(), &endpoints)).unwrap();
+    cluster.kill_all();
+    let member = data_dir::StoppedMember {
+        log: data_dir::UseLog::Committed,
+        ..data_dir::StoppedMember::new(cluster.members()[0].data_dir(), None)
+    };
+    let (report, _) = make(&job(mounted(&member, &before), vec![target("a", cluster.folder())]));
+    assert_eq!(manifests(report.unwrap())[0].etcd.revision, before.revision);
+}

@@ -28,6 +28,9 @@ pub struct LiveState {
     pub index: u64,
     /// The raft term.
     pub term: u64,
+    /// Whether a member reports a CORRUPT alarm. Earlier releases do not record it.
+    #[serde(default)]
+    pub has_corrupt_alarm: bool,
 }
 
 impl LiveState {
@@ -40,6 +43,8 @@ impl LiveState {
     pub async fn read(connector: &Connector, endpoints: &[Endpoint]) -> Result<Self, LiveError> {
         let at = Timestamp::now();
         let mut members = etcd_live::choose(connector, endpoints).await?.candidates;
+        let has_corrupt_alarm =
+            members.iter().flat_map(|it| &it.status.errors).any(|error| error.contains("CORRUPT"));
         if members.iter().any(Candidate::is_sound) {
             members.retain(Candidate::is_sound);
         }
@@ -56,7 +61,27 @@ impl LiveState {
         let members =
             connection.real_members().await?.members.iter().map(describe_member).collect();
         let (cluster_id, revision, term) = (header.cluster_id, header.revision, header.raft_term);
-        Ok(Self { at, cluster_id, version, members, revision, index, term })
+        Ok(Self { at, cluster_id, version, members, revision, index, term, has_corrupt_alarm })
+    }
+
+    /// Checks that a volume snapshot of this cluster can be trusted.
+    ///
+    /// # Errors
+    ///
+    /// A CORRUPT alarm is active. It does not reliably name the member that differs, and a volume
+    /// snapshot is not compared with the members, so no member's volume is accepted.
+    pub fn check_alarms(&self) -> Result<(), VolumeError> {
+        if self.has_corrupt_alarm { Err(VolumeError::Corrupt) } else { Ok(()) }
+    }
+
+    /// Returns true if all replayed entries were committed in this state, even if the WAL does not
+    /// record that.
+    ///
+    /// `term` is read after `index`, so `index` was committed in that term or earlier. That term's
+    /// leader therefore has the committed entries, and only it creates entries of its term. By
+    /// raft's log matching, a WAL that ends in one of them equals its log.
+    pub(super) fn has_committed(&self, replayed: Replayed) -> bool {
+        replayed.index <= self.index && replayed.term == Some(self.term)
     }
 
     /// Returns true if no other leader can replace the entries in the voting member's WAL.
@@ -64,8 +89,8 @@ impl LiveState {
         self.members.iter().filter(|member| !member.learner).count() == 1
     }
 
-    /// Fails unless the data that was read from `member` is this cluster's and has reached this
-    /// state. Then adds the cluster's facts to `etcd`.
+    /// Fails unless the data that was read from `member` is this cluster's, has reached this
+    /// state, and has no CORRUPT alarm. Then adds the cluster's facts to `etcd`.
     pub(super) fn check(
         &self,
         member: &StoppedMember,
@@ -76,6 +101,10 @@ impl LiveState {
         let found = data_dir::outline(member)?.wal.map(|wal| wal.cluster);
         if let Some(found) = found.filter(|found| *found != self.cluster_id) {
             return Err(VolumeError::OtherCluster { path, found, live: self.cluster_id }.into());
+        }
+        self.check_alarms()?;
+        if etcd.doubt == Some(manifest::SourceDoubt::Corrupt) {
+            return Err(VolumeError::Corrupt.into());
         }
         // A deposed leader can reach the revision and the index with entries that never committed.
         let positions = [
@@ -92,5 +121,25 @@ impl LiveState {
         etcd.cluster_id = Some(self.cluster_id.to_string());
         etcd.members = self.members.clone();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wal_that_ends_in_the_committed_entries_of_the_same_term_is_committed() {
+        // As an earlier operator has recorded it.
+        let json = r#"{"at": "2026-01-01T00:00:00Z", "cluster_id": 1, "version": "3.6.0",
+            "members": [], "revision": 1, "index": 10, "term": 3}"#;
+        let state: LiveState = serde_json::from_str(json).unwrap();
+        state.check_alarms().unwrap();
+        for (index, term, expected) in
+            [(10, Some(3), true), (11, Some(3), false), (10, Some(2), false), (10, None, false)]
+        {
+            let replayed = Replayed { entries: 1, beyond_commit: 1, index, term, torn: None };
+            assert_eq!(state.has_committed(replayed), expected, "{replayed:?}");
+        }
     }
 }

@@ -19,6 +19,7 @@ use crate::{
 use codec::Identities;
 use data_dir::{DatabaseCheck, Replayed, StoppedMember, UseLog, save_offline_to_file};
 use etcd_live::{Candidate, Connector, Endpoint};
+use etcd_schema::AlarmType;
 use futures::{
     FutureExt, TryFutureExt,
     future::{Either, FusedFuture, pending, select},
@@ -187,14 +188,14 @@ pub(super) async fn prepare_source(
         Source::MountedSnapshot { member, before, taken_at, is_file_copy } => {
             let cut =
                 Cut { before: before.clone(), taken_at: *taken_at, is_file_copy: *is_file_copy };
-            let read = read_mounted_snapshot(member, cut, options, watcher, pending());
-            read.map_ok(|(prepared, _)| prepared).boxed()
+            prepare_mounted(member, cut, options, watcher).boxed()
         }
     };
     unless_interrupted(interrupted, preparing).await?
 }
 
 /// What is known about the moment at which a volume snapshot was taken.
+#[derive(Clone)]
 pub(super) struct Cut {
     pub(super) before: LiveState,
     pub(super) taken_at: Option<Timestamp>,
@@ -220,8 +221,35 @@ pub(super) async fn read_mounted_snapshot(
     stop: impl Future<Output = ()>,
 ) -> Result<(PreparedSource, Option<Replayed>), BackupError> {
     let (member, origin) = (member.clone(), Origin::Snapshot(cut));
-    let save = move |work: &BlockingWork| save_data_dir(&member, &origin, work);
+    let save = move |work: &BlockingWork| {
+        bolt::catch_read_faults(|| save_data_dir(&member, &origin, work))
+            .unwrap_or_else(|| Err(VolumeError::Unreadable { path: member.data_dir }.into()))
+    };
     run_blocking_until(options, watcher, stop, save).await
+}
+
+/// A WAL records its commit index late, so [`UseLog::Committed`] can omit entries that the cluster
+/// had committed before the cut. If those are all that it omits, they are included.
+async fn prepare_mounted(
+    member: &StoppedMember,
+    cut: Cut,
+    options: &Options,
+    watcher: &Watcher,
+) -> Result<PreparedSource, BackupError> {
+    let stale = match read_mounted_snapshot(member, cut.clone(), options, watcher, pending()).await
+    {
+        Err(stale @ BackupError::Volume(VolumeError::Stale { .. }))
+            if member.log == UseLog::Committed =>
+        {
+            stale
+        }
+        read => return Ok(read?.0),
+    };
+    let (whole, before) =
+        (StoppedMember { log: UseLog::Whole, ..member.clone() }, cut.before.clone());
+    let (prepared, replayed) =
+        read_mounted_snapshot(&whole, cut, options, watcher, pending()).await?;
+    if replayed.is_some_and(|it| before.has_committed(it)) { Ok(prepared) } else { Err(stale) }
 }
 
 async fn choose_members(
@@ -304,6 +332,8 @@ impl BlockingWork {
         move |finding| watcher.tell(Event::Found(finding))
     }
 
+    /// The facts of a snapshot that is not compared with the members. Any CORRUPT alarm in it makes
+    /// it doubtful, because the alarm does not reliably name the member that differs.
     fn gather(
         &self,
         snapshot: &Snapshot<Verified>,
@@ -312,7 +342,11 @@ impl BlockingWork {
     ) -> Result<Box<Facts>, BackupError> {
         let content = facts::content_of(snapshot, file_digest);
         let now = self.options.clock.now();
-        Ok(Box::new(facts::gather_facts(snapshot, source, content, now)?.0))
+        let mut facts = facts::gather_facts(snapshot, source, content, now)?.0;
+        if snapshot.survey().alarms.iter().any(|it| it.alarm == i32::from(AlarmType::Corrupt)) {
+            facts.etcd.doubt = Some(manifest::SourceDoubt::Corrupt);
+        }
+        Ok(Box::new(facts))
     }
 }
 

@@ -102,6 +102,14 @@ pub enum VolumeError {
     /// The snapshot has entries that the cluster never had.
     #[error("the volume snapshot at {} ends at raft index {found}, but the cluster has only reached {live}", path.display())]
     Ahead { path: PathBuf, found: u64, live: u64 },
+    /// The members' data differs, and the volume may be that of the corrupt one.
+    #[error(
+        "cannot back up from a volume snapshot: etcd has a CORRUPT alarm, so the member's data may be wrong"
+    )]
+    Corrupt,
+    /// A mapped file could not be read.
+    #[error("the volume snapshot at {} became unreadable during the backup", path.display())]
+    Unreadable { path: PathBuf },
 }
 
 impl Explain for VolumeError {
@@ -109,6 +117,7 @@ impl Explain for VolumeError {
         match self {
             Self::Busy { .. } | Self::Lock(_) => FailureKind::Lease,
             Self::Incomplete { .. } | Self::NotAtomic => FailureKind::Damaged,
+            Self::Corrupt => FailureKind::MembersDiffer,
             _ => FailureKind::Cluster,
         }
     }
@@ -137,6 +146,12 @@ impl Explain for VolumeError {
                 "with two volumes, snapshot the database's volume first and the WAL's second; otherwise check this member with `lifeboat doctor`"
             ),
             Self::NotAtomic => advise!("back up through etcd's API instead of a volume snapshot"),
+            Self::Corrupt => advise!(
+                "find the corrupt member with `lifeboat doctor` and replace it; until then, back up through etcd's API, which compares the members"
+            ),
+            Self::Unreadable { .. } => advise!(
+                "check the kernel log; an LVM snapshot that runs out of space needs a larger size"
+            ),
             Self::Stale { .. } => advise!(
                 "check that the snapshot is new, and that its member is running, healthy and among the endpoints"
             ),
@@ -176,6 +191,7 @@ impl Volume {
         }
         let before = LiveState::read(connector, endpoints);
         let before = unless_interrupted(interrupted, before).await??;
+        before.check_alarms()?;
         let stop = Notify::new();
         let stopped = stop.notified().shared();
         let work = async {
@@ -187,7 +203,9 @@ impl Volume {
             let cut = Cut { before: before.clone(), taken_at: None, is_file_copy: false };
             let (prepared, replayed) =
                 read_mounted_snapshot(&self.member, cut, options, watcher, stopped.clone()).await?;
-            let Some(replayed) = replayed.filter(|_| !before.has_one_voter()) else {
+            let is_unconfirmed =
+                |it: &Replayed| !before.has_one_voter() && !before.has_committed(*it);
+            let Some(replayed) = replayed.filter(is_unconfirmed) else {
                 return Ok(prepared);
             };
             let committed = self.is_committed(connector, endpoints, replayed);

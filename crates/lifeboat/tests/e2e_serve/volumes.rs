@@ -9,6 +9,9 @@ use crate::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
 
 const RELEASE: &str = "rm -rf snap";
 
+/// The start of a script that logs its cleanup after SIGTERM.
+const TRAP: &str = "trap 'echo cleanup >>calls; exit 1' TERM";
+
 fn start_etcd(version: Etcd, members: usize) -> Cluster {
     Cluster::builder(version).security(Security::Plain).members(members).start()
 }
@@ -229,6 +232,64 @@ fn writes_that_never_committed_are_not_backed_up() {
 }
 
 #[test]
+fn a_leader_change_after_the_cut_does_not_fail_the_backup_but_a_corrupt_alarm_does() {
+    let cluster = start_etcd(Etcd::V3_6, 3);
+    let settings = Settings::new(&yaml(&cluster, "5m"));
+    let leader = find_leader(&cluster);
+    let statuses = cluster.etcdctl(["endpoint", "status", "-w", "json"]).json();
+    let id = |index: usize| statuses[index % 3]["Status"]["header"]["member_id"].as_u64().unwrap();
+    // The WAL has this entry, but records its commit only with the next one.
+    cluster.put("acknowledged", "x");
+    let elect = format!("{} move-leader {:x}", etcdctl(&cluster, leader), id(leader + 2));
+    set_commands(&settings, &format!("{}; {elect}", cut(&cluster, (leader + 1) % 3)), RELEASE);
+    let run = back_up(&settings).ok();
+    assert_eq!(run.json()["results"][0]["manifest"]["etcd"]["revision"], 2, "{run}");
+    take_calls(&settings);
+
+    let alarm = format!(r#"{{"action": 1, "memberID": "{}", "alarm": "CORRUPT"}}"#, id(leader + 1));
+    let url = format!("{}/v3/maintenance/alarm", cluster.client_url(leader));
+    Run::of(Command::new("curl").args(["-sf", "--noproxy", "*", "-d", &alarm, &url])).ok();
+    back_up(&settings).code_is(3).stderr_has(&["has a CORRUPT alarm"]);
+    assert_eq!(take_calls(&settings), "release");
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_read_fails_the_backup_and_is_released() {
+    let cluster = start_etcd(Etcd::V3_6, 1);
+    let settings = Settings::new(&yaml(&cluster, "5m"));
+    // On a full tmpfs, reading a hole of a mapped file raises SIGBUS, as a failed device does.
+    let create = "mkdir snap; mount -t tmpfs -o size=4k none snap; echo >snap/full
+        mkdir -p snap/member/snap snap/member/wal; cd snap/member
+        truncate -s 1M snap/db wal/0000000000000000-0000000000000000.wal";
+    set_commands(&settings, create, "[ ! -e snap ] || { umount snap && rmdir snap; }");
+    let backup = command(&settings, "backup");
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--map-root-user", "--mount"]).arg(backup.get_program()).args(backup.get_args());
+    Run::of(&mut unshare).code_is(1).stderr_has(&["became unreadable during the backup"]);
+    assert!(!settings.path("snap").exists());
+}
+
+#[test]
+fn the_recipes_release_only_their_snapshot_and_fail_if_they_cannot_list_it() {
+    let page = include_str!("../../../../docs/backup/volume-snapshots.md");
+    for (heading, found, other) in [
+        ("### LVM", "echo '  etcd-lifeboat'", "true"),
+        ("### ZFS", "echo tank/etcd@lifeboat", "echo tank/etcd@lifeboat2"),
+    ] {
+        let section = page.split_once(heading).unwrap().1;
+        let recipe = section.split_once("```sh\n").unwrap().1.split_once("```").unwrap().0;
+        for (list, code, output) in [(found, 0, "removed\n"), (other, 0, ""), ("return 5", 5, "")] {
+            let script = format!(
+                "lvs() {{ {list}; }}; lvremove() {{ echo removed; }}; umount() {{ :; }}
+                zfs() {{ if [ $1 = list ]; then lvs; else lvremove; fi; }}\n{recipe}"
+            );
+            let run = Run::of(Command::new("sh").args(["-c", &script, "recipe", "release"]));
+            assert_eq!(run.code_is(code).stdout, output, "{heading}: {list}");
+        }
+    }
+}
+
+#[test]
 fn a_backup_is_not_dated_before_a_write_that_it_contains() {
     let cluster = start_etcd(Etcd::V3_6, 1);
     let settings = Settings::new(&yaml(&cluster, "5m"));
@@ -245,18 +306,18 @@ fn the_command_releases_after_a_timeout_or_a_signal_and_reports_a_failed_release
     let cluster = start_etcd(Etcd::V3_5, 1);
     let settings = Settings::new(&yaml(&cluster, "5s"));
     // The output of a run ends only when `sleep`, which inherits it, is gone too.
-    set_commands(&settings, "sleep 900; true", RELEASE);
+    set_commands(&settings, &format!("{TRAP}; sleep 900; true"), RELEASE);
     back_up(&settings).code_is(1).stderr_has(&["cannot create the volume snapshot: timed out"]);
-    assert_eq!(take_calls(&settings), "release create release");
+    assert_eq!(take_calls(&settings), "release create cleanup release");
 
     settings.write(&yaml(&cluster, "5m"));
-    set_commands(&settings, "touch waiting; sleep 900; true", RELEASE);
+    set_commands(&settings, &format!("{TRAP}; (touch waiting; exec sleep 900); true"), RELEASE);
     let first = command(&settings, "backup").stderr(Stdio::piped()).spawn().unwrap();
     wait_for_file(&settings, "waiting");
     back_up(&settings).stderr_has(&["another backup is using the volume snapshot"]);
     Run::of(Command::new("kill").args(["-INT", &first.id().to_string()])).ok();
     assert_eq!(first.wait_with_output().unwrap().status.code(), Some(130));
-    assert_eq!(take_calls(&settings), "release create release");
+    assert_eq!(take_calls(&settings), "release create cleanup release");
 
     // Nothing is open or mapped at the release, and nothing was uploaded yet.
     let is_free = "! { ls -l /proc/$PPID/fd; cat /proc/$PPID/maps; } 2>&1 | grep -q $PWD/snap";
@@ -289,7 +350,7 @@ fn the_daemon_releases_at_start_and_stop_and_history_continues_its_backups() {
     Run::of(&mut command(&settings, &point)).ok();
 
     // No backup is due, and the snapshot is still there, as after SIGKILL.
-    set_commands(&settings, "mkdir snap; touch begun; sleep 900", RELEASE);
+    set_commands(&settings, &format!("{TRAP}; mkdir snap; (touch begun; exec sleep 900)"), RELEASE);
     let mut daemon = Daemon::start(&settings);
     daemon.wait_for_metric("lifeboat_volume_snapshot_release_failed{cluster=\"c\"} 0");
     assert!(!settings.path("snap").exists());
@@ -300,6 +361,7 @@ fn the_daemon_releases_at_start_and_stop_and_history_continues_its_backups() {
     assert!(settings.path("snap").exists());
     daemon.stop();
     assert!(!settings.path("snap").exists());
+    assert!(take_calls(&settings).contains("create cleanup release"));
 }
 
 #[test]

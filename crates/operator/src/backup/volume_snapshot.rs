@@ -143,6 +143,7 @@ async fn create_snapshot(
     volume: &SnapshotVolume,
 ) -> Result<(), Failure> {
     let before = survey::read_live_state(context, backup).await?;
+    before.check_alarms().map_err(|error| Failure::caused_by(&error))?;
     let options = backup.spec_in_force().volume_snapshot.as_ref();
     let mut spec = json!({ "source": { "persistentVolumeClaimName": volume.claim_name } });
     if let Some(class) = options.and_then(|options| options.class_name.as_ref()) {
