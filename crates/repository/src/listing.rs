@@ -11,7 +11,10 @@ use crate::{
     checks::{CheckRecord, DAMAGED, last_verified},
     keep::Pins,
     layout::backups_folder,
-    manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
+    manifest::{
+        FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, SourceDoubt,
+        manifest_generation,
+    },
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
 };
@@ -157,7 +160,13 @@ impl ListedBackup {
         RetentionCandidate {
             newness: self.newness(),
             bytes: self.stored_bytes(),
-            soundness: self.soundness(),
+            soundness: match self.soundness() {
+                // Its values may be wrong, so it must not displace a good backup.
+                Soundness::Verified if self.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) => {
+                    Soundness::Unverified
+                }
+                soundness => soundness,
+            },
             pins: self.pins.clone(),
             is_history_base: self.manifest.is_history_base(),
         }

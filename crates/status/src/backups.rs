@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Newness,
     listing::{ListedBackup, Listing, UnfitReason},
+    manifest::SourceDoubt,
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
 use std::collections::BTreeSet;
@@ -163,6 +164,13 @@ pub(crate) fn check_damage(listing: &Listing, last: Option<&ListedBackup>) -> Ve
 }
 
 fn check_state(last: &ListedBackup) -> Option<Finding> {
+    if last.unfit_reason().is_none() && last.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) {
+        return Some(Finding::problem(
+            FindingKind::BackupUnverified,
+            "the last backup comes from a member with a CORRUPT alarm, so its values may be wrong",
+            advise!("find the corrupt member with `lifeboat doctor`, and back up another one"),
+        ));
+    }
     let (kind, state) = match last.unfit_reason()? {
         UnfitReason::Unverified => (FindingKind::BackupUnverified, "unverified".to_owned()),
         UnfitReason::Damaged => (FindingKind::BackupDamaged, "damaged".to_owned()),

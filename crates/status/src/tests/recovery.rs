@@ -232,3 +232,12 @@ async fn a_repository_on_the_disk_of_etcd_is_a_warning() {
     assert_eq!(stored.host_findings(&same, "").await, ["(repository_on_etcd_disk)"]);
     assert_eq!(stored.host_findings(&data_in("/proc"), "").await, OK);
 }
+
+#[tokio::test]
+async fn a_backup_under_a_corrupt_alarm_is_a_problem_and_displaces_no_good_one() {
+    let stored = Stored::new().await;
+    stored.backup(10, 20);
+    stored.backup_with(10, &[json!({"etcd": {"doubt": "corrupt"}})]);
+    assert_eq!(stored.findings(PLAIN).await, ["backup_unverified"]);
+    assert_eq!(stored.prunable().await, []);
+}
