@@ -250,8 +250,8 @@ fn the_recovery_sheet_restores_three_lost_hosts() {
     hosts[0].try_ssh(&renamed).code_is(1).stderr_has(&[&other]);
     assert!(hosts[0].is_active("etcd") && !hosts[0].path("/etc/etcd").exists());
 
-    for (host, backup) in hosts.iter().zip(&backups) {
-        host.ssh(&files(backup));
+    for host in hosts.iter() {
+        host.ssh(&format!("cd /srv && {credentials}sh sheet files"));
     }
     recover().ok();
     assert_eq!(cluster.client().keys_at(cluster.client().revision()), keys);
