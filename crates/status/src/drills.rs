@@ -1,7 +1,8 @@
 //! Findings about restore drills.
 
 use crate::{
-    Evidence, Finding, FindingKind, LastDrill, backups::CLOCK_SKEW_MAX, judge::is_overdue,
+    Evidence, Expectations, Finding, FindingKind, LastDrill, backups::CLOCK_SKEW_MAX,
+    judge::is_overdue,
 };
 use advice::{Explain, FailureKind, advise};
 use etcd_live::one_line;
@@ -74,7 +75,12 @@ impl DrillFacts {
 
     /// A failed drill is a problem only if the data is at fault. Any other cause may be specific to
     /// the host that ran it, and becomes a problem when scheduled drills are overdue.
-    pub(crate) fn check_result(&self, backup: &ListedBackup, now: Timestamp) -> Option<Finding> {
+    pub(crate) fn check_result(
+        &self,
+        backup: &ListedBackup,
+        expected: &Expectations,
+        now: Timestamp,
+    ) -> Option<Finding> {
         if let Some(error) = &self.error {
             let message = format!("cannot read the drill reports: {}", one_line(error));
             return Some(Finding::warning(FindingKind::DrillUnreadable, message, error.advice()));
@@ -99,6 +105,12 @@ impl DrillFacts {
                 Some(point) => point.backup == backup.id(),
                 None => backup.manifest.finished <= report.started,
             },
+            // In this step, it is the backups that lack the key, and not the drill's host.
+            DrillCause::MissingEncryptionKey => {
+                !expected.keys_kept_elsewhere
+                    && report.steps.last().is_some_and(|step| step.name == "encryption_keys")
+                    && backup.manifest.finished <= report.started
+            }
             _ => false,
         };
         Some(match is_data_at_fault {

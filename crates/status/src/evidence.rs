@@ -170,7 +170,7 @@ impl Evidence {
             files::list_missing(files::find_own(listing, last, expected), &expected.include);
         evidence.missing_includes = missing.len();
         findings.extend(files::check_includes(&missing));
-        findings.extend(drills.check_result(last, now));
+        findings.extend(drills.check_result(last, expected, now));
 
         let (recorded, since) =
             (HistoryStatus::new(catalog, listing), evidence.since.unwrap_or(now));

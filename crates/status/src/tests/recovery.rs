@@ -241,3 +241,21 @@ async fn a_backup_under_a_corrupt_alarm_is_a_problem_and_displaces_no_good_one()
     assert_eq!(stored.findings(PLAIN).await, ["backup_unverified"]);
     assert_eq!(stored.prunable().await, []);
 }
+
+#[tokio::test]
+async fn a_drill_that_finds_no_fitting_encryption_key_in_the_backups_is_a_problem() {
+    let stored = Stored::new().await;
+    stored.backup(10, 30);
+    let mut report =
+        DrillReport::new("prod".parse().unwrap(), "latest".into(), "h".into(), before(20));
+    let step = json!({"name": "encryption_keys", "passed": false, "seconds": 1, "detail": ""});
+    report.steps.push(serde_json::from_value(step).unwrap());
+    let cause = DrillCause::MissingEncryptionKey;
+    (report.passed, report.failure) =
+        (false, Some(DrillFailure { cause, message: "m".into(), help: None }));
+    stored.repository.store_drill(&report).await.unwrap();
+    assert_eq!(stored.findings(PLAIN).await, ["drill_failed"]);
+    assert_eq!(stored.findings(Some("keys-kept-elsewhere: true")).await, ["(drill_failed)"]);
+    stored.backup(20, 10);
+    assert_eq!(stored.findings(PLAIN).await, ["(drill_failed)"]);
+}
