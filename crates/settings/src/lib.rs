@@ -173,8 +173,8 @@ pub struct ClusterSettings {
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub include_unencrypted: bool,
     /// Also include the files that the Kubernetes control plane on this host needs, and take a
-    /// backup when an included file changes. Default: `true` in a file that `init` wrote on an etcd
-    /// host, else `false`.
+    /// backup when an included file changes. Default: on in a file that `init` wrote on an etcd
+    /// host, otherwise off.
     #[serde(default)]
     pub discover_files: Option<bool>,
     /// Declares that the Kubernetes encryption configuration is kept outside the backups, so its

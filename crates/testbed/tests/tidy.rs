@@ -158,7 +158,7 @@ fn the_troubleshooting_page_quotes_messages_that_exist() {
 fn lines_with_strings() -> Vec<String> {
     let mut found = Vec::new();
     for (file, text) in texts(&[".rs"]) {
-        if !file.starts_with("crates/") || !file.contains("/src/") || file.contains("test") {
+        if !file.starts_with("crates/") || !file.contains("/src/") || file.contains("/test") {
             continue;
         }
         let code = text.split_once("\nmod tests {").map_or(text.as_str(), |(code, _)| code);
