@@ -1,7 +1,7 @@
 //! Ends the programs that users supply: volume scripts, hooks and credential helpers.
 //!
 //! A program may have to undo something, such as a frozen file system. So it always gets SIGTERM
-//! and [`CLEANUP_TIMEOUT`] before SIGKILL: at [`UserCommand::end`], when it is dropped, and at
+//! and ten seconds before SIGKILL: at [`UserCommand::end`], when it is dropped, and at
 //! [`end_user_commands`].
 
 use rustix::{
