@@ -111,6 +111,30 @@ impl Hosts {
         host
     }
 
+    /// Replaces a host by a new one with the same name, address and SSH host key.
+    #[track_caller]
+    pub fn replace(&self, index: usize) {
+        let host = &self.machines[index];
+        host.reinstall(self.settings.disk_bytes);
+        host.power_on();
+    }
+
+    /// Runs a script in [`folder`](Self::folder), as an administrator whose `ssh` reaches the hosts
+    /// and whose `lifeboat` is the test build. Further arguments go to the script.
+    pub fn admin_shell(&self, script: &str) -> Command {
+        let (folder, path) = (self.folder(), std::env::var("PATH").expect("PATH is set"));
+        let ssh = format!("#!/bin/sh\nPATH='{path}' exec ssh -F {:?} \"$@\"\n", self.ssh_config());
+        // A file that this process writes may still be open in a child that another thread forks.
+        let install = r#"printf %s "$1" >ssh && chmod +x ssh"#;
+        Run::of(Command::new("sh").args(["-c", install, "sh", &ssh]).current_dir(&folder)).ok();
+        let build = machine::build_directory();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script, "script"]).current_dir(&folder);
+        shell.env("PATH", format!("{}:{}:{path}", folder.display(), build.display()));
+        shell.env("LIFEBOAT_STATE_DIR", folder.join("state"));
+        shell
+    }
+
     /// The host of this name.
     #[track_caller]
     pub fn host(&self, name: &str) -> &Host {

@@ -3,7 +3,7 @@
 //! Each seed runs a random sequence of writes, faults and maintenance (`steps`), records what the
 //! cluster had (`model`), and asks the `lifeboat` binary for points of every kind (`queries`). A
 //! result must be correct, carry a warning, or be refused (`verdict`). See CONTRIBUTING.md for how
-//! to run more seeds.
+//! to run more seeds. `promise` is a second model, of the protection verdict.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -11,6 +11,7 @@ mod clock;
 mod etcd;
 mod machine;
 mod model;
+mod promise;
 mod queries;
 mod steps;
 mod verdict;
@@ -38,8 +39,28 @@ struct Setup {
 
 #[test]
 fn no_point_is_silently_wrong() {
+    let results = Mutex::new((Tally::default(), 0));
+    let failed = run_seeds(SUITE_SEEDS, |setup, seed, is_verbose| {
+        let report = run_seed(setup, seed, is_verbose);
+        let (tally, seeds) = &mut *results.lock().unwrap();
+        tally.merge(&report.tally);
+        *seeds += 1;
+        report.failures.is_empty()
+    });
+    let (tally, seeds) = results.into_inner().unwrap();
+    println!("{tally}");
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    for kind in PointKind::ALL {
+        let is_covered = tally.count(kind, Verdict::Exact) > 0;
+        assert!(is_covered || seeds < 4, "no point of kind {kind:?} was answered exactly");
+    }
+}
+
+/// Runs the selected seeds in parallel, and returns those for which `passes` is false. Its last
+/// argument asks for the details of a seed that passes.
+fn run_seeds(default_seeds: &str, passes: impl Fn(&Setup, u64, bool) -> bool + Sync) -> Vec<u64> {
     let variable = |name: &str, default: &str| env::var(name).unwrap_or(default.to_owned());
-    let seeds = parse_seeds(&variable("LIFEBOAT_MODEL_SEEDS", SUITE_SEEDS));
+    let seeds = parse_seeds(&variable("LIFEBOAT_MODEL_SEEDS", default_seeds));
     let jobs: usize = variable("LIFEBOAT_MODEL_JOBS", "4").parse().unwrap();
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let setup = Setup {
@@ -48,29 +69,23 @@ fn no_point_is_silently_wrong() {
         clock_library: clock::build_library(directory.path()),
     };
 
-    let (queue, results) = (Mutex::new(seeds.iter()), Mutex::new((Tally::default(), Vec::new())));
+    let (queue, failed) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
     let next_seed = || queue.lock().unwrap().next().copied();
     thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
-                    let report = run_seed(&setup, seed, seeds.len() == 1);
-                    let (tally, failed) = &mut *results.lock().unwrap();
-                    tally.merge(&report.tally);
-                    failed.extend((!report.failures.is_empty()).then_some(seed));
+                    if !passes(&setup, seed, seeds.len() == 1) {
+                        failed.lock().unwrap().push(seed);
+                    }
                 }
             });
         }
     });
-
-    let (tally, mut failed) = results.into_inner().unwrap();
+    let mut failed = failed.into_inner().unwrap();
     failed.sort_unstable();
-    println!("{tally}{} of {} seeds failed", failed.len(), seeds.len());
-    assert!(failed.is_empty(), "failed seeds: {failed:?}");
-    for kind in PointKind::ALL {
-        let is_covered = tally.count(kind, Verdict::Exact) > 0;
-        assert!(is_covered || seeds.len() < 4, "no point of kind {kind:?} was answered exactly");
-    }
+    println!("{} of {} seeds failed", failed.len(), seeds.len());
+    failed
 }
 
 /// Runs one seed. If it fails, prints its steps and keeps its repository.

@@ -1,6 +1,5 @@
 //! `lifeboat init` on hosts with systemd. `tools/kube/protect.sh` covers a kubeadm host.
 
-use std::{os::unix::fs::PermissionsExt, path::Path, process::Command};
 use testbed::{
     Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, Run, S3, from_environment, until,
 };
@@ -227,19 +226,11 @@ fn the_recovery_sheet_restores_three_lost_hosts() {
         host.write("/srv/sheet", &sheet);
     }
 
-    let admin = hosts.folder();
-    std::fs::write(admin.join("key.txt"), key.as_bytes()).unwrap();
-    let path = std::env::var("PATH").unwrap();
-    let ssh = format!("#!/bin/sh\nPATH='{path}' exec ssh -F {:?} \"$@\"\n", hosts.ssh_config());
-    std::fs::write(admin.join("ssh"), ssh).unwrap();
-    std::fs::set_permissions(admin.join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
-    let build = Path::new(env!("CARGO_BIN_EXE_lifeboat")).parent().unwrap();
+    std::fs::write(hosts.folder().join("key.txt"), key.as_bytes()).unwrap();
     let recover = || {
-        let mut sh = Command::new("sh");
-        sh.args(["-c", &sheet, "sheet", "--yes", "--agent"]).arg(hosts.lifeboat_launcher());
-        sh.env("PATH", format!("{}:{}:{path}", admin.display(), build.display()));
-        sh.env("LIFEBOAT_STATE_DIR", admin.join("state")).envs(Identity::Admin.env());
-        Run::of(sh.current_dir(&admin))
+        let mut shell = hosts.admin_shell(&sheet);
+        shell.args(["--yes", "--agent"]).arg(hosts.lifeboat_launcher());
+        Run::of(shell.envs(Identity::Admin.env()))
     };
     recover().code_is(1).stderr_has(&["needs step 1", "/etc/etcd/pki/ca.pem"]);
 

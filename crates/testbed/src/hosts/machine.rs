@@ -146,6 +146,13 @@ impl Host {
         Run::of(ssh.args([&self.name, command]).stdin(Stdio::null()))
     }
 
+    /// Mounts the test build of `lifeboat` in `/usr/local/bin`, until the next boot.
+    #[track_caller]
+    pub fn install_lifeboat(&self) {
+        let path = "/usr/local/bin/lifeboat";
+        self.ssh(&format!("touch {path} && mount --bind {BUILD_DIRECTORY}/lifeboat {path}"));
+    }
+
     /// Whether a unit of its systemd is active.
     pub fn is_active(&self, unit: &str) -> bool {
         self.try_ssh(&format!("systemctl is-active --quiet {unit}")).code == Some(0)
@@ -204,6 +211,22 @@ impl Host {
         host
     }
 
+    /// Cuts the power, and replaces the disk by one with only the host's name and SSH keys.
+    pub(super) fn reinstall(&self, disk_bytes: u64) {
+        self.cut_power();
+        let logins = USERS.map(|(_, home)| format!("{home}/.ssh/authorized_keys"));
+        let names = ["/etc/hostname", "/etc/hosts", HOST_KEY, &format!("{HOST_KEY}.pub")];
+        let kept: Vec<_> = names.iter().map(|name| name.to_string()).chain(logins).collect();
+        let contents: Vec<_> = kept.iter().map(|file| text_of(&self.path(file))).collect();
+        for mount in [self.root(), self.folder.join("disk")] {
+            run(&format!("umount --lazy {}", mount.display()));
+        }
+        self.mount_disk(disk_bytes);
+        kept.iter().zip(contents).for_each(|(file, content)| self.write(file, content));
+        let private = std::fs::Permissions::from_mode(0o600);
+        std::fs::set_permissions(self.path(HOST_KEY), private).expect("it was just written");
+    }
+
     fn mount_disk(&self, bytes: u64) {
         let (disk, root) = (self.folder.join("disk"), self.root());
         for folder in [&disk, &root] {
@@ -257,9 +280,7 @@ impl Host {
             let (here, there) = (etcd.folder(), etcd.folder_on_host());
             command.arg(format!("--bind-ro={}:{there}", here.display()));
         }
-        let test = std::env::current_exe().expect("/proc is mounted");
-        let build = test.ancestors().nth(2).expect("cargo builds tests in PROFILE/deps");
-        command.arg(format!("--bind-ro={}:{BUILD_DIRECTORY}", build.display()));
+        command.arg(format!("--bind-ro={}:{BUILD_DIRECTORY}", build_directory().display()));
         command
     }
 
@@ -365,6 +386,12 @@ impl Drop for Host {
     fn drop(&mut self) {
         self.cut_power();
     }
+}
+
+/// The directory of this machine that has the test build of `lifeboat`.
+pub(super) fn build_directory() -> PathBuf {
+    let test = std::env::current_exe().expect("/proc is mounted");
+    test.ancestors().nth(2).expect("cargo builds tests in PROFILE/deps").to_owned()
 }
 
 fn machine_name(number: u8, host: &str) -> String {

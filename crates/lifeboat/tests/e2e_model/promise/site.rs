@@ -1,0 +1,255 @@
+//! The hosts, their etcd and their Lifeboat, and a record of the data that the cluster has had.
+
+use crate::{Setup, clock::Clock};
+use jiff::Timestamp;
+use serde_json::Value;
+use std::{cell::RefCell, fmt::Write, fs};
+use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, Run, S3, until};
+
+pub(super) const CONFIG: &str = "/etc/lifeboat/lifeboat.yaml";
+pub(super) const KEY_FILE: &str = "/etc/lifeboat/key.txt";
+
+/// The service's directories. They are file systems of their own, so they can fill up alone.
+pub(super) const SERVICE_DIRECTORIES: &str = "/var/lib/lifeboat /var/cache/lifeboat";
+
+const CLOCK_VARIABLES: &str = "LD_PRELOAD=/opt/clock/clock.so CLOCK_OFFSET_LINK=/opt/clock/clock";
+
+pub(super) struct Site<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) s3: &'a S3,
+    /// The repository's prefix in the bucket.
+    pub(super) prefix: String,
+    pub(super) release: Etcd,
+    pub(super) etcd: EtcdOnHosts,
+    proxy: FaultProxy,
+    /// The members' hosts come first. Any others belong to other clusters.
+    pub(super) hosts: Hosts,
+    pub(super) clocks: Vec<Clock>,
+    /// Every age key so far, the current one last.
+    pub(super) keys: Vec<AgeKey>,
+    /// False if the hosts have only the public key.
+    pub(super) has_private_key: bool,
+    /// The secrets of the Kubernetes encryption keys `key0`, `key1` and so on.
+    pub(super) encryption_keys: Vec<String>,
+    /// The repository's objects right after the setup.
+    pub(super) first_objects: Vec<String>,
+    /// Every state of the data, in order, including those that a restore has undone.
+    pub(super) states: Vec<State>,
+    /// While etcd has lost its data, its states are not this cluster's.
+    pub(super) is_emptied: bool,
+    pub(super) has_clock_stepped: bool,
+    pub(super) steps: Vec<String>,
+    /// What the hosts reported before they were replaced.
+    reports: String,
+}
+
+pub(super) struct AgeKey {
+    pub(super) public: String,
+    pub(super) file: String,
+}
+
+impl AgeKey {
+    pub(super) fn generate() -> Self {
+        let (identities, file) = codec::Identities::generate();
+        Self { public: identities.recipients().keys().remove(0), file: file.to_string() }
+    }
+}
+
+pub(super) struct State {
+    pub(super) revision: i64,
+    /// A time at which etcd had acknowledged it.
+    pub(super) time: Timestamp,
+    pub(super) data: Vec<(Value, Value)>,
+}
+
+impl<'a> Site<'a> {
+    /// Starts the hosts and etcd. The seed selects their number and the release.
+    pub(super) fn start(setup: &'a Setup, s3: &'a S3, seed: u64) -> Self {
+        let hosts = Hosts::start(if seed.is_multiple_of(5) { 3 } else { 1 });
+        let release = Etcd::RELEASES[usize::try_from(seed).unwrap() % Etcd::RELEASES.len()];
+        let add_clock = |host: &Host| {
+            host.write("/opt/clock/clock.so", fs::read(&setup.clock_library).unwrap());
+            let drop_in = format!("[Service]\nEnvironment={CLOCK_VARIABLES}\n");
+            host.write("/etc/systemd/system/lifeboat.service.d/clock.conf", drop_in);
+            Clock::new(&setup.clock_library, &host.path("/opt/clock"))
+        };
+        Self {
+            setup,
+            s3,
+            prefix: format!("seed-{seed}"),
+            release,
+            clocks: hosts.iter().map(add_clock).collect(),
+            etcd: EtcdOnHosts::builder(release).start(&hosts),
+            proxy: FaultProxy::at(hosts.gateway(), s3.endpoint(), |_| Fault::Pass),
+            hosts,
+            keys: vec![AgeKey::generate()],
+            has_private_key: true,
+            encryption_keys: Vec::new(),
+            first_objects: Vec::new(),
+            states: Vec::new(),
+            is_emptied: false,
+            has_clock_stepped: false,
+            steps: Vec::new(),
+            reports: String::new(),
+        }
+    }
+
+    /// Writes some data, saves a snapshot file for later restores, and runs `init` on each host.
+    pub(super) fn set_up(&mut self, has_private_key: bool) {
+        self.has_private_key = has_private_key;
+        self.steps.extend((!has_private_key).then(|| "public key only".to_owned()));
+        let client = self.etcd.client();
+        // An emptied etcd stays below this revision for the rest of the seed.
+        (0..12).for_each(|number| client.put(&format!("/first/{number}"), "value"));
+        let snapshot = self.hosts.folder().join("old.db");
+        client.try_etcdctl_at(0, ["snapshot", "save", snapshot.to_str().unwrap()]).ok();
+        self.write();
+
+        let (repo, credentials) = (self.repository(), export_credentials());
+        for host in self.members() {
+            host.install_lifeboat();
+            host.write("/srv/old.db", fs::read(&snapshot).unwrap());
+            host.write("/srv/key.txt", &self.keys[0].file);
+            let key = match has_private_key {
+                true => "--identity /srv/key.txt".to_owned(),
+                false => format!("--recipient {}", self.keys[0].public),
+            };
+            host.ssh(&format!(
+                "set -e; {credentials}
+                 for dir in {SERVICE_DIRECTORIES}; do mount -m -t tmpfs -o size=1g none $dir; done
+                 lifeboat init --yes --no-service --repo '{repo}' --cluster prod {key}
+                 sed -i 's/^    history:$/&\\n      segment-age: 1s/' {CONFIG}
+                 lifeboat init --yes"
+            ));
+        }
+        self.first_objects = self.list_objects();
+    }
+
+    pub(super) fn members(&self) -> &[Host] {
+        &self.hosts[..self.clocks.len()]
+    }
+
+    pub(super) fn repository(&self) -> String {
+        self.s3.url_through(&self.proxy.url(), &self.prefix)
+    }
+
+    pub(super) fn list_objects(&self) -> Vec<String> {
+        self.s3.list(&format!("{}/", self.prefix))
+    }
+
+    /// Runs a command on the administrator's machine, which has the credentials and every key.
+    pub(super) fn run_as_admin(&self, arguments: &[&str]) -> Run {
+        let keys = self.hosts.folder().join("all-keys.txt");
+        fs::write(&keys, String::from_iter(self.keys.iter().map(|key| key.file.as_str()))).unwrap();
+        let mut command = self.setup.lifeboat.command(arguments);
+        command.args(["--repo", &self.repository(), "--cluster", "prod", "--identity"]).arg(keys);
+        Run::of(command.envs(Identity::Admin.env()))
+    }
+
+    /// Adds a key to etcd, and records the new state.
+    pub(super) fn write(&mut self) {
+        self.etcd.client().put(&format!("/later/{}", self.states.len()), "value");
+        self.record();
+    }
+
+    pub(super) fn record(&mut self) {
+        if !self.is_emptied {
+            self.states.push(self.read_state());
+        }
+    }
+
+    pub(super) fn read_state(&self) -> State {
+        let answer = self.etcd.client().etcdctl(["get", "", "--prefix", "-w", "json"]).json();
+        let kvs = answer["kvs"].as_array().into_iter().flatten();
+        State {
+            revision: answer["header"]["revision"].as_i64().unwrap(),
+            time: Timestamp::now(),
+            data: kvs.map(|kv| (kv["key"].clone(), kv["value"].clone())).collect(),
+        }
+    }
+
+    /// With nothing wrong, every host must come to protect the current data and its current files.
+    pub(super) fn wait_until_protected(&self) {
+        let revision = self.states.last().unwrap().revision;
+        for host in self.members() {
+            wait_for_status(host, "protection", |status| {
+                let cluster = read_cluster(status);
+                status.code == Some(0)
+                    && cluster["restorable_until"]["revision"] == revision
+                    && !has_finding(&cluster, "include_changed")
+            });
+        }
+        self.wait_until_daemons_agree();
+    }
+
+    /// After a reload, a daemon reads the repository, and must reach the verdict of `status`.
+    pub(super) fn wait_until_daemons_agree(&self) {
+        for host in self.members().iter().filter(|host| host.is_active("lifeboat")) {
+            host.ssh("systemctl reload lifeboat");
+            wait_for_status(host, "the same verdict from the daemon", |status| {
+                let metrics = host.try_ssh("curl -s 127.0.0.1:9812/metrics").stdout;
+                let line = metrics.lines().find(|line| line.starts_with("lifeboat_protected{"));
+                line.is_some_and(|line| line.ends_with(" 1") == (status.code == Some(0)))
+            });
+        }
+    }
+
+    /// Afterwards, nothing changes the repository between the verdict and the recovery.
+    pub(super) fn kill_daemons(&self) {
+        for host in self.hosts.iter() {
+            host.try_ssh("systemctl kill -s KILL lifeboat; systemctl stop lifeboat");
+        }
+    }
+
+    /// Returns the status of each member's host that reports "Protected".
+    pub(super) fn take_verdicts(&mut self) -> Vec<Option<Value>> {
+        let runs: Vec<_> = self.members().iter().map(run_status).collect();
+        self.reports = self.describe() + &String::from_iter(runs.iter().map(Run::to_string));
+        runs.iter().map(|run| (run.code == Some(0)).then(|| read_cluster(run))).collect()
+    }
+
+    /// The daemons' logs and the repository's objects, for a failed seed.
+    pub(super) fn describe(&self) -> String {
+        let mut text = self.reports.clone();
+        if text.is_empty() {
+            for host in self.hosts.iter() {
+                writeln!(text, "--- {}\n{}", host.name(), host.journal("lifeboat")).unwrap();
+            }
+            writeln!(text, "{}", self.list_objects().join("\n")).unwrap();
+        }
+        text
+    }
+}
+
+/// Runs `lifeboat` on a member's host, with that host's clock.
+pub(super) fn run_lifeboat(host: &Host, arguments: &str) -> Run {
+    host.try_ssh(&format!("{CLOCK_VARIABLES} lifeboat {arguments}"))
+}
+
+pub(super) fn export_credentials() -> String {
+    let variables = Identity::Admin.env().into_iter();
+    variables.map(|(name, value)| format!("export {name}={value}; ")).collect()
+}
+
+pub(super) fn has_finding(cluster: &Value, kind: &str) -> bool {
+    cluster["attention"].as_array().into_iter().flatten().any(|finding| finding["kind"] == kind)
+}
+
+fn run_status(host: &Host) -> Run {
+    run_lifeboat(host, "status --json")
+}
+
+fn read_cluster(status: &Run) -> Value {
+    serde_json::from_str::<Value>(&status.stdout).unwrap_or_default()["clusters"][0].clone()
+}
+
+fn wait_for_status(host: &Host, what: &str, holds: impl Fn(&Run) -> bool) {
+    let last = RefCell::new(String::new());
+    let check = || {
+        let status = run_status(host);
+        last.replace(status.to_string());
+        holds(&status).then_some(())
+    };
+    let daemon = || host.try_ssh("curl -s 127.0.0.1:9812/status").stdout;
+    until(&format!("{what} on {}", host.name()), check, || last.take() + &daemon());
+}
