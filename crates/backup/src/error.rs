@@ -139,6 +139,11 @@ pub enum TargetError {
         "the latest backup of {cluster} in this repository is encrypted, but this one would be unencrypted"
     )]
     Exposed { cluster: ClusterName },
+    /// The key was rotated on another host.
+    #[error(
+        "the recipients of this host are outdated: another host encrypted backup {backup} to newer ones"
+    )]
+    KeysReplaced { backup: repository::BackupId },
     /// It was to stop while this repository was still waited for.
     #[error("interrupted before the backup was stored")]
     Interrupted,
@@ -181,7 +186,7 @@ impl Explain for TargetError {
             (Self::Lease(_), _) => FailureKind::Lease,
             (Self::NotAsProved { .. } | Self::SpoolChanged, _) => FailureKind::Damaged,
             (Self::Reopen(_), _) => FailureKind::Spool,
-            (Self::Exposed { .. }, _) => FailureKind::Refused,
+            (Self::Exposed { .. } | Self::KeysReplaced { .. }, _) => FailureKind::Refused,
             (Self::Interrupted | Self::Unconfirmed { .. }, _) => FailureKind::Interrupted,
             _ => FailureKind::Store,
         }
@@ -202,6 +207,9 @@ impl Explain for TargetError {
                     "allow an unencrypted backup" => Unencrypted,
                 )
             }
+            Self::KeysReplaced { .. } => advise!(
+                "set this host's `recipients` to those in the other host's config file, and reload the daemon"
+            ),
             Self::Interrupted => advise!("run the backup again"),
             Self::Unconfirmed { .. } => {
                 advise!("once the store responds, check whether the backup exists" => ListBackups)

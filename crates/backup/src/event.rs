@@ -115,6 +115,8 @@ pub enum Event {
     Committed { repository: usize, manifest: Box<Manifest> },
     /// The newest backup there has a lower revision than one before.
     RevisionFell { repository: usize, fallen: FallenRevision },
+    /// The last `backup` has recipients that have replaced those of the new one.
+    KeysReplaced { repository: usize, backup: repository::BackupId },
     /// A repository has no backup of this run.
     RepositoryFailed { repository: usize, why: String },
 }

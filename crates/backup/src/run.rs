@@ -22,12 +22,14 @@ mod imported;
 mod live_state;
 mod newest;
 pub mod plain;
+mod rotation;
 mod slot;
 mod source;
 mod volume;
 mod way;
 
 pub use live_state::LiveState;
+pub use rotation::refuse_replaced_keys;
 pub use source::Source;
 pub use volume::{Volume, VolumeCommands, VolumeError};
 pub use way::refuse_to_expose;
@@ -111,6 +113,9 @@ pub struct Options {
     pub scheduled_for: Option<Timestamp>,
     /// Whether it is a base for history, which displaces no other backup in a retention policy.
     pub history_base: bool,
+    /// If set, the backup is refused while the last one is another host's, has recipients that
+    /// have replaced the target's, and finished at or after this time.
+    pub yields_since: Option<Timestamp>,
     /// Where temporary files are made; they have no name.
     pub spool_dir: PathBuf,
     /// What to do where members differ.
@@ -149,6 +154,7 @@ impl Default for Options {
         Self {
             scheduled_for: None,
             history_base: false,
+            yields_since: None,
             spool_dir: std::env::temp_dir(),
             hash_kv: HashKvPolicy::default(),
             include: Vec::new(),

@@ -39,6 +39,7 @@ pub mod prune;
 pub mod rekey;
 pub mod repository;
 pub mod retention;
+mod rotation;
 mod unmarked;
 
 pub use manifest::Manifest;

@@ -217,6 +217,10 @@ pub struct Manifest {
     /// How objects were encrypted, if they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// The recipients that were used under the cluster's name, in the order of their first use.
+    /// Empty if they are those of this backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_order: Vec<String>,
     /// What was proved before the manifest was written.
     pub verification: Verification,
 }

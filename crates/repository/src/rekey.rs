@@ -209,7 +209,8 @@ impl NewGeneration<'_> {
         let encoding = Encoding { recipients: self.recipients.clone(), ..Encoding::default() };
         let encryption = Encryption::of(&encoding);
         let generation = self.generation;
-        let manifest = Manifest { generation, object, include, encryption, ..current };
+        let key_order = current.list_used_keys().to_vec();
+        let manifest = Manifest { generation, object, include, encryption, key_order, ..current };
         let json = serde_json::to_vec_pretty(&manifest).expect("a manifest is plain data");
         let path = self.folder.path(&manifest_name(generation));
         self.folder.store.create(&path, json.into()).await?;

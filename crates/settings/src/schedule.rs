@@ -131,6 +131,11 @@ impl Schedule {
         }
     }
 
+    /// The slot before the current one. A backup that is older shows that this slot stayed empty.
+    pub fn previous_slot(&self, now: Timestamp) -> Option<Timestamp> {
+        self.at_or_before(self.at_or_before(now)?.checked_sub(SignedDuration::from_secs(1)).ok()?)
+    }
+
     /// How much later than its slot a run of that name starts: always the same.
     pub fn delay(&self, name: &str) -> SignedDuration {
         // FNV-1a: the same in every version and on every machine.

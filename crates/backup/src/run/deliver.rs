@@ -85,6 +85,7 @@ impl Delivery<'_, '_> {
             include.encryption_keys = self.list_included_keys().await;
         }
         self.link_to_previous(&mut manifest).await;
+        super::rotation::record_key_order(self.way, &mut manifest).await;
         self.register().await;
         self.commit(&manifest).await?;
         Ok(manifest)
@@ -254,6 +255,7 @@ impl Delivery<'_, '_> {
             include,
             compression: Compression::of(&target.encoding),
             encryption: Encryption::of(&target.encoding),
+            key_order: Vec::new(),
             verification,
         }
     }

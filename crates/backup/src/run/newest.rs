@@ -108,7 +108,7 @@ pub(super) async fn read_manifest(
 }
 
 /// The newest folders of backups, newest first. Who may only write is not kept from it by what it must not know.
-async fn list_newest_folders(
+pub(super) async fn list_newest_folders(
     store: &Store,
     cluster: &ClusterName,
 ) -> Result<Vec<String>, StoreError> {

@@ -152,6 +152,7 @@ impl<'j> TargetRun<'_, 'j> {
         let (index, target) = (self.index, self.target);
         let repository = self.open().await?;
         refuse_to_expose(&self.job.cluster, target).await?;
+        super::refuse_replaced_keys(&self.job.cluster, target, &self.job.options).await?;
         let lease = self.with_room(async || self.acquire().await).await?;
         let lease = lease.with_repository_id(repository.id());
         if !target.store.is_create_only() {

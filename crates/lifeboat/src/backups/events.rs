@@ -81,6 +81,13 @@ impl PrinterState {
                 stderr_line!("WARNING: in {}: {doubt}", self.repositories[repository]);
                 stderr_line!("help: {}", in_flags(&doubt.advice()));
             }
+            Event::KeysReplaced { repository, backup } => {
+                stderr_line!(
+                    "WARNING: in {}: backup {backup} has newer recipients, whose key cannot decrypt this backup",
+                    self.repositories[repository]
+                );
+                stderr_line!("help: use the same recipients on all hosts, then back up again");
+            }
             Event::MarkerMissing { repository } => stderr_line!(
                 "warning: {}: {}",
                 self.repositories[repository],
