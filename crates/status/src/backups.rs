@@ -28,7 +28,7 @@ pub(crate) fn find_last(listing: &Listing, now: Timestamp) -> Option<&ListedBack
         .max_by_key(|it| (!is_future(it.manifest.finished, now), it.manifest.finished))
 }
 
-fn is_future(time: Timestamp, now: Timestamp) -> bool {
+pub(crate) fn is_future(time: Timestamp, now: Timestamp) -> bool {
     time.duration_since(now) > CLOCK_SKEW_MAX
 }
 
@@ -59,9 +59,8 @@ pub(crate) fn check_age(
     })
 }
 
-/// `host` is this host, if it is configured to back the cluster up.
-pub(crate) fn check_name(listing: &Listing, host: Option<&str>) -> Option<Finding> {
-    let shared = listing.find_shared_name(None)?;
+pub(crate) fn check_name(listing: &Listing, expected: &Expectations) -> Option<Finding> {
+    let (shared, host) = (listing.find_shared_name(expected.adopted)?, expected.host.as_deref());
     let own =
         listing.backups.iter().filter(|it| host.is_some() && it.manifest.host.as_deref() == host);
     let own = own.map(ListedBackup::id).max_by_key(|id| id.started());
@@ -148,7 +147,7 @@ pub(crate) fn check_damage(listing: &Listing, last: Option<&ListedBackup>) -> Ve
         });
     }
     let Some(last) = last else { return findings };
-    findings.extend(check_state(last));
+    findings.extend(check_state(listing, last));
     let others = listing.backups.iter().filter(|backup| backup.id() != last.id());
     let damaged = others.filter(|backup| backup.soundness() == Soundness::Damaged).count();
     if damaged + older.len() > 0 {
@@ -163,15 +162,19 @@ pub(crate) fn check_damage(listing: &Listing, last: Option<&ListedBackup>) -> Ve
     findings
 }
 
-fn check_state(last: &ListedBackup) -> Option<Finding> {
-    if last.unfit_reason().is_none() && last.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) {
+fn check_state(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
+    // The record of a verification counts even if the backup could not be marked as damaged.
+    let has_failed = (listing.checks.iter())
+        .any(|check| check.damaged.contains(&last.id()) && Some(check.at) > last.last_check);
+    let unfit = last.unfit_reason().or(has_failed.then_some(UnfitReason::Damaged));
+    if unfit.is_none() && last.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) {
         return Some(Finding::problem(
             FindingKind::BackupUnverified,
             "the last backup comes from a member with a CORRUPT alarm, so its values may be wrong",
             advise!("find the corrupt member with `lifeboat doctor`, and back up another one"),
         ));
     }
-    let (kind, state) = match last.unfit_reason()? {
+    let (kind, state) = match unfit? {
         UnfitReason::Unverified => (FindingKind::BackupUnverified, "unverified".to_owned()),
         UnfitReason::Damaged => (FindingKind::BackupDamaged, "damaged".to_owned()),
         UnfitReason::Incomplete(why) => (FindingKind::BackupDamaged, format!("incomplete: {why}")),

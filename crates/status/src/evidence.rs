@@ -2,7 +2,7 @@
 
 use crate::{
     DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill, PointSource,
-    RestorablePoint, backups, files, history, keys,
+    RestorablePoint, backups, files, history, history_keys, keys,
 };
 use advice::Advice;
 use jiff::Timestamp;
@@ -12,6 +12,7 @@ use repository::{
     history::{DatedRevision, HistoryCatalog, HistoryStatus, HistorySurveyor, find_latest},
     listing::{FallenRevision, Listing, Target},
 };
+use std::cmp::Ordering;
 use tokio::sync::Mutex;
 
 /// What a repository has of a cluster.
@@ -23,8 +24,7 @@ pub struct ClusterFacts {
     pub catalog: HistoryCatalog,
     /// Its drills.
     pub drills: DrillFacts,
-    /// The latest base, if the history after it is encrypted to other recipients. Only
-    /// [`read_facts`] checks that.
+    /// The latest base, if the history after it is encrypted to other recipients.
     pub base_with_other_keys: Option<BackupId>,
 }
 
@@ -33,9 +33,7 @@ pub async fn read_facts(
     repository: &Repository,
     cluster: &ClusterName,
 ) -> Result<ClusterFacts, RepositoryError> {
-    let facts = read_with(None, repository, cluster, Timestamp::now()).await?;
-    let base_with_other_keys = keys::find_base_with_other_keys(repository, &facts).await;
-    Ok(ClusterFacts { base_with_other_keys, ..facts })
+    read_with(None, repository, cluster, Timestamp::now()).await
 }
 
 /// Reads one cluster's facts repeatedly, at a cost that does not grow with its history.
@@ -69,7 +67,9 @@ async fn read_with(
         }
     };
     let (catalog, drills) = futures::join!(catalog, DrillFacts::read(repository, cluster, now));
-    Ok(ClusterFacts { listing, catalog: catalog?, drills, base_with_other_keys: None })
+    let facts = ClusterFacts { listing, catalog: catalog?, drills, base_with_other_keys: None };
+    let base_with_other_keys = history_keys::find_base_with_other_keys(repository, &facts).await;
+    Ok(ClusterFacts { base_with_other_keys, ..facts })
 }
 
 /// What a verdict is based on. The default is an empty repository. A process that has created a
@@ -90,6 +90,10 @@ pub struct Evidence {
     pub missing_includes: usize,
     /// Whether a backup on this host would store files that the repository lacks.
     pub lacks_host_files: bool,
+    /// Whether this host's recipients are newer than those of the last backup.
+    pub has_newer_keys: bool,
+    /// The last backup, if it makes this host leave the backups to one with newer recipients.
+    pub superseded_by: Option<BackupId>,
     /// Why the last prunes of this process have failed.
     pub prune_error: Option<String>,
     /// The backups between which the revision fell. None if only history shows the fall.
@@ -129,9 +133,11 @@ impl Evidence {
     pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
         let ClusterFacts { listing, catalog, drills, base_with_other_keys } = facts;
         let last = backups::find_last(listing, now);
+        // A record that is dated in the future must not hide that verifications have stopped.
+        let past = listing.checks.partition_point(|check| !backups::is_future(check.at, now));
         let mut evidence = Self {
             last_backup: last.map(|last| LastBackup::new(&last.manifest)),
-            last_verification: find_last_success(&listing.checks),
+            last_verification: find_last_success(&listing.checks[..past]),
             backups: listing.backups.len(),
             stored_bytes: listing.stored_bytes(),
             fallen: listing.fallen_revision(now),
@@ -146,14 +152,20 @@ impl Evidence {
         evidence.last_decryption = keys::find_last_decryption(facts, &last.manifest);
         evidence.is_key_checked = last.manifest.encryption.is_none();
         evidence.check_secret_keys(listing, &last.manifest, expected);
+        let own = &expected.recipients;
+        evidence.has_newer_keys = last.manifest.compare_keys(own) == Some(Ordering::Greater);
+        let slot = expected.schedule.as_ref().and_then(|schedule| schedule.previous_slot(now));
+        let is_superseded = (expected.host.as_deref().zip(slot))
+            .is_some_and(|(host, slot)| last.manifest.supersedes(host, own, slot));
+        evidence.superseded_by = is_superseded.then_some(last.id());
         let findings = &mut evidence.findings;
-        if !expected.is_name_reported_elsewhere {
-            findings.extend(backups::check_name(listing, expected.host.as_deref()));
-        }
-        let of_history = base_with_other_keys.map(keys::report_history);
-        let mismatches =
-            keys::check_recipients(listing, last, expected).into_iter().chain(of_history);
-        findings.extend(mismatches.min_by_key(|finding| finding.severity));
+        findings.extend(backups::check_name(listing, expected));
+        let mismatches = [
+            keys::check_rotation(listing, is_superseded, expected),
+            keys::check_recipients(listing, last, expected),
+            base_with_other_keys.map(keys::report_history),
+        ];
+        findings.extend(mismatches.into_iter().flatten().min_by_key(|finding| finding.severity));
         if let Some(fallen) = &evidence.fallen {
             findings.push(Finding::problem(
                 FindingKind::RevisionFell,
@@ -174,7 +186,7 @@ impl Evidence {
 
         let (recorded, since) =
             (HistoryStatus::new(catalog, listing), evidence.since.unwrap_or(now));
-        evidence.history_end = history::check(catalog, &recorded, since, expected, now, findings);
+        evidence.history_end = history::check(facts, &recorded, since, expected, now, findings);
         evidence.is_idle = expected.schedule.is_none()
             && expected.stale_after.is_none()
             && recorded.latest.is_some_and(|latest| {

@@ -37,8 +37,8 @@ pub struct Expectations {
     pub recipients: Vec<String>,
     /// The policy that decides alone which backups are deleted, if there is one.
     pub retention: Option<Policy>,
-    /// Whether the front end reports a shared cluster name itself, because users confirm it there.
-    pub is_name_reported_elsewhere: bool,
+    /// Backups that started up to this time count as this cluster's, wherever they came from.
+    pub adopted: Option<Timestamp>,
 }
 
 /// Whether history should be recorded.
@@ -79,7 +79,7 @@ impl Expectations {
             // The size of a backup that is gone is unknown, so a size limit explains any deletion.
             retention: (cluster.prune && policy.has_rule() && policy.max_total_size.is_none())
                 .then(|| policy.clone()),
-            is_name_reported_elsewhere: false,
+            adopted: None,
         }
     }
 

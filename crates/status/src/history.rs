@@ -1,7 +1,9 @@
 //! Findings about history.
 
-use crate::{Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity};
-use advice::{Explain, advise};
+use crate::{
+    ClusterFacts, Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity,
+};
+use advice::{Advice, Explain, advise};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     history::{HistoryCatalog, HistoryStatus, Hole, Standing, TimelineHistory},
@@ -21,7 +23,7 @@ const STOPPED_RECENT: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Checks the history of a cluster that the repository has had `since` that time. Adds what is
 /// wrong with its past to `findings`, and returns what is wrong with its end.
 pub(crate) fn check(
-    catalog: &HistoryCatalog,
+    ClusterFacts { catalog, listing, .. }: &ClusterFacts,
     recorded: &HistoryStatus,
     since: Timestamp,
     expected: &Expectations,
@@ -53,8 +55,26 @@ pub(crate) fn check(
         let recent = latest.filter(|hole| now.duration_since(end(hole)) <= period);
         findings.extend(recent.map(report_past_hole));
     }
-    let of_end = check_end(current, recorded, open, expected.history_lag(), now)?;
+    let of_end = check_lost_segments(current, listing)
+        .filter(|_| open.is_none_or(|hole| !hole.is_damage))
+        .or_else(|| check_end(current, recorded, open, expected.history_lag(), now))?;
     Some(Finding { severity, ..of_end })
+}
+
+/// A verification leaves no verdict on missing segments that were never verified, so that they can
+/// be copied back. Its record makes the gap damage until it is filled, or a base follows it.
+fn check_lost_segments(current: &TimelineHistory, listing: &Listing) -> Option<Finding> {
+    let base = &current.bases(listing).pop()?.manifest;
+    let is_cut_off = current.runs().last()?.after > base.etcd.revision;
+    let was_found = listing.checks.iter().any(|it| it.history_damaged && it.at >= base.started);
+    (is_cut_off && was_found).then(|| {
+        let message = format!("history is damaged after backup {}, its latest base", base.id);
+        Finding::problem(FindingKind::HistoryDamaged, message, advise_new_base())
+    })
+}
+
+fn advise_new_base() -> Advice {
+    advise!("run `lifeboat backup` to create a base, and check the capture's log")
 }
 
 /// Checks the end of history with what a running capture has reported since the listing.
@@ -62,8 +82,8 @@ pub(crate) fn check_capture(evidence: &Evidence) -> Option<Finding> {
     let (listed, capture) = (evidence.history_end.clone(), evidence.capture);
     match capture.is_current {
         None => listed,
-        // A capture learns of damage only at its own next listing.
-        Some(true) => listed.filter(|finding| finding.kind == FindingKind::HistoryDamaged),
+        // A capture learns of damage and of deleted objects only at its own next listing.
+        Some(true) => listed.filter(|finding| finding.kind != FindingKind::HistoryBehind),
         Some(false) => {
             listed.or_else(|| Some(report_behind("history lacks the latest changes".into())))
         }
@@ -108,7 +128,7 @@ fn check_end(
     now: Timestamp,
 ) -> Option<Finding> {
     let is_recent = |time| now.duration_since(time) <= lag;
-    let new_base = advise!("run `lifeboat backup` to create a base, and check the capture's log");
+    let new_base = advise_new_base();
     if let Some(hole) = open.filter(|hole| hole.is_damage) {
         let message = format!("history is damaged after {}", hole.after);
         return Some(Finding::problem(FindingKind::HistoryDamaged, message, new_base));

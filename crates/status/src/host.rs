@@ -179,19 +179,23 @@ fn is_denied(error: &SealError) -> bool {
     }
 }
 
-/// The public keys of the identities. They are cached, because a passphrase takes a second to check.
+/// The public keys of the identities. The last result for these files is kept with a digest of
+/// their content, because a passphrase takes a second to check.
 fn read_public_keys(repository: &RepositorySettings) -> Result<Vec<String>, SealError> {
-    static KNOWN: Mutex<BTreeMap<u64, Vec<String>>> = Mutex::new(BTreeMap::new());
+    type KnownKeys = BTreeMap<Vec<PathBuf>, (u64, Vec<String>)>;
+    static KNOWN: Mutex<KnownKeys> = Mutex::new(BTreeMap::new());
+    let files: Vec<_> =
+        repository.identities.iter().chain(&repository.passphrase_file).cloned().collect();
     let mut digest = DefaultHasher::new();
-    for file in repository.identities.iter().chain(&repository.passphrase_file) {
+    for file in &files {
         fs::read(file).ok().hash(&mut digest);
     }
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(keys) = known.get(&digest.finish()) {
+    if let Some((_, keys)) = known.get(&files).filter(|(content, _)| *content == digest.finish()) {
         return Ok(keys.clone());
     }
     let keys = settings::read_identities(repository)?.recipients().keys();
-    known.insert(digest.finish(), keys.clone());
+    known.insert(files, (digest.finish(), keys.clone()));
     Ok(keys)
 }
 

@@ -4,8 +4,7 @@ use crate::{ClusterFacts, Expectations, Finding, FindingKind};
 use advice::{Advice, advise};
 use jiff::Timestamp;
 use repository::{
-    BackupId, Manifest, Repository,
-    history::{RevisionRange, find_latest},
+    BackupId, Manifest,
     listing::{ListedBackup, Listing},
 };
 
@@ -40,27 +39,24 @@ pub(crate) fn check_recipients(
     ))
 }
 
-/// Reads the first and the last segment with changes after the latest base. A capture that was not
-/// reloaded, on this host or another, still encrypts to the earlier recipients.
-pub(crate) async fn find_base_with_other_keys(
-    repository: &Repository,
-    facts: &ClusterFacts,
-) -> Option<BackupId> {
-    let stretches = facts.catalog.stretches(&facts.listing);
-    let stretch = find_latest(&stretches)?;
-    let base = Some(&stretch.last_base().manifest).filter(|base| base.encryption.is_some())?;
-    let is_needed =
-        |revisions: RevisionRange| !revisions.is_empty() && revisions.last > base.etcd.revision;
-    let mut names =
-        stretch.timeline.segments.iter().map(|it| it.name).filter(|it| is_needed(it.revisions));
-    for name in [names.next(), names.next_back()].into_iter().flatten() {
-        // It may have been merged since the listing. Damage is for a verification to find.
-        let Ok((blocks, _)) = repository.read_segment(&base.cluster, name).await else { continue };
-        if blocks.iter().any(|it| is_needed(it.index.revisions()) && it.has_other_keys(base)) {
-            return Some(base.id);
-        }
-    }
-    None
+/// Reports that another host has rotated the key. That remains a problem after this host has
+/// resumed its backups, because the new recovery sheet cannot restore them.
+pub(crate) fn check_rotation(
+    listing: &Listing,
+    is_superseded: bool,
+    expected: &Expectations,
+) -> Option<Finding> {
+    let newer = listing.find_newer_keys(expected.host.as_deref()?, &expected.recipients)?;
+    let effect = match is_superseded {
+        true => "the daemon on this host does not back up, capture history or prune",
+        false => "the new key cannot decrypt this host's backups, and its daemon does not prune",
+    };
+    let host = newer.host.as_deref().unwrap_or_default();
+    Some(Finding::problem(
+        FindingKind::KeyMismatch,
+        format!("host {host:?} has replaced the recipients (backup {}), so {effect}", newer.id),
+        advise_same_recipients(),
+    ))
 }
 
 pub(crate) fn report_history(base: BackupId) -> Finding {

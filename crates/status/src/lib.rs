@@ -24,6 +24,7 @@ mod evidence;
 mod expectations;
 mod files;
 mod history;
+mod history_keys;
 mod host;
 mod judge;
 mod keys;

@@ -409,6 +409,40 @@ async fn damaged_history_is_a_problem_only_until_a_base_covers_it() {
 }
 
 #[tokio::test]
+async fn a_missing_segment_that_a_verification_found_is_a_problem_until_it_is_cured() {
+    for is_filled in [true, false] {
+        let stored = Stored::new().await;
+        let timeline = stored.timeline(1, HOUR);
+        stored.backup(10, HOUR);
+        stored.segment(timeline, [10, 20], [HOUR, 1]);
+        stored.segment(timeline, [30, 40], [1, 0]);
+        assert_eq!(stored.findings(HISTORY).await, OK, "a capture has time to create a base");
+        let mut record = CheckRecord::new(before(0), None, Vec::new(), Vec::new());
+        record.history_damaged = true;
+        stored.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
+        assert_eq!(stored.findings(HISTORY).await, ["history_damaged"]);
+        match is_filled {
+            true => stored.segment(timeline, [20, 30], [1, 1]),
+            false => _ = stored.backup(40, 0),
+        }
+        assert!(stored.status(HISTORY).await.protected, "{is_filled}");
+    }
+}
+
+#[tokio::test]
+async fn a_record_of_damage_counts_without_its_mark_and_one_from_the_future_verifies_nothing() {
+    let stored = Stored::new().await;
+    let id = stored.backup(10, 30);
+    let record = CheckRecord::new(before(20), None, Vec::new(), vec![id]);
+    stored.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
+    assert_eq!(stored.findings(PLAIN).await, ["backup_damaged"]);
+    stored.verified(id, 10).await;
+    stored.verified(id, -30 * DAY).await;
+    let status = stored.status(PLAIN).await;
+    assert_eq!((status.protected, status.last_verification), (true, Some(before(10))));
+}
+
+#[tokio::test]
 async fn a_restored_cluster_is_protected_on_its_new_timeline() {
     const BUMPED: u64 = 1_000_000_015;
     let mut stored = Stored::new().await;

@@ -7,7 +7,7 @@ use super::{
     has_revision_fallen, open_repository, parse_cluster_name, parse_times,
     ready::{READY, conditions_of, has_own_identity},
     recording::RECORDING,
-    shared_name::{NAME_SHARED, SharedName},
+    shared_name::{NAME_SHARED, SharedName, find_adopted},
 };
 use crate::{
     api::{BackupStore, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
@@ -186,6 +186,8 @@ impl ScheduleActions<'_> {
     ) -> u64 {
         let mut digest = DefaultHasher::new();
         (self.schedule.meta().generation, &status.last_success_backup).hash(&mut digest);
+        let is_shared = find_true(&status.conditions, NAME_SHARED).is_some();
+        (find_adopted(self.schedule), is_shared).hash(&mut digest);
         // An etcd that restarts empty gets a new timeline and base, but no EtcdBackup.
         status
             .history
@@ -289,7 +291,7 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
         drill: of_check(spec.drill.as_ref().map(|drill| &drill.check), &status.drill),
         // The operator's backups include no files.
         keys_kept_elsewhere: true,
-        is_name_reported_elsewhere: true,
+        adopted: find_adopted(schedule),
         ..Expectations::default()
     }
 }

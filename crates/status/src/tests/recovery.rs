@@ -2,8 +2,9 @@
 
 use super::*;
 use backup::include::FilesState;
-use codec::Identities;
+use codec::{Encoding, Identities};
 use repository::{
+    history::{AuthState, Block, BlockIndex},
     lease::this_host,
     prune::{PruneOptions, PrunePlan},
     retention::Policy,
@@ -82,6 +83,8 @@ async fn another_clusters_backups_are_a_problem_and_are_kept_until_the_user_conf
     let last = stored.backup_with(10, &[of_cluster("staging")]);
     assert_eq!(stored.findings(PLAIN).await, ["cluster_name_shared"]);
     assert_eq!(stored.prunable().await, []);
+    let adopting = Expectations { adopted: Some(last.started()), ..Expectations::default() };
+    assert_eq!(names(&judge_after(0, &stored.evidence(&adopting).await, &adopting)), OK);
 
     let prod = "prod".parse().unwrap();
     stored.repository.note_began_anew(&prod, last, None, before(0)).await.unwrap();
@@ -144,6 +147,67 @@ async fn new_recipients_count_once_a_backup_was_decrypted_with_their_key() {
     let (_, status) = stored.on_host("", "recipients: [age1new]").await;
     assert_eq!(status.last_decryption, Some(before(5)));
     assert_eq!(stored.prunable().await, [oldest, old, new]);
+}
+
+#[tokio::test]
+async fn a_host_with_replaced_recipients_yields_until_a_slot_stays_empty() {
+    let (own, rotated) = (this_host(), ["age1old", "age1new"]);
+    let (a, b) = ("a", own.as_str());
+    // Backups, this host's key, and whether it yields, has newer keys and is protected.
+    for (backups, key, expected) in [
+        (vec![(30, a, "age1new")], "age1old", (true, false, false)),
+        (vec![(61, a, "age1new")], "age1old", (false, false, false)),
+        (vec![(61, a, "age1new"), (0, b, "age1old")], "age1old", (false, false, false)),
+        (vec![(30, b, "age1new")], "age1old", (false, false, false)),
+        (vec![(30, b, "age1new"), (20, b, "age1old")], "age1old", (false, false, true)),
+        (vec![(30, a, "age1new"), (20, a, "age1old")], "age1old", (false, false, true)),
+        (vec![(30, b, "age1new"), (20, a, "age1old")], "age1new", (false, true, false)),
+        (vec![(30, a, "age1old"), (20, b, "age1new")], "age1new", (false, false, true)),
+    ] {
+        let stored = Stored::new().await;
+        for &(age, host, key) in &backups {
+            stored.backup_with(age, &[for_key(key), json!({"host": host, "key_order": rotated})]);
+        }
+        let (evidence, status) = stored.on_host("", &format!("recipients: [{key}]")).await;
+        let found = (evidence.superseded_by.is_some(), evidence.has_newer_keys, status.protected);
+        assert_eq!(found, expected, "{backups:?} {key}");
+        assert_eq!(status.find(FindingKind::KeyMismatch).is_none(), status.protected);
+    }
+}
+
+#[tokio::test]
+async fn every_revision_after_the_base_must_be_stored_for_its_recipients() {
+    let [old, new] = [(); 2].map(|()| Identities::generate().0.recipients());
+    // Segments of one revision each, counted from the base: for the old key, and for the new one.
+    for (for_old, for_new, is_mismatch) in [
+        (vec![], vec![1, 2, 3], false),
+        (vec![1], vec![2, 3], true),
+        (vec![3], vec![1, 2], true),
+        (vec![1, 2], vec![1, 3], true),
+        (vec![1, 2, 3], vec![1, 2, 3], false),
+    ] {
+        let stored = Stored::new().await;
+        let (timeline, prod) = (stored.timeline(1, HOUR), "prod".parse().unwrap());
+        stored.backup_with(10, &[for_key(&new.keys()[0])]);
+        for (recipients, numbers) in [(&old, &for_old), (&new, &for_new)] {
+            let encoding = Encoding { recipients: recipients.clone(), ..Encoding::default() };
+            for &number in numbers {
+                let index = BlockIndex {
+                    timeline,
+                    after: units::Revision(100 * DAY - 11 + number),
+                    times: vec![before(0)],
+                    until: before(0),
+                    caught_up: before(0),
+                    fingerprint: 1,
+                    auth: AuthState::default(),
+                };
+                let block = Block::seal(&index, b"change", &encoding).unwrap();
+                stored.repository.write_segment(&prod, &[block]).await.unwrap();
+            }
+        }
+        let expected = Vec::from_iter(is_mismatch.then_some("key_mismatch"));
+        assert_eq!(stored.findings(HISTORY).await, expected, "{for_old:?} {for_new:?}");
+    }
 }
 
 #[tokio::test]
