@@ -24,6 +24,7 @@ use status::{ClusterStatus, Evidence, Expectations, Finding, FindingKind, LastBa
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 use tokio::sync::watch;
 use units::Revision;
@@ -42,6 +43,11 @@ pub struct StatusBoard {
 /// One cluster in one repository, as `/status` shows it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct PlaceStatus {
+    /// When the listing behind the verdict started, whether or not it succeeded.
+    checked_at: Option<Timestamp>,
+    /// The same by the monotonic clock.
+    #[serde(skip)]
+    checked: Duration,
     /// When the newest backup was whole.
     pub last_success: Option<Timestamp>,
     /// The name of the newest backup.
@@ -229,6 +235,26 @@ impl StatusBoard {
         });
     }
 
+    /// Whether the verdict rests on a survey that started after this monotonic time.
+    pub(crate) fn is_checked_after(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        started: Duration,
+    ) -> bool {
+        self.update(cluster, repository, |state| state.checked > started)
+    }
+
+    /// Records the start of the survey that the verdict now rests on, by both clocks.
+    pub(crate) fn record_check(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        (at, started): (Timestamp, Duration),
+    ) {
+        self.update(cluster, repository, |it| (it.checked_at, it.checked) = (Some(at), started));
+    }
+
     /// Changes a place. Work that is ending must not bring back one that new settings have dropped.
     fn update<T: Default>(
         &self,
@@ -322,8 +348,6 @@ impl StatusBoard {
             state.damaged += found.damaged.len() as u64;
             if let Some(damage) = describe_damage(found) {
                 state.error.record(Work::Verification, Some(damage));
-                state.requests.is_survey_due = true;
-                self.wake_runner(cluster);
             } else if found.sound > 0 {
                 // To have read nothing proves nothing.
                 state.verified = Some(at);
@@ -466,9 +490,18 @@ impl StatusBoard {
         let shape = |of: &Option<CaptureSummary>| {
             of.as_ref()?.recorded.map(|it| (it.timeline, it.holes, it.damaged_ranges))
         };
+        let base = |of: &Option<CaptureSummary>| of.as_ref()?.latest_base;
         self.update(cluster, repository, |state| {
+            // Another writer has added a backup, the last one was deleted or found damaged, or
+            // history has reached a base that ends a problem.
+            let is_expected = base(&summary) == state.evidence.last_backup.map(|it| it.name)
+                && state.verdict.as_ref().is_none_or(|verdict| verdict.protected);
+            let has_other_base = summary.is_some()
+                && !is_expected
+                && base(&state.history).is_some_and(|old| Some(old) != base(&summary));
             let shapes = shape(&summary).zip(shape(&state.history));
-            if bases(&summary) > bases(&state.history)
+            if has_other_base
+                || bases(&summary) > bases(&state.history)
                 || shapes.is_some_and(|(new, old)| new != old)
                 || fails(&summary) != fails(&state.history)
             {

@@ -373,6 +373,10 @@ impl ClusterRunner {
             }
             Err(failure) => {
                 board.record_failure(cluster, repository, &failure);
+                // After other failures of the store, the probes are surveys.
+                if !failure.retryable {
+                    board.request_survey(cluster, repository);
+                }
                 RunnerStep::Failed(index, failure)
             }
         }
@@ -410,7 +414,13 @@ impl ClusterRunner {
 
     async fn survey(&self, repository: &str) -> Option<crate::jobs::StoreSurvey> {
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
-        match catch_panic(self.shared.jobs.survey(cluster, repository)).await {
+        let started = (self.shared.clock.now(), self.shared.clock.monotonic());
+        let result = catch_panic(self.shared.jobs.survey(cluster, repository)).await;
+        // A slow survey must not replace the result of a later one.
+        if board.is_checked_after(cluster, repository, started.1) {
+            return result.ok();
+        }
+        let survey = match result {
             Ok(survey) => {
                 for drill in &survey.drills {
                     board.record_drill(cluster, repository, *drill, drill.started >= self.started);
@@ -421,20 +431,22 @@ impl ClusterRunner {
                     &survey,
                     self.shared.clock.monotonic(),
                 ) {
-                    tracing::info!(%cluster, repository, "this host has files that the repository lacks; taking a backup");
+                    let what = if survey.evidence.has_newer_keys { "recipients" } else { "files" };
+                    tracing::info!(%cluster, repository, "this host has {what} that the repository lacks; taking a backup");
                 }
                 board.record_survey(cluster, repository, &survey);
-                self.renew_verdict(repository);
                 Some(survey)
             }
             Err(failure) => {
                 if board.record_survey_failure(cluster, repository, &failure) {
                     tracing::warn!(%cluster, repository, error = failure.error, "cannot list the backups in the store");
                 }
-                self.renew_verdict(repository);
                 None
             }
-        }
+        };
+        self.renew_verdict(repository);
+        board.record_check(cluster, repository, started);
+        survey
     }
 
     /// Whether the store says that a slot was done whose time has not come: some clock was far ahead. A backup is then

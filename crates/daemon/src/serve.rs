@@ -355,6 +355,8 @@ impl Daemon {
                 settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
             }
             Err(error) => {
+                // What broke the settings, such as a lost file, may change the verdict too.
+                self.board.request_surveys();
                 self.board.metrics.reload_failures.inc();
                 tracing::error!(
                     error = one_line(&error),

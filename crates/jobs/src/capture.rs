@@ -187,7 +187,7 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
             sleep(LONGEST_PAUSE).await;
             if self.owner.digest_inputs().await.is_some_and(|now| Some(now) != inputs) {
                 return self.owner.report_event(
-                    "restarting history capture: the etcd or store connection settings changed",
+                    "restarting history capture: its connection settings or recipients are outdated",
                     false,
                 );
             }

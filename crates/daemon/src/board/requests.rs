@@ -57,7 +57,14 @@ impl StatusBoard {
         self.runners().values().for_each(|runner| runner.send_replace(()));
     }
 
-    /// Requests a backup if a survey shows that it would store new files. Returns whether it has.
+    /// Requests a survey of every cluster in every repository.
+    pub(crate) fn request_surveys(&self) {
+        self.places().values_mut().for_each(|state| state.requests.is_survey_due = true);
+        self.runners().values().for_each(|runner| runner.send_replace(()));
+    }
+
+    /// Requests a backup if a survey shows that it would store new files or be for newer
+    /// recipients. Returns whether it has.
     pub(crate) fn request_backup_of_files(
         &self,
         cluster: &ClusterName,
@@ -71,7 +78,8 @@ impl StatusBoard {
             // Each backup is followed by a survey, which decides again.
             let is_outdated = state.running
                 || survey.evidence.last_backup.map(|it| it.finished) < state.last_success;
-            let is_wanted = survey.evidence.lacks_host_files
+            let is_wanted = (survey.evidence.lacks_host_files || survey.evidence.has_newer_keys)
+                && survey.evidence.superseded_by.is_none()
                 && !is_outdated
                 && !requests.is_backup_open
                 && requests.for_files.len() < FILE_BACKUPS_PER_HOUR;

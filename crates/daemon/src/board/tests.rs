@@ -170,3 +170,15 @@ fn files_that_keep_changing_get_six_backups_an_hour() {
     };
     assert_eq!(Vec::from_iter((0..62).filter(is_requested)), [0, 1, 2, 3, 4, 5, 60, 61]);
 }
+
+#[test]
+fn a_store_is_listed_when_a_capture_finds_a_base_that_the_daemon_does_not_expect() {
+    let (board, prod) = board();
+    board.record_survey(&prod, "disk", &survey_with_backup(hour(2)));
+    for (base, is_listed) in [(1, false), (2, false), (3, true), (3, false), (1, true)] {
+        let latest_base = Some(repository::BackupId::new(7, hour(base)));
+        let summary = CaptureSummary { latest_base, ..CaptureSummary::default() };
+        board.record_capture(&prod, "disk", Some(summary));
+        assert_eq!(board.take_survey_request(&prod, "disk"), is_listed, "{base}");
+    }
+}

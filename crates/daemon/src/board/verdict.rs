@@ -48,6 +48,11 @@ impl StatusBoard {
         })
     }
 
+    /// Whether the verdict has a problem.
+    pub(crate) fn is_unprotected(&self, cluster: &ClusterName, repository: &str) -> bool {
+        self.update(cluster, repository, |it| it.verdict.as_ref().is_some_and(|it| !it.protected))
+    }
+
     /// Whether a finding can end through something that this daemon does not see.
     pub(crate) fn awaits_remedy(&self, cluster: &ClusterName, repository: &str) -> bool {
         use FindingKind::{

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::known::KnownRepositories;
 use advice::{Explain, advise};
-use backup::{BackupError, TargetResult};
+use backup::{BackupError, TargetError, TargetResult};
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
@@ -60,6 +60,11 @@ fn is_taken_here(backup: &Manifest, cluster: &ClusterSettings) -> bool {
     };
     backup.host.as_ref().is_none_or(|host| *host == lease::this_host())
         && !matches!(&backup.source, Source::Live { endpoint, .. } if !is_configured(endpoint))
+}
+
+/// A host with newer recipients keeps the backups for as long as it leaves no slot empty.
+fn find_yields_since(cluster: &ClusterSettings, now: Timestamp) -> Option<Timestamp> {
+    cluster.schedule.schedule().ok()?.previous_slot(now)
 }
 
 fn connect(
@@ -163,10 +168,12 @@ impl LiveJobs {
                 now,
             )
         });
+        let evidence = evidence.await.map_err(|_| Failure::of_panic())?;
+        self.place(name)?.superseded().insert(cluster.clone(), evidence.superseded_by);
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
             is_slot_unconfirmed: !is_own,
-            evidence: evidence.await.map_err(|_| Failure::of_panic())?,
+            evidence,
             drills,
             create_only,
         })
@@ -194,6 +201,7 @@ impl LiveJobs {
             targets: places.iter().map(|place| place.to_target(&place.name)).collect(),
             options: backup::Options {
                 scheduled_for: order.scheduled_for,
+                yields_since: find_yields_since(cluster, self.clock.now()),
                 known_repositories: places.iter().filter_map(|it| it.name_and_known_id()).collect(),
                 terms: lease_terms(cluster.history.is_some()),
                 ..self.backup_options[&cluster.name].clone()
@@ -254,7 +262,12 @@ impl LiveJobs {
         let failed = |error: PruneError| Failure::from(&error);
         let options = PruneOptions::default();
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
-        let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;
+        let (plan, own) = (plan.map_err(failed)?, place.encoding.recipients.keys());
+        // These backups would displace the only ones that the new key can decrypt.
+        if let Some(newer) = plan.listing().find_newer_keys(&lease::this_host(), &own) {
+            return Err(Failure::from(&TargetError::KeysReplaced { backup: newer.id }));
+        }
+        let done = self.pruner.execute(plan, &repository).await.map_err(failed)?;
         if let Some(error) = done.failed.first() {
             return Err(Failure::from(error));
         }

@@ -3,13 +3,13 @@
 use super::is_keyless;
 use crate::known::KnownRepositories;
 use jobs::Failure;
-use repository::{ClusterName, Repository, RepositoryError};
+use repository::{BackupId, ClusterName, Repository, RepositoryError};
 use settings::{AccessError, RepositoryAccess, RepositorySettings, Settings};
 use status::FactsReader;
 use std::{
     collections::BTreeMap,
     ops::Deref,
-    sync::{Arc, Once},
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
 };
 use stores::WhileWaiting;
 
@@ -21,6 +21,9 @@ pub(super) struct ConfiguredRepository {
     /// Whether this daemon had written to it before these settings were loaded.
     pub(super) was_known: bool,
     pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
+    /// For each cluster, the backup with newer recipients that the last survey found. A capture
+    /// that outlives a reload keeps seeing it.
+    superseded: Arc<Mutex<BTreeMap<ClusterName, Option<BackupId>>>>,
     access: RepositoryAccess,
     /// The URL and the endpoint, because one URL is another place at another endpoint.
     address: String,
@@ -57,11 +60,19 @@ impl ConfiguredRepository {
             is_keyless: is_keyless(settings, section),
             was_known: known.id(&section.name, &address).is_some(),
             readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
+            superseded: previous
+                .filter(|it| it.section.recipients == section.recipients)
+                .map(|it| it.superseded.clone())
+                .unwrap_or_default(),
             access: RepositoryAccess::open(section, log)?,
             address,
             known,
             overwrite_warning: Once::new(),
         })
+    }
+
+    pub(super) fn superseded(&self) -> MutexGuard<'_, BTreeMap<ClusterName, Option<BackupId>>> {
+        self.superseded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn name_and_known_id(&self) -> Option<(String, String)> {

@@ -9,6 +9,9 @@ const SURVEY_EVERY: Duration = Duration::from_secs(900);
 /// The same where history is captured. Its uploads show within seconds if the store fails.
 const SURVEY_WITH_HISTORY_EVERY: Duration = Duration::from_hours(1);
 
+/// The same during any problem, which another host or a command may have solved.
+const SURVEY_UNPROTECTED_EVERY: Duration = Duration::from_mins(5);
+
 /// The same while the store is unreachable or a remedy is awaited, so that the alert ends soon.
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 
@@ -39,6 +42,7 @@ impl ClusterRunner {
                 || board.awaits_remedy(cluster, repository);
             let every = match is_urgent {
                 true => RETRY_EVERY,
+                false if board.is_unprotected(cluster, repository) => SURVEY_UNPROTECTED_EVERY,
                 false if has_history && !self.lacks_verification(repository) => {
                     SURVEY_WITH_HISTORY_EVERY
                 }

@@ -76,6 +76,7 @@ impl ClusterRunner {
         // It changes nothing but its own record, so it need not be waited for when the daemon stops.
         let work = catch_panic(self.shared.jobs.verify(cluster, repository, scope));
         let Some(result) = self.unless_stopped(work).await else { return };
+        board.request_survey(cluster, repository);
         match result {
             Ok(found) => {
                 let now = self.shared.clock.now();

@@ -2,7 +2,10 @@
 
 use history::capture::{CaptureActivity, CaptureEvent};
 use jiff::Timestamp;
-use repository::history::{DatedRevision, HistoryStatus, RevisionRange, TimelineId};
+use repository::{
+    BackupId,
+    history::{DatedRevision, HistoryStatus, RevisionRange, TimelineId},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +34,9 @@ pub struct CaptureSummary {
     /// How many base backups the capture has taken.
     #[serde(skip)]
     pub bases_made: u64,
+    /// The latest usable base at the last listing, whoever created it.
+    #[serde(skip)]
+    pub latest_base: Option<BackupId>,
     /// How long changes are meant to wait at most.
     #[serde(skip)]
     pub segment_age: Duration,
@@ -222,6 +228,9 @@ impl CaptureState {
                 .iter()
                 .any(|activity| self.troubles.contains_key(activity)),
             bases_made: self.bases_made,
+            latest_base: self.listed.as_ref().and_then(|listed| {
+                listed.timelines.last()?.stretches.last()?.bases.last().copied()
+            }),
             segment_age: self.segment_age,
             since: self.since,
             start_failure: self.start_failure.clone(),

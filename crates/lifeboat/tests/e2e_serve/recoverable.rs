@@ -1,5 +1,6 @@
 //! Mishaps after which the backups must still restore this cluster, or the verdict must change.
 
+use serde_json::Value;
 use std::fs;
 use testbed::{Cluster, Etcd, Security, until};
 
@@ -103,4 +104,42 @@ fn history_that_a_capture_still_encrypts_to_a_replaced_key_is_a_problem() {
     let finding = &record("second")["attention"][0];
     assert_eq!(finding["kind"], "key_mismatch");
     assert!(finding["message"].as_str().unwrap().contains("the history after"), "{finding}");
+}
+
+#[test]
+fn a_daemon_whose_key_another_host_has_rotated_steps_back_until_it_has_the_new_one() {
+    let cluster = start_etcd("production");
+    let [old, new] = [(); 2].map(|()| age::x25519::Identity::generate().to_public().to_string());
+    let settings =
+        configure(&cluster, &minutes_ago(60), "FOLDER/disk", "history: {segment-age: 1s}");
+    let yaml = fs::read_to_string(settings.file()).unwrap();
+    let encrypt_to = |key| yaml.replace("retention:", &format!("recipients: [{key}], retention:"));
+    let (file, repo) = (settings.file(), settings.path("disk"));
+    let back_up = |key| {
+        settings.write(&encrypt_to(key));
+        cluster.put("key", "value");
+        lifeboat().run(["backup", "--config", text(&file)]).ok()
+    };
+    back_up(&old);
+    back_up(&new);
+    for directory in fs::read_dir(repo.join("c/snapshots")).unwrap() {
+        let path = directory.unwrap().path().join("manifest.json");
+        let mut manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        // The endpoint is a loopback address, which identifies a cluster only on one host.
+        manifest["host"] = "another".into();
+        manifest["etcd"]["members"] = Value::Array(Vec::new());
+        fs::write(path, manifest.to_string()).unwrap();
+    }
+
+    settings.write(&encrypt_to(&old));
+    let daemon = Daemon::start(&settings);
+    daemon
+        .wait_for_metric(&format!(r#"lifeboat_backup_failures_total{{{PLACE},reason="settings""#));
+    daemon.wait_for_metric(&format!(r#"lifeboat_finding{{{PLACE},kind="key_mismatch""#));
+    daemon.wait_for_log("cannot start history capture; retrying: the recipients of this host");
+    assert_eq!(listed(text(&repo), None).len(), 2);
+    back_up(&old).stderr_has(&["has newer recipients"]);
+
+    daemon.reload(&settings, &encrypt_to(&new));
+    daemon.wait_for_metric(&format!("lifeboat_protected{{{PLACE}}} 1"));
 }

@@ -1,8 +1,9 @@
 //! Captures history, as the settings say.
 
-use super::{LiveJobs, connect};
+use super::{LiveJobs, connect, find_yields_since};
 use crate::jobs::{CaptureListener, CaptureUpdate, place::ConfiguredRepository};
 use advice::Advice;
+use backup::{TargetError, refuse_replaced_keys};
 use etcd_live::TlsRenewal;
 use history::capture::{CaptureJob, CaptureOptions};
 use jobs::{
@@ -10,7 +11,7 @@ use jobs::{
     capture::{CaptureOwner, CaptureSummary, adopt_repository, keep_capturing},
     join_hint,
 };
-use repository::{ClusterName, Repository};
+use repository::{BackupId, ClusterName, Repository};
 use settings::ClusterSettings;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -65,8 +66,27 @@ struct ConfiguredCapture {
 }
 
 impl ConfiguredCapture {
+    fn find_superseding(&self) -> Option<BackupId> {
+        self.place.superseded().get(&self.cluster.name).copied().flatten()
+    }
+
+    /// Fails while another host has newer recipients. The first survey may not have ended yet, so
+    /// this also asks the store, but an outage must not keep the capture from spooling.
+    async fn check_recipients(&self) -> Result<(), TargetError> {
+        const PATIENCE: Duration = Duration::from_secs(2);
+        if let Some(backup) = self.find_superseding() {
+            return Err(TargetError::KeysReplaced { backup });
+        }
+        let mut options = self.backup_options.clone();
+        options.yields_since = find_yields_since(&self.cluster, options.clock.now());
+        let target = self.place.to_target(&self.place.name);
+        let check = refuse_replaced_keys(&self.cluster.name, &target, &options);
+        timeout(PATIENCE, check).await.unwrap_or(Ok(()))
+    }
+
     async fn make_job(&self) -> Result<CaptureJob, Failure> {
         let Self { cluster, place, .. } = self;
+        self.check_recipients().await.map_err(|error| Failure::from(&error))?;
         let (connector, endpoints) = connect(cluster, &self.certificates)?;
         let (name, target) = (cluster.name.clone(), place.to_target(&place.name));
         let (backup_options, options) = (self.backup_options.clone(), self.options.clone());
@@ -98,13 +118,14 @@ impl CaptureOwner for ConfiguredCapture {
     async fn digest_inputs(&self) -> Option<u64> {
         // A file on a hung mount keeps its thread, and journal writes need the same pool.
         static READS: Semaphore = Semaphore::const_new(4);
-        let file = self.cluster.password_file.clone()?;
+        let mut digest = DefaultHasher::new();
+        self.find_superseding().is_some().hash(&mut digest);
+        let Some(file) = self.cluster.password_file.clone() else { return Some(digest.finish()) };
         let turn = timeout(Duration::from_secs(5), READS.acquire()).await.ok()?;
         let read = spawn_blocking(move || {
             let _turn = turn;
             std::fs::read(file)
         });
-        let mut digest = DefaultHasher::new();
         read.await.ok()?.ok()?.hash(&mut digest);
         Some(digest.finish())
     }
