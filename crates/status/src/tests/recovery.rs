@@ -323,3 +323,23 @@ async fn a_drill_that_finds_no_fitting_encryption_key_in_the_backups_is_a_proble
     stored.backup(20, 10);
     assert_eq!(stored.findings(PLAIN).await, ["(drill_failed)"]);
 }
+
+#[tokio::test]
+async fn the_saved_sheet_must_name_a_configured_recipient() {
+    let (stored, etc) = (Stored::new().await, tempfile::tempdir().unwrap());
+    let config = etc.path().join("lifeboat/lifeboat.yaml");
+    fs::create_dir(config.parent().unwrap()).unwrap();
+    fs::write(&config, "").unwrap();
+    stored.backup_with(10, &[with_files(&this_host(), json!([config]), &[]), for_key("age1new")]);
+    for (cluster, key, expected) in [
+        ("prod", "age1new", None),
+        ("prod", "age1old", Some("key_mismatch")),
+        ("another", "age1old", None),
+    ] {
+        let sheet = format!("# Recovery sheet for the etcd cluster {cluster}. Keep it.\n# {key}");
+        fs::write(config.with_file_name("recovery-sheet.txt"), sheet).unwrap();
+        let include = format!("include: [{config:?}]");
+        let findings = stored.host_findings(&include, "recipients: [age1new]").await;
+        assert_eq!(findings, Vec::from_iter(expected), "{cluster} {key}");
+    }
+}
