@@ -224,7 +224,7 @@ fn a_procedure_names_the_key_and_the_files_and_reports_the_point_once() {
     shell(dir, &format!("{backup} --recipient {key}")).ok();
     let print = |flags| shell(dir, &format!("lifeboat recover plan --platform k3s {flags}")).ok();
     let text = print("--backup sealed").stdout;
-    for wanted in ["--identity KEY_FILE", "--skip-old-files", "delete node", "--bump-revision 2"] {
+    for wanted in ["--identity KEY_FILE", "cp -pv --backup", "delete node", "--bump-revision 2"] {
         assert!(text.contains(wanted), "{text}");
     }
     let run = print("--backup repo --at revision:20");

@@ -378,8 +378,9 @@ fn copy(input: &ProcedureInput) -> Step {
     if input.source.has_files && takes_files {
         step = step
             .note(format!("Only if {} is a new host: after the copy, install the backup's certificates and configuration there, and correct their names and addresses.", input.first.host))
-            .note("Existing files are kept, so first move aside those that its installation created:")
-            .note(format!("tar -C {COPY}/files -cf - . | tar -C / -xf - --skip-old-files"));
+            .note("The second command replaces and lists the files that differ, and keeps each as FILE.~N~:")
+            .note(format!("tar -C {COPY}/files -cf - . | tar -C / -xf - --skip-old-files"))
+            .note(format!(r"(cd {COPY}/files && find -L . -type f ! -exec cmp -s {{}} /{{}} \; -exec cp -pv --backup=numbered {{}} /{{}} \;)"));
     }
     match input.is_local {
         true => step.here("[ -e /etc/lifeboat ] || cp -a export/files/etc/lifeboat /etc/"),

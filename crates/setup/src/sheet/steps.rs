@@ -34,9 +34,11 @@ addresses=$(find "$work/files" -type f -exec sed -n \
 /// encryption configuration that only adds lines has every key of the backup's, and may have a newer one.
 const INSTALL_FILES: &str = r#"# Install the backup's certificates and configuration. Files that differ are moved to $old.
 old=/var/backups/lifeboat-$(date +%Y%m%dT%H%M%S)
+target_of() { printf /%s "$(realpath -m --relative-to="$work/files" "$work/files$1")"; }
 find "$work/files" ! -type d -printf '/%P\n' | while IFS= read -r file; do
   new=$work/files$file
-  if [ ! -e "$file" ] && [ ! -L "$file" ] || cmp -s "$new" "$file"; then continue; fi
+  if [ ! -e "$file" ] && [ ! -L "$file" ] || cmp -s "$new" "$file" 2>/dev/null; then continue; fi
+  if [ -d "$new" ] && [ "$file" -ef "$(target_of "$file")" ]; then continue; fi
   if [ -f "$file" ] && grep -qs EncryptionConfiguration "$new" && ! grep -qvxFf "$file" "$new"; then
     echo "kept $file: it has all of the backup's encryption keys" >&2
     continue
@@ -45,7 +47,11 @@ find "$work/files" ! -type d -printf '/%P\n' | while IFS= read -r file; do
   mv -T --backup=numbered "$file" "$old$file"
   echo "replaced $file; the old file is in $old" >&2
 done
-tar -C "$work/files" -cf - . | tar -C / -xf - --skip-old-files"#;
+tar -C "$work/files" -cf - . | tar -C / -xf - --skip-old-files
+# A relative link can break below a directory that is a link on this host, such as /lib.
+find "$work/files" -type l -printf '/%P\n' | while IFS= read -r file; do
+  [ -e "$file" ] || ln -sfn "$(target_of "$file")" "$file"
+done"#;
 
 const STOP_CONTROL_PLANE: &str = "systemctl stop kubelet
 crictl ps -q --label io.kubernetes.pod.namespace=kube-system \\
@@ -346,4 +352,42 @@ fn is_local(url: &str) -> bool {
 fn is_listening(url: &str) -> bool {
     let addresses = url::Url::parse(url).ok().and_then(|url| url.socket_addrs(|| None).ok());
     addresses.is_some_and(|addresses| TcpStream::connect(&*addresses).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use backup::include::{pack_files, unpack_files};
+    use std::{fs, process::Command};
+
+    /// The backup has only paths in a temporary directory, so nothing else is written.
+    #[test]
+    fn links_are_installed_on_a_host_with_another_layout_and_only_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let work = folder.path().canonicalize().unwrap();
+        let sh = |script: &str| {
+            let mut sh = Command::new("sh");
+            let run = sh.args(["-ec", script]).env("work", &work).current_dir(&work).output();
+            let run = run.unwrap();
+            assert!(run.status.success(), "{run:?}");
+            String::from_utf8([run.stdout, run.stderr].concat()).unwrap()
+        };
+        let merged_usr = "mkdir -p host/usr/lib host/etc; cd host; ln -s usr/lib lib";
+        sh(&format!(
+            "{merged_usr}; mkdir -p srv/pki opt; echo ca >srv/pki/ca; echo unit >opt/unit
+             ln -s \"$PWD/srv/pki\" etc/pki; ln -s \"$PWD/opt/unit\" lib/unit"
+        ));
+        let mut tar = Vec::new();
+        pack_files(&[work.join("host/etc"), work.join("host/lib/unit")], &mut tar).unwrap();
+        unpack_files(&tar[..], &work.join("files")).unwrap();
+        fs::remove_dir_all(work.join("host")).unwrap();
+        sh(&format!("{merged_usr}; mkdir etc/pki; echo other >etc/pki/ca"));
+
+        let install = super::INSTALL_FILES.replace("/var/backups", "$work");
+        assert_eq!(sh(&install).matches("replaced ").count(), 1);
+        assert_eq!(
+            sh("cd host; test -L lib; test -L etc/pki; cat etc/pki/ca lib/unit"),
+            "ca\nunit\n"
+        );
+        assert_eq!(sh(&install), "");
+    }
 }
