@@ -102,7 +102,7 @@ impl Drill {
     /// Runs the drill until it ends or `stop` completes, cleans up, and stores the report.
     /// Dropping the future also stops the servers and removes the scratch directory.
     pub async fn run(self, stop: impl Future<Output = ()> + Send) -> DrillOutcome {
-        let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
+        let host = repository::lease::this_host();
         let report =
             DrillReport::new(self.cluster.clone(), self.target.describe(), host, Timestamp::now());
         let recorder = Recorder::new(report, Arc::clone(&self.on_step));
